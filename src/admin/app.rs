@@ -5,7 +5,7 @@ use super::cluster_status::Answers;
 use super::history::History;
 use super::login::Logins;
 use super::registry::SharedRegistry;
-use super::{sampler, to_cores};
+use super::{in_process_client, sampler};
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::net::on_behalf::Asker;
 use coreline_client::{ClusterAccess, Trouble};
@@ -73,7 +73,7 @@ impl App {
     /// Prepares the pages of a node. Nothing runs yet.
     #[must_use]
     pub fn new(config: Arc<BrokerConfig>, link: HttpLink) -> Arc<Self> {
-        let registry = SharedRegistry::new(to_cores::access(&link, Asker::Node), link.schemas.clone())
+        let registry = SharedRegistry::new(in_process_client::access(&link, Asker::Node), link.schemas.clone())
             .within(config.large_schema_bytes);
         Arc::new(Self {
             logins: Logins::new(&config),
@@ -131,7 +131,7 @@ impl App {
             let why = "too many page requests are waiting for brokers: try again shortly";
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
         };
-        let (waiting, access) = (Arc::new(()), to_cores::access(&self.link, asker));
+        let (waiting, access) = (Arc::new(()), in_process_client::access(&self.link, asker));
         let given = Work { access, waiting: Arc::downgrade(&waiting), began: Instant::now() };
         let done = tokio::task::spawn_blocking(move || {
             let _place = place;

@@ -11,7 +11,7 @@ use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_connection::Topic;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

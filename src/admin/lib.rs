@@ -16,7 +16,7 @@
 //! | `endpoint` | metrics and health checks; the site of the metrics listener |
 //! | `app` | what all pages of a node share |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
-//! | `to_cores` | the client of `src/client` on the queues to the cores |
+//! | `in_process_client` | the client of `src/client` on the queues to the cores |
 //! | `history`, `sampler` | what was measured in the last hour; measures it |
 //! | `console/` | the pages |
 //! | `registry/` | the schema registry's topic and its REST interface |
@@ -28,6 +28,7 @@ mod cluster_status;
 pub mod console;
 mod endpoint;
 pub mod history;
+mod in_process_client;
 mod login;
 mod proxy;
 pub mod registry;
@@ -35,7 +36,6 @@ pub mod request;
 mod sampler;
 pub mod server;
 mod site;
-mod to_cores;
 
 use app::App;
 use coreline_broker::fatal::ExitReason;

@@ -16,7 +16,7 @@ use coreline_broker::security::limited_log::LimitedLog;
 use coreline_client::users::fill_randomly;
 use coreline_cluster::controller::security::SecurityImage;
 use coreline_config::BrokerConfig;
-use coreline_security::acl::{Operation, ResourceKind};
+use coreline_security::acl_binding::{Operation, ResourceKind};
 use coreline_security::authorizer::{AuthorizerRules, ClientRights, Refused};
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ScramCredential;

@@ -1,13 +1,14 @@
 //! Accepts connections, reads requests and writes answers, for whatever is served. Everything is bounded: connections,
 //! their time, headers and bodies.
 
-mod slots;
+mod connection_limit;
 mod write_timeout;
 
 use super::answer::{Answer, AnswerBody, Refusal};
 use super::request::{Asked, Head, Params, parts_of};
 use super::{User, now};
 use bytes::Bytes;
+use connection_limit::Slots;
 use coreline_broker::security::tls::HttpCertificate;
 use coreline_io::Blocking;
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -19,7 +20,6 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use slots::Slots;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use write_timeout::WriteTimeout;
 
-pub(crate) use slots::Slot;
+pub(crate) use connection_limit::Slot;
 
 /// The default limit on open connections. At the limit, idle connections are closed for new ones: see [`slots`].
 const CONNECTIONS_MAX: usize = 256;

@@ -15,7 +15,7 @@ use super::{User, console, endpoint, registry};
 use coreline_cluster::controller::ClusterImage;
 use coreline_monitoring::metrics::http::Resource;
 use coreline_security::Resource as Secured;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use futures_util::future::LocalBoxFuture;
 use hyper::StatusCode;
 use std::sync::Arc;

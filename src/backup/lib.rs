@@ -11,19 +11,19 @@
 //! | `cut` | finds a cut that splits no transaction |
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
 //! | `defaults` | the settings of the brokers that a restore keeps |
-//! | `worker`, `copy` | the part of each shard: holds commits back, reports offsets, uploads chunks |
+//! | `worker`, `incremental_upload` | the part of each shard: holds commits back, reports offsets, uploads chunks |
 //! | `plan` | the nodes and the metadata of a restored cluster |
-//! | `rebuild`, `limits` | turns chunks into the files of a partition; keeps committed offsets within the restored records |
+//! | `rebuild`, `committed_offset_clamping` | turns chunks into the files of a partition; keeps committed offsets within the restored records |
 
 mod archive;
 mod attempt;
-mod copy;
+mod committed_offset_clamping;
 mod cut;
 pub mod defaults;
 mod driver;
 mod format;
 mod fuzz;
-mod limits;
+mod incremental_upload;
 mod messages;
 mod plan;
 mod rebuild;
@@ -33,10 +33,10 @@ mod worker;
 mod tests;
 
 pub use archive::Archive;
+pub use committed_offset_clamping::Limits;
 pub use driver::{Cluster, Driver, Schedule};
 pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, Name, Tiered};
 pub use fuzz::{fuzz, fuzz_seeds};
-pub use limits::Limits;
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
 pub use plan::{Nodes, Plan, incarnation_index};
 pub use rebuild::{Files, Rebuild};

@@ -5,8 +5,8 @@
 //! - Groups lose their members. Those that still run may have read beyond the cut, and must not commit such an offset.
 //! - Committed offsets are lowered to their [`Limits`].
 
+use crate::committed_offset_clamping::Limits;
 use crate::format::Chain;
-use crate::limits::Limits;
 use crate::plan::Plan;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::records::GroupMetadataValue;

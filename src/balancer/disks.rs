@@ -1,7 +1,7 @@
 //! Evens out the bytes on the disks of each broker, in proportion to their sizes.
 
+use super::imbalance_penalty::{BYTES_FLOOR, Tally};
 use super::model::{Broker, Mobility, Model, Partition, Role};
-use super::tally::{BYTES_FLOOR, Tally};
 use super::{DiskMove, Tolerance};
 use coreline_cluster::controller::balancing::Reason;
 use std::cmp::Reverse;

@@ -1,6 +1,6 @@
 //! What the balancer needs of the broker that runs it, beyond what every feature gets.
 
-use crate::move_pace::MovePace;
+use crate::broker_move_throttle::MovePace;
 use crate::rates::TopicSample;
 use coreline_cluster::controller::CommandError;
 use coreline_formats::ids::TopicId;

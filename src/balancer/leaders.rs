@@ -2,8 +2,8 @@
 //! reorders replicas, and copies nothing.
 
 use super::Tolerance;
+use super::imbalance_penalty::{ONE, RATE_FLOOR, Tally};
 use super::model::{Mobility, Model, Partition};
-use super::tally::{ONE, RATE_FLOOR, Tally};
 
 const fn traffic_of(partition: &Partition) -> i64 {
     partition.bytes_in + partition.bytes_out

@@ -8,46 +8,46 @@
 //! | file | job |
 //! | --- | --- |
 //! | `model` | the cluster as the planner sees and changes it |
-//! | `health` | when the balancer must wait |
-//! | `shares` | the fair share of each broker, as far as racks allow it |
-//! | `tally` | how far each broker is from its share, and whether a move helps |
+//! | `pause_conditions` | when the balancer must wait |
+//! | `broker_fair_shares` | the fair share of each broker, as far as racks allow it |
+//! | `imbalance_penalty` | how far each broker is from its share, and whether a move helps |
 //! | `placement` | the tallies of all replicas, and the rules that every move obeys |
 //! | `evacuation` | moves that are necessary: off brokers that leave, and off disks that are filling up |
-//! | `evenness` | moves that even out racks, writes, bytes and replica counts |
+//! | `replica_balancing` | moves that even out racks, writes, bytes and replica counts |
 //! | `leaders` | preferred leaders |
 //! | `disks` | moves between the disks of a broker |
-//! | `schedule` | which planned moves start now |
-//! | `pace` | how fast they are copied |
-//! | `move_pace` | keeps the copies of one broker to that rate |
-//! | `memory` | what the balancer remembers between plans |
+//! | `concurrent_move_limits` | which planned moves start now |
+//! | `move_rate_controller` | how fast they are copied |
+//! | `broker_move_throttle` | keeps the copies of one broker to that rate |
+//! | `plan_history` | what the balancer remembers between plans |
 //! | `rates` | the loads of a broker's replicas, from two samples |
 //! | `report` | the response to DescribeBalance |
 
+mod broker_fair_shares;
+pub mod broker_move_throttle;
+mod concurrent_move_limits;
 mod disks;
 pub mod driver;
 mod evacuation;
-mod evenness;
 pub mod handlers;
-mod health;
 pub mod host;
+mod imbalance_penalty;
 mod leaders;
-mod memory;
 mod model;
-pub mod move_pace;
-pub mod pace;
+pub mod move_rate_controller;
+mod pause_conditions;
 mod placement;
+mod plan_history;
 pub mod rates;
+mod replica_balancing;
 mod report;
-mod schedule;
-mod shares;
-mod tally;
 #[cfg(test)]
 mod tests;
 
+pub use concurrent_move_limits::Schedule;
 pub use coreline_cluster::singleton_tasks::runner;
-pub use memory::{Memory, Situation};
+pub use plan_history::{Memory, Situation};
 pub use report::report;
-pub use schedule::Schedule;
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
@@ -135,8 +135,8 @@ impl Plan {
 /// Returns the moves that reach a goal. This may take seconds in a large cluster: do not call it on a shard.
 #[must_use]
 pub fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
-    let mut plan = Plan { paused: health::pause(image, loads), ..Plan::default() };
-    if let Some(outage) = health::outage(image) {
+    let mut plan = Plan { paused: pause_conditions::pause(image, loads), ..Plan::default() };
+    if let Some(outage) = pause_conditions::outage(image) {
         plan.obstacles.push(outage);
         return plan;
     }
@@ -147,7 +147,7 @@ pub fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
         plan.obstacles.extend(evacuation::relieve_disks(&mut placement, &mut plan.disk_moves));
     }
     if tolerance.is_some() {
-        evenness::even_out(&mut placement);
+        replica_balancing::even_out(&mut placement);
     }
     let mut model = placement.into_model();
     // Without a tolerance, only partitions that move anyway get another preferred leader.
@@ -157,3 +157,6 @@ pub fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
     }
     Plan { moves: model.moves(), of_operators: model.of_operators(), ..plan }
 }
+
+// The names that they were released with.
+pub use move_rate_controller as pace;

@@ -1,9 +1,9 @@
 //! A model with the tallies of its replicas, and the rules that every move between brokers obeys.
 
 use super::Tolerance;
+use super::broker_fair_shares::{Holder, shares};
+use super::imbalance_penalty::{BYTES_FLOOR, ONE, RATE_FLOOR, Tally};
 use super::model::{Model, Partition, Role};
-use super::shares::{Holder, shares};
-use super::tally::{BYTES_FLOOR, ONE, RATE_FLOOR, Tally};
 use coreline_cluster::controller::balancing::Reason;
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;

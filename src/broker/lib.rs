@@ -27,7 +27,7 @@
 //! | `features` | plugs in mirrors, share groups, the balancer, tiered storage, backups and client metrics |
 //! | `telemetry` | collects and forwards client metrics |
 //! | `long_work` | runs long computations on helper threads |
-//! | `line_limit` | rate limit for log messages |
+//! | `logging_rate_limit` | rate limit for log messages |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 
@@ -43,7 +43,7 @@ mod features;
 pub mod handlers;
 pub mod http_link;
 pub mod lease;
-mod line_limit;
+mod logging_rate_limit;
 pub mod long_work;
 pub mod metrics;
 pub mod net;

@@ -12,7 +12,7 @@ use super::net::timeline::CurrentRequest;
 use super::objective::ShardObjective;
 use super::peers::Peers;
 use super::security::ServerSecurity;
-use coreline_balancer::move_pace::MovePace;
+use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_config::{BrokerConfig, Endpoint};

@@ -1,7 +1,7 @@
 //! S3, Google Cloud Storage and Azure Blob Storage. HTTP, TLS and signing run on one thread of their own.
 
 use crate::http::Connector;
-use crate::rejection::Rejection;
+use crate::permanent_errors::Rejection;
 use crate::s3::{self, EntityTags};
 use bytes::Bytes;
 use coreline_config::BrokerConfig;

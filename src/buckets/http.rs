@@ -1,9 +1,9 @@
 //! Lets `object_store` use the HTTP client of the rest of the broker, with the CAs and the proxy of the store's settings.
 
-use crate::rejection::Rejection;
+use crate::permanent_errors::Rejection;
 use coreline_config::tiering::PROXY;
 use coreline_http::{Client, Limits, Proxy, Via, is_plain};
-use coreline_security::certificates::SYSTEM_AUTHORITIES;
+use coreline_security::tls_config::SYSTEM_AUTHORITIES;
 use http_body_util::BodyExt;
 use hyper::{StatusCode, Uri};
 use object_store::ClientOptions;

@@ -6,12 +6,12 @@
 //! | `cloud` | S3, Google Cloud Storage and Azure Blob Storage, through the `object_store` crate |
 //! | `s3` | the settings of S3, credentials that rotate, and servers that differ in their conditional writes |
 //! | `http` | connects `cloud` to the HTTP client, and decides what goes through the proxy |
-//! | `rejection` | tells lasting error responses from passing ones |
+//! | `permanent_errors` | tells lasting error responses from passing ones |
 
 mod cloud;
 mod directory;
 mod http;
-mod rejection;
+mod permanent_errors;
 mod s3;
 #[cfg(test)]
 mod server_tests;

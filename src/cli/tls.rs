@@ -198,8 +198,8 @@ mod tests {
     use super::*;
     use clap::Parser;
     use coreline_config::BrokerConfig;
-    use coreline_security::certificates::{StoreFiles, client_config, server_config};
     use coreline_security::settings::{ClientAuth, TlsSettings};
+    use coreline_security::tls_config::{StoreFiles, client_config, server_config};
     use std::collections::BTreeMap;
     use std::os::unix::fs::PermissionsExt;
 

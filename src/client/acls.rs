@@ -2,7 +2,7 @@
 
 use super::{Trouble, str_bytes};
 use coreline_connection::Client;
-use coreline_security::acl::{Operation, Permission, ResourceKind};
+use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};

@@ -1,10 +1,10 @@
 //! The configuration keys about ACLs, and what they mean.
 
-use super::kafka_keys::key_of_listener;
+use super::config_providers::unreplaced;
 use super::key_definition::{Definition, Kind, Rule};
-use super::recognize::Unused;
+use super::unknown_key_checks::Unused;
+use super::unsupported_kafka_keys::key_of_listener;
 use super::value::ConfigError;
-use super::variables::unreplaced;
 use coreline_security::Principal;
 use coreline_security::authorizer::AuthorizerRules;
 use std::collections::BTreeMap;

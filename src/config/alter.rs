@@ -3,10 +3,10 @@
 use super::client_metrics;
 use super::find_key::{broker_key, topic_key};
 use super::group::group_key;
-use super::kafka_keys::is_secret;
 use super::key_definition::{Definition, Kind};
-use super::recognize::is_accepted_unread;
 use super::topic::check_len;
+use super::unknown_key_checks::is_accepted_unread;
+use super::unsupported_kafka_keys::is_secret;
 use super::value::{ConfigError, items, parse_value};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use serde::{Deserialize, Serialize};

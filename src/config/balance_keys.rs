@@ -1,8 +1,8 @@
 //! The configuration keys of the [balancer](coreline_balancer).
 
 use super::BrokerConfig;
-use super::broker_defaults::ON_OFF;
 use super::describe::DynamicValues;
+use super::general_broker_keys::ON_OFF;
 use super::key_definition::{Definition, Kind, Rule};
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! Describes the settings of topics and brokers for DescribeConfigs: values, their sources and synonyms.
 
 use super::BrokerConfig;
-use super::broker_keys::BROKER_KEYS;
-use super::kafka_keys;
+use super::all_broker_keys::BROKER_KEYS;
 use super::key_definition::{Definition, Kind, Rule, TopicDefinition};
 use super::topic::{effective, sources};
-use super::topic_defaults::TOPIC_KEYS;
+use super::topic_keys::TOPIC_KEYS;
+use super::unsupported_kafka_keys;
 use std::collections::BTreeMap;
 
 /// The source of a value.
@@ -161,7 +161,7 @@ pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec
         }
     };
     let is_set = |name: &&str| [dynamic.broker, dynamic.default].iter().flatten().any(|set| set.contains_key(*name));
-    let unread = kafka_keys::names().filter(is_set).map(|name| {
+    let unread = unsupported_kafka_keys::names().filter(is_set).map(|name| {
         let doc = "Accepted, but has no effect in Coreline.";
         entry(&Definition { name, kind: Kind::String, default: None, rule: Rule::Any, dynamic: true, doc })
     });

@@ -6,10 +6,10 @@
 //! KAFKA_HEAP_OPTS=-Xmx1g             no setting
 //! ```
 
+use super::config_providers::VariableSource;
 use super::explain::{Origin, Setting};
 use super::properties::parse_properties;
-use super::recognize::is_setting;
-use super::variables::VariableSource;
+use super::unknown_key_checks::is_setting;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -1,13 +1,13 @@
 //! Explains the settings of a node that need not run: the effective value of each key, and where it comes from.
 
 use super::BrokerConfig;
-use super::broker_keys::BROKER_KEYS;
+use super::all_broker_keys::BROKER_KEYS;
 use super::describe::DynamicValues;
-use super::kafka_keys::is_secret;
 use super::key_definition::Kind;
-use super::recognize::key_of_one;
 use super::topic::sources;
-use super::topic_defaults::TOPIC_KEYS;
+use super::topic_keys::TOPIC_KEYS;
+use super::unknown_key_checks::key_of_one;
+use super::unsupported_kafka_keys::is_secret;
 use super::value::HIDDEN;
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Finds the definition of a key by its name, or an error that helps to correct the name.
 
-use super::broker_keys::BROKER_KEYS;
-use super::kafka_keys;
+use super::all_broker_keys::BROKER_KEYS;
 use super::key_definition::{Definition, TopicDefinition};
-use super::topic_defaults::TOPIC_KEYS;
+use super::topic_keys::TOPIC_KEYS;
+use super::unsupported_kafka_keys;
 use super::value::ConfigError;
 use strsim::levenshtein;
 
@@ -15,7 +15,7 @@ const NAME_LEN_MAX: usize = 200;
 /// # Errors
 /// `Unsupported` for a key that only Kafka obeys, otherwise `Unknown` with the nearest known key.
 pub fn broker_key(name: &str) -> Result<&'static Definition, ConfigError> {
-    let missing = || match kafka_keys::why_not_obeyed(name) {
+    let missing = || match unsupported_kafka_keys::why_not_obeyed(name) {
         Some(why) => ConfigError::Unsupported { key: name.to_owned(), why },
         None => unknown(name),
     };
@@ -48,7 +48,7 @@ pub(super) fn nearest(name: &str, changes: usize) -> Option<&'static str> {
 
 /// Returns the names of all keys that a broker obeys or accepts.
 fn broker_names() -> impl Iterator<Item = &'static str> {
-    BROKER_KEYS.iter().map(|d| d.name).chain(kafka_keys::names())
+    BROKER_KEYS.iter().map(|d| d.name).chain(unsupported_kafka_keys::names())
 }
 
 /// Returns true if somebody who wrote a name may have meant `known`, from which it differs by `distance` characters.

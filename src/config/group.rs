@@ -1,7 +1,7 @@
 //! Settings of single groups: their keys, defaults, limits and effective values.
 
+use super::all_broker_keys::BROKER_KEYS;
 use super::broker::BrokerConfig;
-use super::broker_keys::BROKER_KEYS;
 use super::describe::{Described, Source, Synonym};
 use super::key_definition::{Definition, Kind, Rule};
 use super::membership_keys::{SessionSettings, StreamsSettings};

@@ -9,7 +9,7 @@
 //! Each client is told the advertised address of the listener that it came through. Other nodes reach a controller through
 //! the listener that `controller.listener.names` names: `quorum` decides whether it is opened.
 
-use super::recognize::Unused;
+use super::unknown_key_checks::Unused;
 use super::value::ConfigError;
 use coreline_security::SecurityProtocol;
 use coreline_security::settings::{ListenerSecurity, SettingError};

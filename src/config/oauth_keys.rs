@@ -1,8 +1,8 @@
 //! The configuration keys of the mechanism OAUTHBEARER. As those of TLS and SASL, each can also be set for one listener,
 //! and for the mechanism: `listener.name.NAME.oauthbearer.KEY`.
 
-use super::kafka_keys::key_of_listener;
 use super::key_definition::{Definition, Kind, Rule, key, text};
+use super::unsupported_kafka_keys::key_of_listener;
 
 const PACKAGE_DOC: &str = "Only Kafka's built-in classes are supported.";
 

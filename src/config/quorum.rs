@@ -12,7 +12,7 @@
 //! Kafka asks for: without a controller listener, or with one that is not opened because it lacks what its protocol needs.
 
 use super::listeners::{Endpoint, Listener, Listeners, invalid, is_host};
-use super::recognize::Unused;
+use super::unknown_key_checks::Unused;
 use super::value::ConfigError;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! The configuration keys about quotas and the number of connections. The quotas of clients themselves are in the
 //! metadata.
 
-use super::broker_keys::BROKER_KEYS;
-use super::kafka_keys::key_of_listener;
+use super::all_broker_keys::BROKER_KEYS;
 use super::key_definition::{Definition, Kind, Rule};
+use super::unsupported_kafka_keys::key_of_listener;
 
 const NO_LIMIT: &str = "2147483647";
 

@@ -1,9 +1,9 @@
 //! Writes `src/docs/configuration.md` from the tables of keys.
 
-use super::broker_keys::BROKER_KEYS;
-use super::kafka_keys::{KEYS_WITHOUT_EFFECT, REFUSED_KEYS};
+use super::all_broker_keys::BROKER_KEYS;
 use super::key_definition::{Definition, Rule};
-use super::topic_defaults::TOPIC_KEYS;
+use super::topic_keys::TOPIC_KEYS;
+use super::unsupported_kafka_keys::{KEYS_WITHOUT_EFFECT, REFUSED_KEYS};
 use std::fmt::Write as _;
 
 fn rule_text(rule: Rule) -> String {

@@ -1,10 +1,10 @@
 //! Settings that change while the node runs, because its file was read again, or it has taken defaults from its cluster.
 
 use super::BrokerConfig;
-use super::broker_keys::BROKER_KEYS;
-use super::notices::has_no_effect_in_file;
+use super::all_broker_keys::BROKER_KEYS;
 use super::shared_defaults::fill_in;
-use super::topic_defaults::TOPIC_KEYS;
+use super::startup_warnings::has_no_effect_in_file;
+use super::topic_keys::TOPIC_KEYS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};

@@ -1,9 +1,9 @@
 //! The configuration keys about TLS and SASL. Each can also be set for one listener, as `listener.name.NAME.KEY`, and
 //! some for one mechanism of it, as `listener.name.NAME.MECHANISM.KEY`. Delegation tokens are for all listeners.
 
-use super::kafka_keys::key_of_listener;
 use super::key_definition::{Definition, Kind, Rule, key, text};
 use super::oauth_keys::{OAUTH_KEYS, oauth_key};
+use super::unsupported_kafka_keys::key_of_listener;
 
 const MECHANISM_DOC: &str = "The SASL mechanism for connections to other nodes. The credentials are the username and password options in sasl.jaas.config of the same listener.";
 

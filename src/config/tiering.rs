@@ -65,7 +65,7 @@ pub const OBJECT_BYTES: usize = 8 << 20;
 /// The number of objects that a shard uploads at the same time.
 pub const UPLOADS_MAX: usize = 4;
 
-const UNLIMITED: Option<&str> = Some(super::broker_defaults::MAX);
+const UNLIMITED: Option<&str> = Some(super::general_broker_keys::MAX);
 
 const fn dynamic(key: Definition) -> Definition {
     Definition { dynamic: true, ..key }

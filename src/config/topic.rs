@@ -6,7 +6,7 @@ use super::broker::parse_durability;
 use super::describe::{DynamicValues, Source};
 use super::find_key::topic_key;
 use super::key_definition::TopicDefinition;
-use super::topic_defaults::TOPIC_KEYS;
+use super::topic_keys::TOPIC_KEYS;
 use super::value::{ConfigError, Value, parse_value};
 use coreline_formats::log::batch::Compression;
 use coreline_formats::log::log_config::{Encoding, LogConfig, Ratio, Tiering, TimestampType};

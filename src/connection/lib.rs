@@ -15,12 +15,11 @@
 //! | `fetch` | Fetch and ListOffsets requests; the batches that a consumer sees |
 //! | `coordinator` | find a coordinator, and commit offsets |
 //! | `member`, `assignment` | a member of a group; subscriptions and the range assignor |
-//! | `cause` | tells outages from permanent refusals, by their error codes |
+//! | `retriable_errors` | tells outages from permanent refusals, by their error codes |
 //! | `frames` | encode requests and decode responses |
 //! | `error` | why a call failed |
 
 mod assignment;
-mod cause;
 mod connection;
 mod coordinator;
 mod error;
@@ -30,12 +29,12 @@ mod login;
 mod member;
 mod metadata;
 mod produce;
+mod retriable_errors;
 mod route;
 mod security;
 mod socket;
 
 pub use assignment::{Assignment, classic_assignment, subscription};
-pub use cause::Cause;
 pub use connection::{Client, ConnectOptions};
 pub use coordinator::{
     Commit, CoordinatorKind, commit_errors, commit_request, coordinator_of, coordinator_request, group_id,
@@ -53,6 +52,7 @@ pub use produce::{
     NewRecord, PRODUCE_VERSION, ProduceOptions, ProduceRefusal, ProducerSequence, StoredBatch, encode_batch,
     partition_of_key, produce_request, produced,
 };
+pub use retriable_errors::Cause;
 pub use route::{Route, RoutedSocket};
 pub use security::{Login, NextToken, Security, Tls};
 pub use socket::{Socket, TlsSocket};

@@ -1,8 +1,8 @@
 //! The fuzz target for what a source sends. An input is the low byte of the key of an API, and then a response.
 
-use super::copies::Copies;
+use super::copied_acls_and_quotas::Copies;
 use super::cursor::{Cursor, LocalEnd};
-use super::source::{Cluster, Settings, read_acls, read_quotas};
+use super::source_response_parsing::{Cluster, Settings, read_acls, read_quotas};
 use super::verify::checked_headers;
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_formats::ids::{LeaderEpoch, Offset};

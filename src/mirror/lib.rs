@@ -10,10 +10,10 @@
 //! | `cursor` | where a partition continues, and which fetched batches it appends |
 //! | `fetch_session` | incremental Fetch requests to one broker of the source |
 //! | `lag` | how old the records are that a failure of the source would lose |
-//! | `pace` | the size of fetches, and the shares of the throttle |
-//! | `source` | the topics, settings, ACLs and quotas in a source's responses |
+//! | `fetch_size_and_throttle` | the size of fetches, and the shares of the throttle |
+//! | `source_response_parsing` | the topics, settings, ACLs and quotas in a source's responses |
 //! | `topics` | which topics to create, update or stop |
-//! | `copies` | which ACLs and quotas of a source came from this cluster |
+//! | `copied_acls_and_quotas` | which ACLs and quotas of a source came from this cluster |
 //! | `lockout` | whether the ACLs of a source would harm this cluster |
 //! | `group_offsets` | which cluster owns a group, and which offsets to copy or to delete |
 //! | `promotion` | what a promotion waits for |
@@ -23,10 +23,11 @@
 //! | `fuzz` | the fuzz target for the responses of a source |
 
 pub mod access;
-pub mod copies;
+pub mod copied_acls_and_quotas;
 pub mod cursor;
 pub mod driver;
 pub mod fetch_session;
+pub mod fetch_size_and_throttle;
 pub mod fuzz;
 pub mod group_offsets;
 pub mod handlers;
@@ -34,11 +35,10 @@ pub mod host;
 pub mod lag;
 pub mod lockout;
 pub mod metrics;
-pub mod pace;
 pub mod promotion;
 pub mod report;
 pub mod reversal;
-pub mod source;
+pub mod source_response_parsing;
 #[cfg(test)]
 mod tests;
 pub mod topics;
@@ -53,3 +53,6 @@ pub fn first_few(texts: &[String], separator: &str) -> String {
     let shown = texts[..texts.len().min(SHOWN)].join(separator);
     if texts.len() > SHOWN { format!("{shown}{separator}and {} more", texts.len() - SHOWN) } else { shown }
 }
+
+// The names that they were released with.
+pub use source_response_parsing as source;

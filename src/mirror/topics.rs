@@ -1,7 +1,7 @@
 //! Compares the topics of a source with those of its mirror: which to create, to update, or to stop.
 
 use super::first_few;
-use super::source::{Cluster, Settings, Topic, allows};
+use super::source_response_parsing::{Cluster, Settings, Topic, allows};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceTopic;
 use coreline_cluster::controller::mirrors::{Link, TopicState};
@@ -9,7 +9,7 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{TopicRow, partition_state};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::collections::BTreeMap;
 
 /// A topic counts as deleted when this many consecutive listings lack it: one broker's metadata may be behind.

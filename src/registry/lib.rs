@@ -11,7 +11,7 @@
 //! | `schema` | types of schemas, compatibility levels, modes, errors: the words of the interface |
 //! | `rest` | requests and answers |
 //! | `tree_size` | how much memory a JSON body would take |
-//! | `budget` | the memory of all parsed schemas |
+//! | `schema_memory_limit` | the memory of all parsed schemas |
 //! | `access` | which rights a request needs |
 //! | `records` | the records of the topic |
 //! | `subject` | names of subjects and contexts |
@@ -25,7 +25,6 @@
 //! `src/admin/registry` reads and writes the topic, and serves the interface.
 
 pub mod access;
-mod budget;
 mod contract;
 mod errors;
 pub mod formats;
@@ -34,6 +33,7 @@ pub mod records;
 mod requests;
 pub mod rest;
 pub mod schema;
+mod schema_memory_limit;
 mod state;
 mod subject;
 #[cfg(test)]
@@ -41,8 +41,8 @@ mod tests;
 mod tree_size;
 pub mod wire;
 
-pub use budget::{Budget, Counted};
 pub use records::TopicRecord;
 pub use requests::Decision;
 pub use schema::{Compatibility, Mode, Reference, RestError, SchemaId, SchemaType};
+pub use schema_memory_limit::{Budget, Counted};
 pub use state::{Registry, SchemaKey};

@@ -13,15 +13,15 @@
 //! | `record` | the formats of keys and values, and a record to produce |
 //! | `v2`, `v3` | the produce requests and responses of each API version |
 //! | `splitter` | finds the complete records in a stream of v3 requests |
-//! | `delivery` | divides records into batches, and finds those that a broker rejects |
+//! | `produce_batching_and_retries` | divides records into batches, and finds those that a broker rejects |
 //! | `page` | renders fetched records |
 //! | `event_id` | the position of an event stream |
 
-pub mod delivery;
 mod error;
 pub mod event_id;
 mod json;
 pub mod page;
+pub mod produce_batching_and_retries;
 mod record;
 pub mod splitter;
 pub mod v2;
@@ -30,3 +30,6 @@ pub mod v3;
 pub use error::{ApiError, code, quoted};
 pub use json::compact;
 pub use record::{Draft, Entry, Format, RECORDS_MAX, SchemaChoice, UsedSchema};
+
+// The name that it was released with.
+pub use produce_batching_and_retries as delivery;

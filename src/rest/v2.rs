@@ -5,9 +5,9 @@
 //! {"key_schema_id": null, "value_schema_id": 1, "offsets": [{"partition": 0, "offset": 7, "error_code": null, "error": null}, …]}
 //! ```
 
-use crate::delivery::{Outcome, Stored, main_error, status_of};
 use crate::error::{ApiError, code};
 use crate::json::{Cursor, unknown_field, write_integer, write_string};
+use crate::produce_batching_and_retries::{Outcome, Stored, main_error, status_of};
 use crate::record::{Draft, Entry, Format, SchemaChoice, check_count};
 use bytes::Bytes;
 use std::borrow::Cow;

@@ -5,9 +5,9 @@
 //! {"error_code": 200, "cluster_id": "…", "topic_name": "orders", "partition_id": 0, "offset": 7, "timestamp": "…", "value": {…}}
 //! ```
 
-use crate::delivery::{Outcome, Stored};
 use crate::error::{ApiError, code, quoted};
 use crate::json::{Cursor, DEPTH_MAX, Raw, unknown_field, write_integer, write_string};
+use crate::produce_batching_and_retries::{Outcome, Stored};
 use crate::record::{Draft, Entry, Format, SchemaChoice, UsedSchema, check_count};
 use bytes::Bytes;
 use jiff::Timestamp;

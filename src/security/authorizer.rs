@@ -8,8 +8,8 @@
 //! The rights are those of the moment at which the request came in. What other cores must know of them is in
 //! [`ClientRights`].
 
-use super::acl::{CLUSTER_NAME, Operation, ResourceKind};
-use super::acls::{Acls, Verdict, address};
+use super::acl_binding::{CLUSTER_NAME, Operation, ResourceKind};
+use super::acl_matching::{Acls, Verdict, address};
 use super::principal::{Identity, Principal};
 use core::net::IpAddr;
 use coreline_formats::error_code::{CommandError, ErrorCode};
@@ -287,7 +287,7 @@ impl Rights {
 mod tests {
     use super::*;
     use crate::SecurityProtocol;
-    use crate::acl::{Acl, PatternKind, Permission};
+    use crate::acl_binding::{Acl, PatternKind, Permission};
 
     fn rights(user: &str, allows_without_acl: bool) -> Rights {
         with_acls(user, allows_without_acl, Acls::default())

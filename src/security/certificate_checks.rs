@@ -189,7 +189,7 @@ impl ClientCertVerifier for ClientVerifier {
 mod tests {
     use super::*;
     use crate::adapted_certificate::tests::as_version_1;
-    use crate::certificates::default_provider;
+    use crate::tls_config::default_provider;
     use crate::tls_errors::in_words;
     use rcgen::{
         BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,

@@ -1,7 +1,6 @@
 //! Entry points for fuzzing: SASL messages and certificates of a peer that has no credentials.
 
 use super::certificate_checks::Trust;
-use super::certificates::default_provider;
 use super::client_login::ClientExchange;
 use super::gssapi::{GssContext, GssError, GssapiServer};
 use super::kerberos_rules::KerberosRules;
@@ -12,6 +11,7 @@ use super::scram::ScramCredential;
 use super::secret::Secret;
 use super::server_login::{Credentials, Login, Nonce, Step, TokenCredential};
 use super::settings::ClientLogin;
+use super::tls_config::default_provider;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;

@@ -13,7 +13,7 @@
 //! | `oauth` | logins with access tokens of an identity provider |
 //! | `client_login` | the client's side of SASL |
 //! | `gssapi`, `kerberos_rules` | both sides of a login by Kerberos; the names of its clients |
-//! | `certificates` | makes the configurations of rustls |
+//! | `tls_config` | makes the configurations of rustls |
 //! | `key_store`, `certificate_checks` | reads key stores and trust stores; decides who is trusted |
 //! | `adapted_certificate` | lets webpki verify certificates that only Java would accept, such as X.509 version 1 |
 //! | `distinguished_name`, `principal_mapping` | the name of a client that has a certificate |
@@ -21,7 +21,7 @@
 //! | `certificate_authority` | makes certificates |
 //! | `scram`, `scram_message` | credentials of SCRAM, and the texts of its messages |
 //! | `delegation_token` | delegation tokens |
-//! | `acl`, `acls` | one ACL; all of them, with an index |
+//! | `acl_binding`, `acl_matching` | one ACL; all of them, with an index |
 //! | `authorizer` | decides what the client of a request may do |
 //! | `required_rights` | what each API asks for |
 //! | `quota` | quotas, and whom they are for |
@@ -30,13 +30,12 @@
 //! | `fuzz` | entry points for fuzzing |
 //! | `test_kerberos` | stands for the Kerberos library in tests |
 
-pub mod acl;
-pub mod acls;
+pub mod acl_binding;
+pub mod acl_matching;
 mod adapted_certificate;
 pub mod authorizer;
 pub mod certificate_authority;
 mod certificate_checks;
-pub mod certificates;
 pub mod client_login;
 mod coded;
 pub mod delegation_token;
@@ -64,11 +63,17 @@ pub mod settings;
 #[cfg(any(test, feature = "testing"))]
 pub mod test_kerberos;
 pub mod time_quota;
+pub mod tls_config;
 pub mod tls_errors;
 
-pub use acl::{Acl, AclFilter};
-pub use acls::Acls;
+pub use acl_binding::{Acl, AclFilter};
+pub use acl_matching::Acls;
 pub use authorizer::{Resource, Rights};
 pub use principal::{Identity, Principal};
 pub use protocol::{Mechanism, SecurityProtocol};
 pub use secret::Secret;
+
+// The names that they were released with.
+pub use acl_binding as acl;
+pub use acl_matching as acls;
+pub use tls_config as certificates;

@@ -2,7 +2,7 @@
 //!
 //! The programs that compare Coreline with Kafka read this file: each row stays on one line.
 
-use super::acl::{Operation as O, ResourceKind as R};
+use super::acl_binding::{Operation as O, ResourceKind as R};
 use Answer::{LeftOut, Partly, Refused};
 
 /// What a client gets that lacks a right.

@@ -1,6 +1,6 @@
 //! Builds the records of dead-letter topics (KIP-1191).
 
-use super::delivery::Batches;
+use super::batch_acquisition::Batches;
 use super::snapshot::{Cause, Unfinished};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, HEADER_LEN, Record, RecordHeader};

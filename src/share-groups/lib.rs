@@ -6,13 +6,13 @@
 //! | file | job |
 //! | --- | --- |
 //! | `partition` | the state machine of a share-partition: locks, acknowledgements and redelivery |
-//! | `delivery` | acquires the records of batches that were read |
+//! | `batch_acquisition` | acquires the records of batches that were read |
 //! | `kafka_state` | reads Kafka's stored state, for an import |
 //! | `session` | share sessions |
 //! | `dead_letter` | the records of dead-letter topics |
 
+pub mod batch_acquisition;
 pub mod dead_letter;
-pub mod delivery;
 pub mod driver;
 pub mod handlers;
 pub mod host;
@@ -24,3 +24,6 @@ pub mod session;
 mod tests;
 
 pub use coreline_coordinators::share_state::{lineage, progress, snapshot};
+
+// The names that they were released with.
+pub use batch_acquisition as delivery;

@@ -1,7 +1,7 @@
 //! Tests of the state machine with real batches, and a comparison with a model that keeps one entry for each offset.
 
+use super::batch_acquisition::{Batches, Delivery, Read};
 use super::dead_letter::{self, Origin, Target};
-use super::delivery::{Batches, Delivery, Read};
 use super::partition::{Allowance, SENT_WITHIN_MS, SharePartition};
 use super::session::{PARTITIONS_MAX, SessionKey, ShareSession};
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};

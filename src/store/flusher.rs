@@ -2,11 +2,11 @@
 //! them [written](crate::segments).
 
 use crate::common::Common;
-use crate::damage::Damage;
+use crate::corrupt_replicas::Damage;
 use crate::flush_queue::FlushScheduler;
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::{Lifecycle, RETRY_AFTER};
-use crate::partition::turns::Turns;
+use crate::partition::truncation_lock::Turns;
 use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
 use crate::segment_locks::SegmentLocks;

@@ -12,7 +12,7 @@ use crate::journal::Journal;
 use crate::lifecycle::{Lifecycle, StoreState};
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
-use crate::partition::turns::Turns;
+use crate::partition::truncation_lock::Turns;
 use crate::recovery::Loader;
 use crate::recovery::clean_shutdown::{CleanMark, write_clean};
 use crate::recovery::journal_contents::JournalContents;

@@ -14,7 +14,7 @@ use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition::tail::RemovedRuns;
-use crate::partition::turns::Turns;
+use crate::partition::truncation_lock::Turns;
 use crate::partition::{Partition, Phase};
 use crate::reads::read::with_ends;
 use crate::recovery::Loader;
@@ -98,7 +98,7 @@ impl<R: Runtime> Truncation<R> {
 
     /// See [`Self::truncate`]. Returns false if the log would end before its start: it stays as it is. It also stays if
     /// `may_cut` fails, which is called when everything else is done: a log that leads by then has shown its end. The
-    /// caller has the [turn](crate::partition::turns::Turn).
+    /// caller has the [turn](crate::partition::truncation_lock::Turn).
     pub(crate) async fn cut_segments(
         self: &Rc<Self>,
         partition: &Rc<Partition>,

@@ -79,7 +79,7 @@ const BROKER_EDGES: Edges = &[
     ("diagnostics", &[]),
     ("fatal", &[]),
     ("lease", &[]),
-    ("line_limit", &[]),
+    ("logging_rate_limit", &[]),
     ("objective", &[]),
     ("disks", &["fatal"]),
     (
@@ -100,7 +100,7 @@ const BROKER_EDGES: Edges = &[
         ],
     ),
     ("advertised_brokers", &["cores/core_brokers", "shard"]),
-    ("security", &["line_limit"]),
+    ("security", &["logging_rate_limit"]),
     ("peers", &["security"]),
     ("controller", &["cores/messages", "disks/create", "disks/stores", "fatal", "peers", "security"]),
     (
@@ -118,12 +118,19 @@ const BROKER_EDGES: Edges = &[
     ("cores", &["controller/handle", "controller/settings", "disks", "fatal", "lease", "metrics", "shard"]),
     (
         "net",
-        &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "objective", "security"],
+        &[
+            "cores/connection_hand_over",
+            "cores/connection_steering",
+            "logging_rate_limit",
+            "metrics",
+            "objective",
+            "security",
+        ],
     ),
     ("replication", &["controller/settings", "disks", "lease", "peers", "shard"]),
-    ("telemetry", &["cores/messages", "line_limit", "net", "security", "shard"]),
+    ("telemetry", &["cores/messages", "logging_rate_limit", "net", "security", "shard"]),
     ("self_test", &["disks", "metrics", "shard"]),
-    ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
+    ("coordinator", &["controller/settings", "cores", "logging_rate_limit", "net/timeline", "shard"]),
     (
         "features",
         &[
@@ -205,7 +212,7 @@ const STORE_LAYERS: &[&str] = &[
     "lifecycle",
     "common",
     "disk_reserve",
-    "damage",
+    "corrupt_replicas",
     "failing_partitions",
     "cleaner_queue",
     "cache",

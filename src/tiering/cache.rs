@@ -5,7 +5,7 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
-use crate::metered::admit;
+use crate::request_timeouts_and_quotas::admit;
 use crate::shard::RETRY_AFTER;
 use bytes::Bytes;
 use coreline_io::sync::Notify;

@@ -5,7 +5,7 @@
 
 use crate::TierError;
 use crate::bucket::Bucket;
-use crate::logs::Fate;
+use crate::host::Fate;
 use crate::manifest::{Manifest, Name, Walk};
 use crate::rewind::SAVED;
 use crate::shard::{Led, Orphans, Sweep, Tiers, report};

@@ -21,9 +21,9 @@
 //! | --- | --- |
 //! | `manifest`, `object`, `encoding` | the formats, and the decisions that need no I/O |
 //! | `bucket` | the layout of keys; reads and writes of those formats |
-//! | `metered` | timeouts and counters of requests; quotas |
-//! | `owner`, `proof` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
-//! | `shard`, `logs` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
+//! | `request_timeouts_and_quotas` | timeouts and counters of requests; quotas |
+//! | `owner`, `ownership_check` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
+//! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `view`, `rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
 //! | `writer` | fencing, uploads and retention |
 //! | `cache`, `reader` | downloads in bounded memory; reads and searches |
@@ -38,15 +38,15 @@ mod cache;
 mod cleanup;
 mod encoding;
 mod fuzz;
-mod logs;
+mod host;
 mod manifest;
-mod metered;
 mod missing;
 mod object;
 mod owner;
-mod proof;
+mod ownership_check;
 mod reader;
 mod rebuild;
+mod request_timeouts_and_quotas;
 mod rewind;
 mod set_aside;
 mod shard;
@@ -59,11 +59,11 @@ mod tests;
 
 pub use bucket::Bucket;
 pub use fuzz::{fuzz, fuzz_seeds};
-pub use logs::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
+pub use host::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
 pub use manifest::Manifest;
-pub use metered::Requests;
 pub use object::Batches;
 pub use owner::{Incarnation, Owner};
+pub use request_timeouts_and_quotas::Requests;
 pub use set_aside::SetAside;
 pub use shard::{Options, Stats, Tiers};
 pub use verify::{Verified, verify};

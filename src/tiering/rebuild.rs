@@ -13,7 +13,7 @@ use crate::TierError;
 use crate::encoding::Malformed;
 use crate::manifest::{Entry, Name, subfolder_of};
 use crate::object::{ObjectBuilder, select, split_object};
-use crate::proof::Standing;
+use crate::ownership_check::Standing;
 use crate::shard::{Led, Tiers};
 use crate::view::View;
 use bytes::Bytes;

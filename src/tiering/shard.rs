@@ -3,12 +3,12 @@
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
 use crate::cache::Cache;
-use crate::logs::{LocalLogs, Term};
+use crate::host::{LocalLogs, Term};
 use crate::manifest::{Manifest, Name};
-use crate::metered::{Metered, Requests, admit};
-use crate::proof::Proof;
+use crate::ownership_check::Proof;
 use crate::reader::Readers;
 use crate::rebuild::Summary;
+use crate::request_timeouts_and_quotas::{Metered, Requests, admit};
 use bytes::Bytes;
 use coreline_config::tiering::{OBJECT_BYTES, UPLOADS_MAX};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};

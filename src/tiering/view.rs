@@ -9,10 +9,10 @@
 //! | has other records than the log | sets those aside |
 
 use crate::TierError;
-use crate::logs::Leadership;
+use crate::host::Leadership;
 use crate::manifest::Manifest;
 use crate::owner::restore_of;
-use crate::proof::Standing;
+use crate::ownership_check::Standing;
 use crate::shard::{Led, Tiers};
 use coreline_formats::ids::Offset;
 use coreline_formats::log::retention::LocalFacts;

@@ -7,12 +7,12 @@
 //! the partition alone unless it has at least an object's worth of work.
 
 use crate::TierError;
-use crate::logs::Leadership;
+use crate::host::Leadership;
 use crate::manifest::{Entry, Manifest, Name, Walk, bytes_of};
-use crate::metered::admit;
 use crate::object::{BLOCKS_MAX, ObjectBuilder};
 use crate::owner::restore_of;
-use crate::proof::Standing;
+use crate::ownership_check::Standing;
+use crate::request_timeouts_and_quotas::admit;
 use crate::shard::{Led, Orphans, Tiers};
 use crate::view::View;
 use coreline_formats::ids::{Offset, PartitionId};

@@ -11,7 +11,7 @@ use coreline_client::balance::{Balancer, move_in_words, progress_in_words};
 use coreline_client::in_words::counted;
 use coreline_formats::protocol::balance::{BrokerRow, DescribeBalanceResponse, Moves, Scope};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::time::{Duration, Instant};
 

@@ -18,7 +18,7 @@ use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest
 use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, RatesRow};
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, decompressed, instance_name, otlp};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::time::Duration;
 

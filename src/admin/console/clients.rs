@@ -9,7 +9,7 @@ use coreline_client::check_code;
 use coreline_client::each_node::{brokers, on_each};
 use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsRequest};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::html;
 use std::time::Duration;
 

@@ -92,7 +92,7 @@ mod tests {
     use coreline_cluster::controller::security::SecurityChange;
     use coreline_cluster::controller::{ClusterImage, MetadataRecord};
     use coreline_config::BrokerConfig;
-    use coreline_security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+    use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
     use coreline_security::protocol::ScramHash;
     use coreline_security::scram::ScramCredential;
     use coreline_security::{Acl, Principal, Secret};

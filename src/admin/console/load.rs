@@ -14,7 +14,7 @@ use crate::request::{Asked, Params};
 use coreline_client::each_node::brokers;
 use coreline_client::traffic::{Label, Order, Row, Traffic, View};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::time::Duration;
 

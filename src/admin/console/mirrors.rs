@@ -9,7 +9,7 @@ use coreline_client::mirrors::{describe, remark, seconds};
 use coreline_connection::Client;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use coreline_client::each_node::brokers;
 use coreline_client::{Trouble, check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use maud::{Markup, html};

@@ -13,7 +13,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::client_frame::decode_answer;
 use coreline_rest::{ApiError, code, quoted};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest, RequestHeader};
 use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use std::cell::RefCell;

@@ -11,7 +11,7 @@ use coreline_cluster::controller::TopicImage;
 use coreline_connection::OffsetSpec;
 use coreline_rest::page::{Layout, Size};
 use coreline_rest::{ApiError, Format, code, event_id, quoted};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_connection::OffsetSpec;
 use coreline_rest::ApiError;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -11,12 +11,14 @@ use coreline_client::{now_ms, topic_name};
 use coreline_cluster::controller::ClusterImage;
 use coreline_connection::{PRODUCE_VERSION, produce_request, produced};
 use coreline_formats::error_code::ErrorCode;
-use coreline_rest::delivery::{Delivery, Outcome, bookkeeping_bytes, has_schemas, highest_partition, status_of};
+use coreline_rest::produce_batching_and_retries::{
+    Delivery, Outcome, bookkeeping_bytes, has_schemas, highest_partition, status_of,
+};
 use coreline_rest::splitter::Splitter;
 use coreline_rest::v3::{DataReport, Reports};
 use coreline_rest::{ApiError, Entry, Format, code, quoted, v2, v3};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

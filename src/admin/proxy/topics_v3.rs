@@ -9,7 +9,7 @@ use coreline_client::{str_bytes, topic_name};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_rest::{ApiError, code, quoted};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use hyper::header::{HeaderValue, LOCATION};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{

@@ -7,23 +7,22 @@
 //! | `reader` | fetches the topic from its leader |
 //! | `progress` | how far the topic is read |
 //! | `change` | the steps by which a node changes schemas, safely beside others |
-//! | `brokers` | makes the topic, and takes those steps |
-//! | `memory` | the memory for schemas that requests parse |
+//! | `schemas_topic` | makes the topic, and takes those steps |
+//! | `parse_memory_limit` | the memory for schemas that requests parse |
 //! | `old_clients` | removes fields from responses for clients that would fail on them |
 
-mod brokers;
 mod change;
-mod memory;
 mod old_clients;
+mod parse_memory_limit;
 mod progress;
 mod reader;
 mod replica;
+mod schemas_topic;
 
 use super::User;
 use super::answer::{Answer, Refusal};
 use super::request::{Asked, Head};
 use super::server::Site;
-use brokers::Brokers;
 use coreline_client::ClusterAccess;
 use coreline_config::PAGE_RECORD_BYTES;
 use coreline_formats::log::schema_ids::KnownSchemas;
@@ -33,11 +32,12 @@ use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::wire::{self, Identifier};
 use coreline_registry::{Decision, Registry, RestError, SchemaId, SchemaKey};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, StatusCode};
-use memory::ParsingMemory;
+use parse_memory_limit::ParsingMemory;
 use replica::Replica;
+use schemas_topic::Brokers;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -356,7 +356,7 @@ impl Site for RegistrySite {
 
 #[cfg(test)]
 mod tests {
-    use super::memory::SMALL_BODY_BYTES_MAX;
+    use super::parse_memory_limit::SMALL_BODY_BYTES_MAX;
     use super::progress::{Position, Writers};
     use super::*;
     use bytes::Bytes;

@@ -3,10 +3,10 @@
 //!
 //! The code of the broker's log decodes the records: it bears whatever a producer has sent, and this is the broker's process.
 
-use super::brokers::{end_of_topic, find_topic, look_up};
 use super::change::{Epoch, is_change};
 use super::progress::{Position, Progress, Writers};
 use super::reader::Reader;
+use super::schemas_topic::{end_of_topic, find_topic, look_up};
 use coreline_client::leaders::Leaders;
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};

@@ -3,7 +3,7 @@
 
 use super::planner::settings;
 use crate::host::BalancerHost;
-use crate::pace::{Counts, PERIOD, Pace, RATE_MAX};
+use crate::move_rate_controller::{Counts, PERIOD, Pace, RATE_MAX};
 use crate::runner;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;

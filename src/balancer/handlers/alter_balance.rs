@@ -8,7 +8,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{Action, AlterBalanceRequest, AlterBalanceResponse};
 use coreline_io::Clock;
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 
 /// How long the change may take. The request does not say how long the client waits.
 const TIMEOUT_MS: i32 = 30_000;

@@ -5,7 +5,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::pace_moves::{PaceMovesRequest, PaceMovesResponse};
 use coreline_io::Clock;
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 
 /// Handles the request.
 pub fn handle<H: BalancerHost>(

@@ -5,7 +5,7 @@ use crate::host::BalancerHost;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse, WINDOW_MAX_MS};
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::time::Duration;
 
 /// Handles the request.

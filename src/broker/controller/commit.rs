@@ -7,7 +7,7 @@ use super::first_users::FirstUsers;
 use super::log_comparison::LogComparison;
 use super::lost_records::LostRecords;
 use super::node::Node;
-use super::publisher::Publisher;
+use super::published_images::Publisher;
 use super::quorum::Quorum;
 use super::replica::Fate;
 use super::snapshots::Snapshots;

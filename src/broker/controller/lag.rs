@@ -2,7 +2,7 @@
 
 use super::error::with_advice;
 use super::node::Node;
-use super::publisher::Publisher;
+use super::published_images::Publisher;
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::metadata_lag::MetadataLag;
 use coreline_io::Runtime;

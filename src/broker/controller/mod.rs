@@ -16,7 +16,7 @@
 //! | `meta_properties`, `data_directory` | `DataDirectory` | the ids of the metadata directory |
 //! | `node` | `Node` | what all parts know of this node |
 //! | `command_queue` | `CommandQueue` | commands that wait to be committed here |
-//! | `handle`, `publisher` | `Publisher` | brings new images to all shards |
+//! | `handle`, `published_images` | `Publisher` | brings new images to all shards |
 //! | `node_connections`, `contacts` | `Contacts` | where the other controllers are; sends to them; notices that the leader has ended |
 //! | `lag` | `Lag` | how far this node is behind |
 //! | `snapshots` | `Snapshots` | when a snapshot takes the place of the log |
@@ -28,11 +28,10 @@
 //! | `submit` | `Submitter` | brings commands to the node that leads, and finds out what became of them |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
-//! | `open`, `new_cluster`, `answer`, `publish`, `status` | [`Controller`] | startup, requests of other nodes, metrics |
+//! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status` | [`Controller`] | startup, requests of other nodes, metrics |
 //!
 //! `apply_image` and `settings` say what an image means for the logs of a shard.
 
-mod answer;
 mod apply_image;
 mod brokers;
 mod change_log;
@@ -44,6 +43,7 @@ mod error;
 mod first_users;
 mod handle;
 mod helper_threads;
+mod image_publishing_task;
 mod lag;
 mod log;
 mod log_comparison;
@@ -56,8 +56,8 @@ mod node_connections;
 mod observe;
 mod open;
 mod outbox;
-mod publish;
-mod publisher;
+mod peer_requests;
+mod published_images;
 mod quorum;
 mod registration;
 mod replica;
@@ -92,7 +92,7 @@ use log::Opened;
 use log_comparison::LogComparison;
 use node::Node;
 use observe::MetadataFetcher;
-use publisher::Publisher;
+use published_images::Publisher;
 use quorum::Quorum;
 use registration::OwnBroker;
 use snapshots::Snapshots;

@@ -13,7 +13,7 @@ use super::log_comparison::LogComparison;
 use super::new_cluster::become_new_voter;
 use super::node::Node;
 use super::observe::MetadataFetcher;
-use super::publisher::Publisher;
+use super::published_images::Publisher;
 use super::quorum::Quorum;
 use super::registration::OwnBroker;
 use super::replica::Replica;

@@ -1,11 +1,11 @@
 //! This node as a broker: it registers at its start, and tells the active controller that it is alive.
 
 mod controlled_shutdown;
-mod disk_watch;
+mod disk_full_detection;
 
 use super::error::with_advice;
 use super::node::Node;
-use super::publisher::Publisher;
+use super::published_images::Publisher;
 use super::settings::topic_config;
 use super::snapshots::Snapshots;
 use super::submit::Submitter;

@@ -56,7 +56,7 @@ fn of_quota(alteration: &QuotaAlteration) -> Words {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind};
+    use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
     use coreline_security::protocol::ScramHash;
     use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
     use coreline_security::scram::ScramCredential;

@@ -6,7 +6,7 @@ use super::brokers::Brokers;
 use super::command_queue::{CommandQueue, Done, NotDone, is_in_doubt};
 use super::contacts::{Contacts, Leader};
 use super::node::Node;
-use super::publisher::Publisher;
+use super::published_images::Publisher;
 use super::quorum::Quorum;
 use super::unanswered_commands::Verdict;
 use crate::peers::PeerError;

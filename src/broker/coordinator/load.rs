@@ -15,8 +15,8 @@
 
 use super::Coordinators;
 use super::backlog::Input;
-use super::hosted::Hosted;
 use super::kind::{Kind, Replayed};
+use super::partition_coordinator::Hosted;
 use bytes::{Bytes, BytesMut};
 use coreline_coordinators::coordinator::Effects;
 use coreline_formats::ids::Offset;

@@ -11,8 +11,8 @@
 
 use super::Coordinators;
 use super::backlog::{Input, Visit};
-use super::hosted::{Hosted, LongStep, Stepped};
 use super::kind::Kind;
+use super::partition_coordinator::{Hosted, LongStep, Stepped};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use coreline_io::sync::oneshot;

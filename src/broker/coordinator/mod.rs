@@ -32,7 +32,7 @@
 //! | --- | --- |
 //! | `kind` | what the driver must know about groups and transactions |
 //! | `partition_of_id`, `internal_topic` | which partition holds an id; the internal topic |
-//! | `hosted` | the coordinator of one partition: state machine, waiting requests, batches; no I/O |
+//! | `partition_coordinator` | the coordinator of one partition: state machine, waiting requests, batches; no I/O |
 //! | `load` | loads a state machine from the log, once all in-sync replicas have what is in there |
 //! | `long_steps`, `backlog` | steps that run on a helper thread, and what waits for them |
 //! | `calls`, `reply_target` | how requests reach a coordinator and replies come back |
@@ -41,11 +41,11 @@
 mod backlog;
 mod calls;
 pub mod groups;
-mod hosted;
 pub mod internal_topic;
 pub(crate) mod kind;
 mod load;
 mod long_steps;
+mod partition_coordinator;
 pub mod partition_of_id;
 mod reply_target;
 pub mod transactions;
@@ -66,8 +66,8 @@ use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardId;
 use coreline_store::{Acks, Append, AppendError, AppendOrigin, CommitTimes, TxnAppend};
 use futures_util::future::{Either, select};
-use hosted::{Hosted, Output, Refused, StepResult, Stepped};
 use kind::Kind;
+use partition_coordinator::{Hosted, Output, Refused, StepResult, Stepped};
 use reply_target::{AppendOnReply, ReplyTarget};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

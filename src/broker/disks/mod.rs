@@ -6,12 +6,12 @@
 //! | file | job |
 //! | --- | --- |
 //! | `log_dir` | the state of one disk, which all shards share |
-//! | `placements` | the durable record of each replica's disk |
+//! | `placement_records` | the durable record of each replica's disk |
 //! | `node_disks` | all disks of the node, and the moves that are requested |
 //! | `create`, `probe`, `locate` | startup: creates and recognizes the directories, and finds the replicas in them |
 //! | `stores` | the stores of one shard: hands out the log of each partition, and calls all stores |
 //! | `shard_disks` | the routes of a shard with several disks, and the alarms that end waits for a disk that has failed or hangs |
-//! | `placing` | gives new replicas a disk |
+//! | `replica_disk_assignment` | gives new replicas a disk |
 //! | `watch`, `space` | notices failed, hung, slow and full disks |
 //! | `moves`, `copy`, `move_progress` | moves replicas between disks, and reports whether that advances |
 
@@ -22,9 +22,9 @@ mod log_dir;
 mod move_progress;
 mod moves;
 mod node_disks;
-mod placements;
-mod placing;
+mod placement_records;
 mod probe;
+mod replica_disk_assignment;
 mod shard_disks;
 pub(crate) mod space;
 mod stores;

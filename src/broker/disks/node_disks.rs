@@ -1,7 +1,7 @@
 //! All disks of a node, as its shards share them.
 
 use super::log_dir::{LogDir, Trouble};
-use super::placements::Placements;
+use super::placement_records::Placements;
 use crate::fatal::{ExitReason, FatalHandler};
 use coreline_cluster::disks::choice::{Candidate, choose};
 use coreline_cluster::disks::placement_file::Placement;

@@ -4,7 +4,7 @@
 use super::create::create_durably;
 use super::log_dir::{LogDir, Trouble, absolute};
 use super::node_disks::Disks;
-use super::placements::Placements;
+use super::placement_records::Placements;
 use super::space::disk_space;
 use crate::fatal::{ExitReason, FatalHandler};
 use coreline_cluster::controller::format::METADATA_DIRECTORY;

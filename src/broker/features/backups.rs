@@ -1,7 +1,7 @@
 //! Runs backups on a shard: connects [`coreline_backup`] to the shard's logs and coordinators, and to the other brokers.
 
+use super::feature_trait::{self, Feature, Waits};
 use super::host::ShardHost;
-use super::plug::{self, Feature, Waits};
 use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::FeatureMessage;
 use crate::handlers::support::request_codec::Response;
@@ -26,7 +26,7 @@ use coreline_io::{Runtime, TaskGroup, within};
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::Family;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use coreline_tiering::Tiers;
@@ -85,7 +85,7 @@ impl<R: Runtime> Feature<R> for Backups<R> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        plug::Call { codec, context, .. }: plug::Call<'a, R>,
+        feature_trait::Call { codec, context, .. }: feature_trait::Call<'a, R>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let BackupCallRequest { payload } = codec.decode().await?;

@@ -1,7 +1,7 @@
 //! Plugs in the [balancer](coreline_balancer).
 
+use super::feature_trait::{Call, Feature, Waits};
 use super::host::ShardHost;
-use super::plug::{Call, Feature, Waits};
 use crate::controller::settings::dynamic_values;
 use crate::cores::messages::FeatureMessage;
 use crate::disks::space::{DiskSpace, disk_space};
@@ -10,10 +10,10 @@ use crate::handlers::support::request_codec::Response;
 use crate::metrics::{core_load, signed};
 use crate::net::Close;
 use crate::net::request_memory::RequestMemory;
+use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_balancer::driver::{Balancer, BalancerCall};
 use coreline_balancer::handlers::{alter_balance, describe_balance, pace_moves, replica_loads};
 use coreline_balancer::host::BalancerHost;
-use coreline_balancer::move_pace::MovePace;
 use coreline_balancer::rates::{ReplicaSample, TopicSample};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;

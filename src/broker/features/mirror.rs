@@ -1,7 +1,7 @@
 //! Plugs in [mirrors](coreline_mirror).
 
+use super::feature_trait::{Call, Feature, Waits};
 use super::host::ShardHost;
-use super::plug::{Call, Feature, Waits};
 use crate::coordinator::groups::offsets_topic::OFFSETS;
 use crate::cores::messages::FeatureMessage;
 use crate::handlers::support::request_codec::Response;

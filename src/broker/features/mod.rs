@@ -6,14 +6,14 @@
 
 mod backups;
 mod balancer;
+mod feature_trait;
 mod host;
 mod mirror;
-mod plug;
 mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
 
-pub(crate) use plug::{Call, Waits};
+pub(crate) use feature_trait::{Call, Waits};
 
 use crate::Shard;
 use crate::coordinator::groups::Groups;
@@ -21,8 +21,8 @@ use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::FeatureMessage;
 use coreline_formats::protocol::ApiKey;
 use coreline_io::Runtime;
+use feature_trait::Feature;
 use host::ShardHost;
-use plug::Feature;
 use std::rc::Rc;
 
 /// The features of one shard. Lives as long as the shard.

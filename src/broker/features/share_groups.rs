@@ -1,7 +1,7 @@
 //! Plugs in [share groups](coreline_share_groups).
 
+use super::feature_trait::{Call, Feature, Waits};
 use super::host::ShardHost;
-use super::plug::{Call, Feature, Waits};
 use crate::Shard;
 use crate::cores::messages::FeatureMessage;
 use crate::cores::messages::{AppendRequest, OffsetLookup, PartitionReply, PartitionRequest};

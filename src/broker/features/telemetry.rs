@@ -1,7 +1,7 @@
 //! Plugs in the collector of [client metrics](crate::telemetry).
 
+use super::feature_trait::{Call, Feature, Waits};
 use super::host::ShardHost;
-use super::plug::{Call, Feature, Waits};
 use crate::cores::messages::{FeatureMessage, TelemetryCall};
 use crate::handlers::support::request_codec::Response;
 use crate::metrics::{ShardReport, Steps};

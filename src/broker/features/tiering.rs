@@ -1,7 +1,7 @@
 //! Runs tiered storage on a shard: connects [`coreline_tiering`] to the shard's logs and to the cluster metadata.
 
+use super::feature_trait::Feature;
 use super::host::ShardHost;
-use super::plug::Feature;
 use crate::shard::Shard;
 use coreline_backup::Archive;
 use coreline_cluster::controller::object_store::may_have_objects;

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn: adds partitions to one transaction of a client, or to several for another broker, which may also only
 //! verify them (KIP-890).
 
-use super::support::in_rounds::in_rounds;
+use super::support::coordinator_call_batching::in_rounds;
 use super::support::response_of::response_of;
 use super::support::transaction_client::{check, fenced_since, not_empty, partitions_of};
 use crate::Shard;
@@ -16,7 +16,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,

@@ -7,7 +7,7 @@ use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::new_voter::NewVoter;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::AddRaftVoterResponse;
 
 pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, voter: NewVoter) -> AddRaftVoterResponse {

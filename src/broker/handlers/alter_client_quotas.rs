@@ -8,7 +8,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData as AskedPart, EntryData as Asked};
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};

@@ -8,7 +8,7 @@ use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::{ITERATIONS, ScramCredential};
 use coreline_security::{Resource, Secret};

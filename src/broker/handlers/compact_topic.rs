@@ -9,7 +9,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_store::{CompactionState, ReadError};
 
 pub(super) async fn handle<R: Runtime>(

@@ -8,7 +8,7 @@ use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::rc::Rc;

@@ -7,7 +7,7 @@ use coreline_cluster::controller::meta_properties::new_id;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
 use coreline_security::{Principal, Resource, Secret};
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;

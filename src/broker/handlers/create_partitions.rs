@@ -1,6 +1,6 @@
 //! CreatePartitions: adds partitions to topics.
 
-use super::support::change_quota;
+use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::MorePartitions;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
@@ -8,7 +8,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
@@ -36,8 +36,8 @@ pub(super) async fn handle<R: Runtime>(
         let there = image.topic(&topic.name).map(|there| there.partitions.len());
         there.map_or(0, |there| usize::try_from(topic.count).unwrap_or(0).saturating_sub(there))
     };
-    let (topics, excess) = change_quota::divide(node, topics, |topic| &topic.name, added);
-    results.extend(excess.into_iter().map(|topic| (topic.name, Err(change_quota::refusal()))));
+    let (topics, excess) = controller_mutation_quota::divide(node, topics, |topic| &topic.name, added);
+    results.extend(excess.into_iter().map(|topic| (topic.name, Err(controller_mutation_quota::refusal()))));
     create(node, topics, &request, &mut results).await;
 
     let mut responses = Vec::new();

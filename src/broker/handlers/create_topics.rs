@@ -1,6 +1,6 @@
 //! CreateTopics: the controller checks and creates each topic independently.
 
-use super::support::change_quota;
+use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
 use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
@@ -11,7 +11,7 @@ use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
@@ -37,8 +37,8 @@ pub(super) async fn handle<R: Runtime>(
         }
     }
     let added = |topic: &NewTopic| if is_refused_by_name(&image, &topic.name) { 0 } else { partitions_of(node, topic) };
-    let (topics, excess) = change_quota::divide(node, topics, |topic| &topic.name, added);
-    results.extend(excess.iter().map(|topic| refused(&topic.name, &change_quota::refusal())));
+    let (topics, excess) = controller_mutation_quota::divide(node, topics, |topic| &topic.name, added);
+    results.extend(excess.iter().map(|topic| refused(&topic.name, &controller_mutation_quota::refusal())));
     if topics.is_empty() {
         return CreateTopicsResponse::default().with_topics(results);
     }

@@ -1,14 +1,14 @@
 //! DeleteGroups: deletes empty groups with their offsets. All coordinators are asked at the same time.
 
+use super::support::coordinator_call_batching::in_rounds;
 use super::support::group_client::client;
-use super::support::in_rounds::in_rounds;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::rc::Rc;

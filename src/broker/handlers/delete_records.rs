@@ -12,7 +12,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_io::{Monotonic, Runtime};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_store::ReadError;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};

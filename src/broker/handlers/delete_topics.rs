@@ -1,6 +1,6 @@
 //! DeleteTopics: deletes topics by name or, from version 6 on, by id.
 
-use super::support::change_quota;
+use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{TopicRef, find_topic};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage, TopicOutcome};
@@ -9,7 +9,7 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -106,7 +106,7 @@ fn check<R: Runtime>(
     }
     let partitions = found.map_or(0, |found| found.partitions.len());
     if !node.usage.may_change(partitions, node.runtime.now()) {
-        return Err(failed(topic, change_quota::refusal()));
+        return Err(failed(topic, controller_mutation_quota::refusal()));
     }
     Ok(())
 }

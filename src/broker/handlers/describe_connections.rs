@@ -9,7 +9,7 @@ use coreline_formats::protocol::describe_connections::{
 };
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 
 pub(super) async fn handle<R: Runtime>(

@@ -5,7 +5,7 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::delegation_token::DelegationToken;
 use coreline_security::{Principal, Resource, Secret};
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coreline_formats::protocol::describe_diagnostics::{DescribeDiagnosticsRequest, DescribeDiagnosticsResponse};
 use coreline_io::{Runtime, within};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::time::Duration;
 

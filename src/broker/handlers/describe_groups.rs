@@ -1,8 +1,8 @@
 //! DescribeGroups: classic groups with their members. All coordinators are asked at the same time.
 
 use super::metadata::NO_OPERATIONS;
+use super::support::coordinator_call_batching::in_rounds;
 use super::support::group_client::client;
-use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
@@ -11,7 +11,7 @@ use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use std::rc::Rc;

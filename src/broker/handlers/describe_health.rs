@@ -6,7 +6,7 @@ use crate::net::RequestContext;
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use futures_util::future::join;
 
 pub(super) async fn handle<R: Runtime>(

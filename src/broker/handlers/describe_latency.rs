@@ -10,7 +10,7 @@ use coreline_formats::protocol::describe_latency::{
 use coreline_io::{Monotonic, Runtime};
 use coreline_monitoring::latency::{Part, Row, Slow, Snapshot, Span, Stage};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::cmp::Reverse;
 

@@ -8,7 +8,7 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse, TopicRow};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use coreline_store::TopicIntake;
 use std::collections::BTreeMap;

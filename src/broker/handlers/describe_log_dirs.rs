@@ -14,7 +14,7 @@ use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::newest_versions::encode_log_dirs;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,

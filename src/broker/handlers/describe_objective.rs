@@ -5,7 +5,7 @@ use crate::net::RequestContext;
 use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 
 pub(super) fn handle<R: Runtime>(
     shard: &Shard<R>,

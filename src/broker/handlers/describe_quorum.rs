@@ -9,7 +9,7 @@ use coreline_cluster::controller::voters::{Voter, first_voter_id};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};

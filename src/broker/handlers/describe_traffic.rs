@@ -11,7 +11,7 @@ use coreline_formats::protocol::describe_traffic::{
 use coreline_io::Runtime;
 use coreline_monitoring::traffic::{ClientKey, Rates, Summary};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::collections::BTreeMap;
 

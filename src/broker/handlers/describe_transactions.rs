@@ -1,7 +1,7 @@
 //! DescribeTransactions: the state of transactional ids (KIP-664). All coordinators are asked at the same time. Topics
 //! that the client may not describe are left out.
 
-use super::support::in_rounds::in_rounds;
+use super::support::coordinator_call_batching::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use super::support::transaction_client::{by_topic, check};
@@ -13,7 +13,7 @@ use coreline_coordinators::transactions::queries::Described;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName};

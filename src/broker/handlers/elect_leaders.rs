@@ -9,7 +9,7 @@ use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};

@@ -27,7 +27,7 @@ use coreline_formats::protocol::{ApiKey, ResponseFrame};
 use coreline_io::Runtime;
 use coreline_io::sync::{Permit, Semaphore};
 use coreline_monitoring::latency::{Stage, Timeline};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::{CALL_CREDITS, LONG_CALLS_MAX};

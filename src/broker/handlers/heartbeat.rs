@@ -7,7 +7,7 @@ use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use std::rc::Rc;
 

@@ -14,7 +14,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_security::acl::{Operation, ResourceKind};
+use coreline_security::acl_binding::{Operation, ResourceKind};
 use coreline_security::{Resource, Rights};
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};

@@ -6,7 +6,7 @@ use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use std::rc::Rc;

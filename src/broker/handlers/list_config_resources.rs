@@ -7,7 +7,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, LastArray};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use std::rc::Rc;
 

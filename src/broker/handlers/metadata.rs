@@ -14,7 +14,7 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{ResponseFrame, topic_name};
 use coreline_io::{Runtime, Tasks};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{

@@ -120,7 +120,7 @@ use coreline_formats::protocol::{Request, ResponseFrame, new_voter, newest_versi
 use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use fetch::FetchHandler;
 use init_producer_id::ProducerIds;

@@ -8,7 +8,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// The core in requests that move nothing.

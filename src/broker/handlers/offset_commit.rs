@@ -17,7 +17,7 @@ use coreline_formats::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
 use coreline_io::Runtime;
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};

@@ -15,7 +15,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
 use coreline_io::{Runtime, Tasks};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

@@ -6,8 +6,8 @@
 
 use super::support::batch_memory::separate_batches;
 use super::support::current_leaders::tell_producer;
+use super::support::out_of_order_sequence::GapCheck;
 use super::support::producer_weight::Weight;
-use super::support::sequence_gaps::GapCheck;
 use crate::Shard;
 use crate::controller::settings::topic_config;
 use crate::coordinator::transactions::Transactions;
@@ -31,7 +31,7 @@ use coreline_formats::protocol::produce::{self, PartitionOutcome, ProduceRequest
 use coreline_formats::protocol::{self, ApiKey, ResponseFrame};
 use coreline_io::{Monotonic, Runtime};
 use coreline_monitoring::latency::{Flush, Stage, Timeline};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::time_quota::TimeQuota;
 use coreline_security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};

@@ -6,7 +6,7 @@ use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use coreline_formats::protocol::replica_fetch::{ReplicaFetchRequest, STREAMING, 
 use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::rc::Rc;
 

@@ -8,7 +8,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::self_test::{DURATION_MAX_MS, SelfTestRequest, SelfTestResponse, Step};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! ShareGroupDescribe: share groups with their members. All coordinators are asked at the same time. A group whose
 //! members have a topic that the client may not describe is not shown.
 
+use super::support::coordinator_call_batching::in_rounds;
 use super::support::group_client::{check, client};
-use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::{Groups, HIDDEN_TOPICS, require_feature};
@@ -12,7 +12,7 @@ use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};

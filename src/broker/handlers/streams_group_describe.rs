@@ -1,8 +1,8 @@
 //! StreamsGroupDescribe: Streams groups with their topologies and members. All coordinators are asked at the same time. A
 //! group whose topology has a topic that the client may not describe is not shown.
 
+use super::support::coordinator_call_batching::in_rounds;
 use super::support::group_client::{check, client};
-use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::{Groups, require_feature};
@@ -15,7 +15,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::streams_group::{self, DescribeResponse, DescribedGroup};
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use std::rc::Rc;
 

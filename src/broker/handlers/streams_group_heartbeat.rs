@@ -20,7 +20,7 @@ use coreline_formats::protocol::streams_group::{self, HeartbeatRequest, Heartbea
 use coreline_formats::protocol::{ResponseFrame, topic_name};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use std::collections::BTreeSet;

@@ -18,7 +18,7 @@ use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::newest_versions::{TXN_OFFSETS_BY_TOPIC_ID, encode_txn_offset_commit};
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_store::{TxnProducer, TxnState, VerificationGuard};
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_response::{

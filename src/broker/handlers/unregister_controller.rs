@@ -6,7 +6,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::UnregisterBrokerResponse;
 
 /// How long the node may take to learn of a voter that has just been removed.

@@ -5,7 +5,7 @@ use coreline_cluster::controller::feature_updates::{FeatureUpdate, UpgradeType};
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};

@@ -10,7 +10,7 @@ use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_formats::protocol::txn_markers::Marker;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_store::TxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

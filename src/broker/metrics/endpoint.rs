@@ -2,12 +2,12 @@
 //! moment the node starts until it has stopped. HTTP is the job of `src/admin`, which sends [`Question`]s from its threads.
 
 use super::busy_cores::{self, SilentCore};
-use super::health;
-use super::history::History;
+use super::http_queries::{EndpointPage, Question};
+use super::isr_and_broker_history::History;
+use super::node_health_checks::{Problem, RESPONSE_MAX, problems_of_broker, problems_of_cores, problems_of_node};
 use super::node_report::{NodeReport, ProcessUsage};
 use super::page_source::PageSource;
-use super::problems::{Problem, RESPONSE_MAX, problems_of_broker, problems_of_cores, problems_of_node};
-use super::questions::{EndpointPage, Question};
+use super::rolling_restart_check;
 use super::shard_report::ShardReport;
 use super::steps::Steps;
 use super::topic_metrics::OtherTopics;
@@ -270,10 +270,11 @@ impl<R: Runtime> Endpoint<R> {
         if !for_restart {
             return Ok(());
         }
-        health::takes_part(&(serving.quorum)())?;
+        rolling_restart_check::takes_part(&(serving.quorum)())?;
         match &serving.broker {
             Some(ServingShard { shard, .. }) => {
-                health::is_replicated(&shard.runtime, &shard.image(), shard.node_id(), &self.history).await
+                rolling_restart_check::is_replicated(&shard.runtime, &shard.image(), shard.node_id(), &self.history)
+                    .await
             }
             None => Ok(()),
         }

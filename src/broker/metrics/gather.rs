@@ -1,7 +1,7 @@
 //! Gathers the report of one shard, in short steps.
 
-use super::client_metrics::CANDIDATES;
 use super::shard_report::{HandlerStats, ShardReport};
+use super::top_clients::CANDIDATES;
 use crate::Shard;
 use coreline_config::PollChoice;
 use coreline_formats::ids::TopicId;

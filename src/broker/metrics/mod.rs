@@ -12,18 +12,17 @@
 //! | `core_load`, `core_traffic` | a few counters of one core; its load by client, topic and disk |
 //! | `core_connections` | the open connections of one core |
 //! | `node_report`, `write_page` | the page: samples of all shards, and those of the node |
-//! | `request_times`, `client_metrics`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
+//! | `request_times`, `top_clients`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
 //! | `fair_share` | the part of the page about the disk's model and the latency objective |
 //! | `feature_report` | the parts of the page that features write |
-//! | `history` | what happened to partitions and brokers since the start |
-//! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
-//! | `problems` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
+//! | `isr_and_broker_history` | what happened to partitions and brokers since the start |
+//! | `endpoint`, `rolling_restart_check` | responses to scrapes and health checks; whether the node is ready |
+//! | `node_health_checks` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
 //! | `busy_cores` | whether a core that does not respond is only busy |
-//! | `questions` | what the HTTP side of the node asks the endpoint |
+//! | `http_queries` | what the HTTP side of the node asks the endpoint |
 //! | `page_source` | the page, for request handlers |
 
 pub mod busy_cores;
-mod client_metrics;
 mod core_connections;
 mod core_load;
 mod core_traffic;
@@ -32,21 +31,22 @@ mod fair_share;
 mod feature_report;
 mod gather;
 mod group_lag;
-mod health;
-mod history;
+mod http_queries;
+mod isr_and_broker_history;
 mod latencies;
 mod meters;
+mod node_health_checks;
 mod node_report;
 mod page_source;
 #[cfg(test)]
 mod page_tests;
-mod problems;
-mod questions;
 mod replica_lag;
 mod request_times;
+mod rolling_restart_check;
 mod shard_report;
 mod steps;
 mod stuck_jobs;
+mod top_clients;
 mod topic_metrics;
 mod write_page;
 
@@ -56,12 +56,12 @@ pub(crate) use core_load::signed;
 pub use core_traffic::{LISTED_CLIENTS_MAX, core_traffic};
 pub use feature_report::FeatureReport;
 pub use gather::gather;
+pub use http_queries::{EndpointPage, Question};
 pub use latencies::{Latencies, RequestInfo};
 pub use meters::{Meters, OpenConnections, RoutingCounts, TopicFetches};
+pub use node_health_checks::{Problem, has_full_disk, problems_of_broker};
 pub use node_report::ProcessUsage;
 pub use page_source::PageSource;
-pub use problems::{Problem, has_full_disk, problems_of_broker};
-pub use questions::{EndpointPage, Question};
 pub use shard_report::{CoreLoad, CoreTraffic, HandlerStats, ShardReport};
 pub use steps::Steps;
 pub use stuck_jobs::stuck_jobs;

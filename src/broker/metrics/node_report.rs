@@ -1,7 +1,7 @@
 //! What a page is made of: the reports of all shards, and what is known of the whole node.
 
-use super::history::IsrChanges;
-use super::problems::Problem;
+use super::isr_and_broker_history::IsrChanges;
+use super::node_health_checks::Problem;
 use super::shard_report::ShardReport;
 use crate::controller::QuorumStatus;
 use crate::disks::space::DiskSpace;

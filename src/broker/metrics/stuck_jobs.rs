@@ -1,6 +1,6 @@
 //! Collects the stuck jobs of all shards. They fail no health check: a restart seldom helps, and clients are still served.
 
-use super::problems::RESPONSE_MAX;
+use super::node_health_checks::RESPONSE_MAX;
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};
 use coreline_io::{Runtime, within};

@@ -1,15 +1,15 @@
 //! Writes a page: the samples of all shards, and the metrics of the whole node. This is done in short steps on the core
 //! of the endpoint: another thread would take a core from its shard for longer.
 
-use super::client_metrics::put_clients;
 use super::fair_share::put_fair_share;
 use super::feature_report::put_features;
 use super::group_lag::put_lags;
+use super::node_health_checks::Problem;
 use super::node_report::NodeReport;
-use super::problems::Problem;
 use super::replica_lag::put_replica_lags;
 use super::request_times::put_request_times;
 use super::shard_report::ShardReport;
+use super::top_clients::put_clients;
 use super::topic_metrics::{OtherTopics, put_topics};
 use crate::disks::{LogDir, Trouble};
 use coreline_monitoring::metrics::{Family, Page};

@@ -11,7 +11,7 @@
 //! A listener with SASL has a gate in front of the service: it answers the requests with which a client authenticates, and
 //! closes the connection at any other one before that.
 //!
-//! A handler may ask to be told when the client has gone (`presence.rs`). Only then is the socket read during a request.
+//! A handler may ask to be told when the client has gone (`disconnect_detection.rs`). Only then is the socket read during a request.
 //!
 //! While the memory for requests is used up, each connection handles one request at a time (`request_memory.rs`).
 //!
@@ -20,10 +20,10 @@
 //! `connections.max.idle.ms`, as in Kafka, and at once when the client is gone or the node stops. It moves to another
 //! shard only afterwards.
 
+use super::disconnect_detection::Presence;
 use super::frames::{Frame, FrameError, FrameReader, Peer};
 use super::max_connections::ConnectionSlot;
 use super::pipeline::{Pipeline, Sent};
-use super::presence::Presence;
 use super::request_memory::{RequestMemory, Reservation};
 use super::service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 use super::session::{RequestContext, Session};

@@ -7,7 +7,7 @@ use super::service::Service;
 use super::session::Session;
 use crate::cores::connection_hand_over::{ConnectionMover, MovingConnection};
 use crate::cores::connection_steering::Steering;
-use crate::line_limit::LineLimit;
+use crate::logging_rate_limit::LineLimit;
 use crate::metrics::{Meters, OpenConnections};
 use crate::security::tls::TlsSession;
 use crate::security::transport::Transport;

@@ -6,7 +6,7 @@
 //! | `connection` | reads requests, has them handled, sends responses in order |
 //! | `frames` | reads whole requests off a socket |
 //! | `pipeline` | sends responses that are ready later than the next request is read |
-//! | `presence` | tells a waiting request that its client has gone |
+//! | `disconnect_detection` | tells a waiting request that its client has gone |
 //! | `request_memory` | limits the memory of all requests of a shard |
 //! | `on_behalf` | requests of users who have no connection here |
 //! | `session` | what a connection remembers between requests |
@@ -16,12 +16,12 @@
 //! | `timeline` | the latency stages of the request that is being handled |
 
 pub mod connection;
+mod disconnect_detection;
 pub mod frames;
 pub mod listener;
 mod max_connections;
 pub mod on_behalf;
 pub mod pipeline;
-mod presence;
 pub mod recent_refusals;
 pub mod request_memory;
 mod service;
@@ -30,7 +30,7 @@ mod session;
 mod tests;
 pub mod timeline;
 
+pub use disconnect_detection::Presence;
 pub use max_connections::{ConnectionSlot, ConnectionSlots};
-pub use presence::Presence;
 pub use service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 pub use session::{ClientSoftware, RequestContext, Session};

@@ -1,6 +1,6 @@
 //! Requests of users who have no connection here: they use the HTTP side of this node, or of another one.
 
-use super::presence::Presence;
+use super::disconnect_detection::Presence;
 use super::request_memory::Reservation;
 use super::service::{Close, Handled, Service};
 use super::session::{RequestContext, Session};

@@ -1,6 +1,6 @@
 //! What a connection remembers between requests, and the context of one request.
 
-use super::presence::Presence;
+use super::disconnect_detection::Presence;
 use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
 use crate::cores::connection_steering::Touched;

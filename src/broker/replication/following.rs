@@ -8,7 +8,7 @@ use super::common::{LeaderCore, is_in_sync_again, setting, spawn};
 use super::full_disk_leaves_isr::WithoutRoom;
 use super::guarded_truncation::TruncationGuard;
 use super::removed_tombstones::CheckedLogs;
-use super::setbacks::{self, Setbacks, next_step_here};
+use super::stuck_followers::{self, Setbacks, next_step_here};
 use super::throttles::Throttles;
 use crate::Shard;
 use crate::peers::{Connection, PeerError};
@@ -226,7 +226,7 @@ impl<R: Runtime> Follower<R> {
             if !self.setbacks.expire(self.now()) {
                 added.await;
             }
-            self.shard.runtime.sleep(setbacks::COMPARED_EVERY).await;
+            self.shard.runtime.sleep(stuck_followers::COMPARED_EVERY).await;
         }
     }
 

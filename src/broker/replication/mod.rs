@@ -16,12 +16,12 @@
 //! | `epoch_renewals` | `EpochRenewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `guarded_truncation`, `log_reports` | `TruncationGuard`, `LogReporter` | keep a leader that has lost records from deleting those of other replicas |
 //! | `removed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
-//! | `setbacks` | `Setbacks` | reports followers that do not advance, as jobs |
+//! | `stuck_followers` | `Setbacks` | reports followers that do not advance, as jobs |
 //! | `damaged` | `Repairs` | partitions whose files are damaged here |
 //! | `leading` | `Leader` | partitions that this broker leads: high watermarks, in-sync replicas, stalled followers |
-//! | `serving` | `Server` | answers followers |
+//! | `serve_follower_fetches` | `Server` | answers followers |
 //! | `following` | `Follower` | fetches from leaders: new records, and partitions that are far behind |
-//! | `reassignments` | `Reassignments` | reports whether reassignments advance |
+//! | `stuck_reassignments` | `Reassignments` | reports whether reassignments advance |
 //! | `sick_disks` | `SickDisks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 
 mod common;
@@ -32,15 +32,15 @@ mod full_disk_leaves_isr;
 mod guarded_truncation;
 mod leading;
 mod log_reports;
-mod reassignments;
 mod removed_tombstones;
-mod serving;
+mod serve_follower_fetches;
 mod sessions;
-mod setbacks;
 mod sick_disks;
+mod stuck_followers;
+mod stuck_reassignments;
 mod throttles;
 
-pub use serving::{News, Served};
+pub use serve_follower_fetches::{News, Served};
 
 use crate::Shard;
 use common::{LeaderCore, min_in_sync_of, own_partitions, spawn};
@@ -60,8 +60,7 @@ use full_disk_leaves_isr::WithoutRoom;
 use guarded_truncation::TruncationGuard;
 use leading::Leader;
 use log_reports::LogReporter;
-use reassignments::Reassignments;
-use serving::Server;
+use serve_follower_fetches::Server;
 use sick_disks::SickDisks;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -69,6 +68,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use stuck_reassignments::Reassignments;
 use throttles::Throttles;
 
 /// The replication of one shard. Lives as long as the shard.

@@ -1,7 +1,7 @@
 //! Lines in the log for what was refused. Clients that ask again and again must not fill the disk: a node writes at
 //! most 100 lines a second. The first line of a later second comes with the number of the refusals without one.
 
-use crate::line_limit::LineLimit;
+use crate::logging_rate_limit::LineLimit;
 use coreline_security::Principal;
 use coreline_security::authorizer::Refused;
 use std::net::SocketAddr;

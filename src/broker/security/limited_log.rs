@@ -1,7 +1,7 @@
 //! Lines in the log that anybody can cause who can connect, such as those about failed logins: a few a minute, and the
 //! number of the others.
 
-use crate::line_limit::LineLimit;
+use crate::logging_rate_limit::LineLimit;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

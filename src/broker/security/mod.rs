@@ -5,7 +5,7 @@
 //! | `transport` | a connection, encrypted or not |
 //! | `tls` | handshakes, and encryption |
 //! | `sasl_gate` | keeps requests back until their client has authenticated by SASL |
-//! | `logins` | what the logins of all connections share |
+//! | `shared_authentication_state` | what the logins of all connections share |
 //! | `limited_log` | a few lines in the log for what anybody can cause, such as failed logins |
 //! | `issuer_keys` | the keys of identity providers, which check access tokens |
 //! | `kerberos` | checks Kerberos tickets, and gets those of this process |
@@ -23,7 +23,6 @@ pub mod audit;
 pub mod issuer_keys;
 pub(super) mod kerberos;
 pub mod limited_log;
-mod logins;
 pub mod outgoing;
 pub mod own_login;
 mod peer_login;
@@ -32,6 +31,7 @@ pub mod quota_ledger;
 pub mod quota_usage;
 pub mod sasl_gate;
 pub mod secret_files;
+mod shared_authentication_state;
 pub mod tls;
 pub mod transport;
 
@@ -46,10 +46,10 @@ use coreline_shards::Blocking;
 use issuer_keys::IssuerKeys;
 use kerberos::TicketCheck;
 use limited_log::LimitedLog;
-use logins::Logins;
 use quota_ledger::Ledger;
 use quota_usage::{KnownQuotas, Received, Usage};
 use sasl_gate::{Gate, LoggedIn};
+use shared_authentication_state::Logins;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -264,7 +264,7 @@ impl ServerSecurity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_security::acl::Operation;
+    use coreline_security::acl_binding::Operation;
     use coreline_security::quota::{EntityPart, QuotaEntity, QuotaLimit};
     use coreline_security::{Resource, SecurityProtocol};
 

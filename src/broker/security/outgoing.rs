@@ -1,8 +1,8 @@
 //! Connections of this node to others: the client's side of TLS and SASL.
 
-use super::logins::random;
 use super::own_login::OwnLogin;
 use super::peer_login::{in_words, log_in};
+use super::shared_authentication_state::random;
 use super::tls::TlsClient;
 use super::transport::Transport;
 use coreline_io::sync::Semaphore;

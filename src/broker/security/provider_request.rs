@@ -4,8 +4,8 @@ use super::tls::read_files;
 use bytes::Bytes;
 use coreline_http::{BlockingClient, Client, HttpError, Limits, Proxy, Request, RequestBuilder, StatusCode, Via};
 use coreline_security::Secret;
-use coreline_security::certificates::client_config;
 use coreline_security::settings::{HttpProxy, TlsSettings};
+use coreline_security::tls_config::client_config;
 use coreline_security::tls_errors::cause_in_words;
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ pub(crate) fn in_words(error: &HttpError) -> String {
 pub(super) mod tests {
     use super::*;
     use coreline_security::certificate_authority::Authority;
-    use coreline_security::certificates::{StoreFiles, server_config};
+    use coreline_security::tls_config::{StoreFiles, server_config};
     use flume::Receiver;
     use rustls::{ServerConfig, ServerConnection, StreamOwned};
     use std::io::{self, BufRead, BufReader, Read, Write};

@@ -13,7 +13,7 @@
 use super::quota_ledger::{Ledger, Owner};
 use coreline_formats::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
 use coreline_io::{Clock, Monotonic};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{ClientLimit, QuotaKey, Quotas};
 use coreline_security::time_quota::{TimeAccount, TimeQuota, on_core};
 use coreline_security::{Identity, Principal, Resource, Rights};

@@ -3,7 +3,7 @@
 
 use super::issuer_keys::IssuerKeys;
 use super::kerberos::TicketCheck;
-use super::logins::{Logins, random};
+use super::shared_authentication_state::{Logins, random};
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_cluster::controller::security::SecurityImage;
 use coreline_formats::error_code::ErrorCode;

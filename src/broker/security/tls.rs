@@ -6,23 +6,23 @@
 //! | `handshake` | completes handshakes on helper threads |
 //! | `session` | what TLS knows of a connection, without I/O: encrypted bytes go in and plain text comes out |
 //! | `negotiation` | lets rustls agree with the peer on keys |
-//! | `traffic` | what follows the handshake: text, new keys, alerts and tickets |
+//! | `established_session` | what follows the handshake: text, new keys, alerts and tickets |
 //! | `records` | encrypts and decrypts single records |
-//! | `encrypted` | the memory of encrypted bytes |
+//! | `send_buffers` | the memory of encrypted bytes |
 //! | `stream` | reads and writes for a session |
 //! | `fuzz` | what a stranger may send |
 
 mod certificate_files;
-mod encrypted;
+mod established_session;
 mod fuzz;
 mod handshake;
 mod negotiation;
 mod records;
+mod send_buffers;
 mod session;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod traffic;
 
 pub(super) use certificate_files::read_files;
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
@@ -34,12 +34,12 @@ use super::limited_log::LimitedLog;
 use certificate_files::CertificateFiles;
 use coreline_io::{IoError, IoResult, Monotonic, Runtime, Stream};
 use coreline_security::Principal;
-use coreline_security::certificates::{
-    CertificateError, StoreFiles, client_config, has_expired, key_store_warnings, server_config, unknown_cipher_suites,
-};
 use coreline_security::distinguished_name::subject;
 use coreline_security::principal_mapping::PrincipalMapping;
 use coreline_security::settings::TlsSettings;
+use coreline_security::tls_config::{
+    CertificateError, StoreFiles, client_config, has_expired, key_store_warnings, server_config, unknown_cipher_suites,
+};
 use coreline_security::tls_errors::{in_words, of_client};
 use coreline_shards::Blocking;
 use handshake::HandshakeError;

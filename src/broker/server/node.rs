@@ -10,7 +10,7 @@ use crate::net::request_memory::OverLimit;
 use crate::objective::NodeObjective;
 use crate::peers::NameLookups;
 use crate::security::ServerSecurity;
-use coreline_balancer::move_pace::MovePace;
+use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::core_balancing::BalanceRules;
 use coreline_config::{BrokerConfig, Listener};

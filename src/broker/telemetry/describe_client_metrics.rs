@@ -8,7 +8,7 @@ use coreline_formats::protocol::describe_client_metrics::{
 };
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 
 pub(crate) async fn handle<R: Runtime>(
     telemetry: &Telemetry<R>,

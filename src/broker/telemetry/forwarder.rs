@@ -1,7 +1,7 @@
 //! Forwards client metrics with OTLP over HTTP, from a thread of its own. A collector that is slow or down costs metrics, never
 //! a client's time: the queue is bounded, and what does not fit is dropped and counted.
 
-use crate::line_limit::LineLimit;
+use crate::logging_rate_limit::LineLimit;
 use crate::security::provider_request::{client_for, in_words, request_to};
 use crate::shard::Shard;
 use coreline_config::BrokerConfig;

@@ -7,7 +7,7 @@
 use coreline_cluster::controller::security::{SecurityChange, SecurityImage};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::wire::{DecodeError, Reader};
-use coreline_security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{Acl, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::protocol::ScramHash;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_security::scram::ScramCredential;

@@ -8,9 +8,9 @@
 //! 5. metadata    last, because it lets the node start
 //! ```
 
-mod choice;
+mod backup_selection;
 mod download;
-mod survey;
+mod restore_preview;
 mod tiered;
 
 use crate::dry_run::DryRun;
@@ -18,8 +18,8 @@ use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::terminal::note;
 use crate::tier::{StoreSettings, now_ms};
-use choice::Choice;
-pub(crate) use choice::when;
+use backup_selection::Choice;
+pub(crate) use backup_selection::when;
 use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults, incarnation_index};
 use coreline_client::in_words::printable;
 use coreline_cluster::controller::ClusterImage;
@@ -28,10 +28,10 @@ use coreline_formats::ids::BrokerId;
 use coreline_io::objects::Version;
 use coreline_tiering::{Bucket, Incarnation};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use restore_preview::Survey;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use survey::Survey;
 pub(crate) use tiered::check_tiered;
 
 const REQUESTS_AT_ONCE: usize = 16;
@@ -158,7 +158,7 @@ impl Restore {
         wanted: Option<Name>,
     ) -> Result<Self, String> {
         let node = BrokerId(config.node_id);
-        let (mut head, version) = archive.head().await?.ok_or(choice::NO_BACKUP)?;
+        let (mut head, version) = archive.head().await?.ok_or(backup_selection::NO_BACKUP)?;
         let (choice, backup) = Choice::make(archive, &head, wanted).await?;
         let old = backup.image()?;
         let joined = head.plan_to_join(nodes, node).filter(|_| head.latest == Some(choice.latest));

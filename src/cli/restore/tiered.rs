@@ -1,6 +1,6 @@
 //! Compares a backup with what tiered storage has now.
 
-use super::survey::Survey;
+use super::restore_preview::Survey;
 use super::{REQUESTS_AT_ONCE, Restore, patiently};
 use coreline_backup::Chain;
 use coreline_client::in_words::{bytes, counted};

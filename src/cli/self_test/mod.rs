@@ -1,7 +1,7 @@
 //! `coreline self-test`: has the brokers measure their disks and the network between them, and reports outliers.
 
+mod outliers;
 mod report;
-mod verdict;
 
 use super::{CommonArgs, print_error, print_output, terminal};
 use crate::dry_run::DryRun;
@@ -107,7 +107,7 @@ fn test(args: &SelfTestArgs) -> Result<(String, bool), String> {
         return Ok((if args.common.json { format!("{}\n", report.to_json()) } else { text }, report.has_passed()));
     }
     report.tested = measure(&mut nodes, rounds, report.measurement_ms);
-    verdict::mark_outliers(&mut report.tested);
+    outliers::mark_outliers(&mut report.tested);
     Ok((if args.common.json { format!("{}\n", report.to_json()) } else { report.to_text() }, report.has_passed()))
 }
 

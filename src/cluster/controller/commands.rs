@@ -3,40 +3,40 @@
 //! | file | commands about |
 //! | --- | --- |
 //! | `topics` | new and deleted topics |
-//! | `partitions`, `replicas` | new partitions, and their brokers; moves to other cores |
+//! | `create_partitions`, `new_replica_assignment` | new partitions, and their brokers; moves to other cores |
 //! | `reassignments` | other replicas for partitions that exist |
-//! | `internal_replicas` | more replicas for internal topics when the cluster grows |
-//! | `isr`, `leaders` | in-sync replicas; elections |
+//! | `internal_topic_replication` | more replicas for internal topics when the cluster grows |
+//! | `isr`, `leader_elections` | in-sync replicas; elections |
 //! | `stalled_brokers` | demotions of brokers that are slow or stalled |
 //! | `longest_logs`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
-//! | `balancing`, `broker_modes` | the balancer's moves; maintenance and decommissioning |
+//! | `balancing`, `decommission_and_maintenance_checks` | the balancer's moves; maintenance and decommissioning |
 //! | `mirrors`, `mirror_reversal` | links to other clusters, and their topics |
 //! | `configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
-//! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
+//! | `broker_registration`, `broker_heartbeat_and_fencing` | registrations; heartbeats, voters |
 //! | `security` | ACLs, credentials, quotas, delegation tokens |
 //!
 //! A command that concerns all partitions returns a `sweep`, which an [`Evaluation`] applies to one topic at a time.
 
 mod balancing;
-mod broker_modes;
+mod broker_heartbeat_and_fencing;
 mod broker_registration;
-mod brokers;
 mod configs;
 mod core_moves;
+mod create_partitions;
+mod decommission_and_maintenance_checks;
 mod epoch_renewals;
 mod evaluation;
-mod internal_replicas;
+mod internal_topic_replication;
 mod isr;
-mod leaders;
+mod leader_elections;
 mod longest_logs;
 mod mirror_reversal;
 mod mirrors;
-mod partitions;
+mod new_replica_assignment;
 mod producer_ids;
 mod reassignments;
 mod refused_truncations;
-mod replicas;
 mod security;
 mod stalled_brokers;
 mod sweep;
@@ -45,8 +45,8 @@ mod topics;
 pub use balancing::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
 pub use evaluation::Evaluation;
-pub use internal_replicas::more_internal_replicas;
-pub use leaders::check_election;
+pub use internal_topic_replication::more_internal_replicas;
+pub use leader_elections::check_election;
 pub use mirror_reversal::{ReversedTopic, RewindStep};
 pub use mirrors::{MirrorCommand, SourceSecurity, SourceTopic, check_new_link, find_link, security_records};
 pub use producer_ids::PRODUCER_ID_BLOCK;
@@ -553,15 +553,15 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::DeleteTopics { topics } => topics::delete_topics(image, topics, context),
         Command::CreatePartitions { topics, validate_only } => {
-            partitions::create_partitions(image, topics, *validate_only)
+            create_partitions::create_partitions(image, topics, *validate_only)
         }
         Command::AlterReassignments { reassignments, factor_may_change, unclean } => {
             let rules = ReassignmentRules { factor_may_change: *factor_may_change, unclean: *unclean };
             reassignments::alter(image, reassignments, rules, context)
         }
-        Command::AddInternalReplicas { factors } => (internal_replicas::add(image, factors), Outcome::Done),
+        Command::AddInternalReplicas { factors } => (internal_topic_replication::add(image, factors), Outcome::Done),
         Command::AlterConfigs { changes, validate_only } => {
-            leaders::follow_settings(image, configs::alter_configs(image, changes, *validate_only), context)
+            leader_elections::follow_settings(image, configs::alter_configs(image, changes, *validate_only), context)
         }
         Command::AllocateProducerIds => producer_ids::allocate(image),
         Command::RegisterBroker { id, host, port, rack, served, member } => {
@@ -586,10 +586,12 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
             let sweep = broker_registration::leave_partitions(image, *id, member.as_ref(), *served);
             return Decision { sweep, records, outcome: Outcome::Broker(Ok(())) };
         }
-        Command::Heartbeat { id, epoch, serves, .. } => return brokers::heartbeat(image, (*id, *epoch), *serves),
-        Command::FenceBrokers { brokers } => return brokers::fence(image, brokers, context),
-        Command::UnregisterBroker { id } => return brokers::unregister(image, *id, context),
-        Command::UpdateVoter { voter, levels } => brokers::update_voter(image, voter, levels),
+        Command::Heartbeat { id, epoch, serves, .. } => {
+            return broker_heartbeat_and_fencing::heartbeat(image, (*id, *epoch), *serves);
+        }
+        Command::FenceBrokers { brokers } => return broker_heartbeat_and_fencing::fence(image, brokers, context),
+        Command::UnregisterBroker { id } => return broker_heartbeat_and_fencing::unregister(image, *id, context),
+        Command::UpdateVoter { voter, levels } => broker_heartbeat_and_fencing::update_voter(image, voter, levels),
         Command::AlterIsr { leader, epoch, changes } => isr::alter(image, (*leader, *epoch), changes, context),
         Command::LoseRecords { broker, epoch, partitions, .. } => {
             isr::lose_records(image, (*broker, *epoch), partitions, Loss::Possible, context)
@@ -600,7 +602,9 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::DemoteReplicas { broker, epoch, partitions } => {
             stalled_brokers::demote_replicas(image, (*broker, *epoch), partitions, context)
         }
-        Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
+        Command::ElectLeaders { election, partitions } => {
+            leader_elections::elect(image, *election, partitions, context)
+        }
         Command::ElectMissingLeaders => return only(Sweep::settle(image, BrokerChange::default())),
         Command::DemoteBrokers => return only(Some(stalled_brokers::demote(image, context))),
         Command::ReportLogs { reports, .. } => longest_logs::elect(image, reports.iter().map(|r| r.partition), context),
@@ -620,7 +624,9 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::MoveReplica { partition, partition_epoch, broker, epoch, to } => {
             core_moves::move_replica(image, (*partition, *partition_epoch), (*broker, *epoch), *to)
         }
-        Command::ChangeShards { broker, epoch, shards } => brokers::change_shards(image, *broker, *epoch, *shards),
+        Command::ChangeShards { broker, epoch, shards } => {
+            broker_heartbeat_and_fencing::change_shards(image, *broker, *epoch, *shards)
+        }
         Command::UpdateFeatures { controller, updates, validate_only } => {
             match update_features(image, *controller, updates) {
                 Ok(records) if !validate_only => (records, Outcome::Features(Ok(()))),

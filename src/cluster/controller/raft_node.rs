@@ -14,7 +14,7 @@
 //! from the seed, the term, and the voter's turn: each voter has another one, so that two rarely ask for votes at a
 //! time.
 
-mod contradictions;
+mod lost_state_detection;
 mod term_history;
 
 use super::raft_log::{Replayed, SnapshotFile};

@@ -7,7 +7,7 @@
 use super::encoding::{DecodeError, Decoder, put_bytes, put_string};
 use bytes::{BufMut, BytesMut};
 use coreline_formats::cow_map::CowMap;
-use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::delegation_token::DelegationToken;
 use coreline_security::protocol::ScramHash;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit, Quotas};

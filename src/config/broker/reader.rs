@@ -4,7 +4,8 @@ use super::{
     BrokerConfig, CLIENT_AUTH, CoreChoice, IoChoice, PollChoice, Texts, ThisHost, ZeroCopyChoice, parse_durability,
 };
 use crate::acl_keys::authorizer;
-use crate::broker_keys::BROKER_KEYS;
+use crate::all_broker_keys::BROKER_KEYS;
+use crate::config_providers::unreplaced;
 use crate::group::validate_broker;
 use crate::http_listener::{self, HttpListener, knows_clients, read_certificate};
 use crate::listeners::{Endpoint, Listener, ListenerSettings, Listeners, read_listeners};
@@ -13,7 +14,6 @@ use crate::quorum::{QuorumConfig, QuorumSettings, read_quorum};
 use crate::reload::Reloads;
 use crate::security_keys::security_default;
 use crate::value::{ConfigError, Value, items, parse_value};
-use crate::variables::unreplaced;
 use coreline_security::SecurityProtocol;
 use coreline_security::settings::{ClientSecurity, Find, ListenerSecurity, SettingError, TokenCheck};
 use std::cell::Cell;

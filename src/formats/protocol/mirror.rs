@@ -33,7 +33,7 @@ pub struct DescribeMirrorResponse {
     pub local: Progress,
     /// The response to `origins_in`.
     pub origins: Vec<Origin>,
-    /// Also to `origins_in`: the encoded [`Copies`](coreline_mirror::copies::Copies).
+    /// Also to `origins_in`: the encoded [`Copies`](coreline_mirror::copied_acls_and_quotas::Copies).
     pub copies: Appended,
 }
 

@@ -2,9 +2,9 @@
 
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
-use super::source::{Listing, Source};
+use super::source_client::{Listing, Source};
 use crate::host::MirrorHost;
-use crate::source::Cluster;
+use crate::source_response_parsing::Cluster;
 use crate::topics::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
 use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAccess};

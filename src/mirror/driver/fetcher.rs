@@ -4,13 +4,13 @@
 use super::fetch_memory::Share;
 use super::partition::{Partition, SourceOffsets, Step};
 use super::running::Running;
-use super::source::{EARLIEST, LATEST, version};
+use super::source_client::{EARLIEST, LATEST, version};
 use super::source_error::{SourceError, check};
 use crate::cursor::{Cursor, Fault, LocalEnd};
 use crate::fetch_session::{FetchSession, Key, Position};
+use crate::fetch_size_and_throttle::FETCH_BYTES_MIN;
 use crate::host::MirrorHost;
 use crate::host::{Connection, Connections, FetchFailure};
-use crate::pace::FETCH_BYTES_MIN;
 use crate::topics::is_purged_by_streams;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::settings::topic_config;

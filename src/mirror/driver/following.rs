@@ -3,14 +3,14 @@
 
 use super::Mirrors;
 use super::commands::submit;
-use super::health::see_describe;
 use super::running::Running;
-use super::source::{Listing, Source};
+use super::source_client::{Listing, Source};
 use super::source_error::SourceError;
+use super::stuck_partitions::see_describe;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::reversal::reversed_at_source;
-use crate::source::Cluster;
+use crate::source_response_parsing::Cluster;
 use crate::topics::{Selection, Surveyor, complete};
 use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};

@@ -5,7 +5,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `source` | requests to the source, other than fetches |
+//! | `source_client` | requests to the source, other than fetches |
 //! | `messages` | requests between the shards |
 //! | `commands` | changes of the metadata |
 //! | `running` | one mirror on one shard: its partitions and tasks |
@@ -13,42 +13,42 @@
 //! | `routing` | finds the leader of each partition at the source |
 //! | `fetcher` | copies records from one broker of the source |
 //! | `fetch_memory` | the memory of all fetchers of a shard |
-//! | `throttle`, `sharing` | one shard's share of the throttle, and how the brokers divide it |
-//! | `health` | reports partitions that do not advance |
+//! | `throttle`, `throttle_distribution` | one shard's share of the throttle, and how the brokers divide it |
+//! | `stuck_partitions` | reports partitions that do not advance |
 //! | `rewinding` | removes the records that were never mirrored, during a reversal |
-//! | `sealing` | ends the source's producers before a promotion |
+//! | `abort_open_transactions` | ends the source's producers before a promotion |
 //! | `following` | copies topics and settings, on one broker of the cluster |
-//! | `rights` | copies ACLs and quotas, and checks that they do no harm here |
+//! | `acl_and_quota_sync` | copies ACLs and quotas, and checks that they do no harm here |
 //! | `group_offsets`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
 //! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
 //! | `progress` | gathers the progress of all shards and brokers |
-//! | `actions`, `plan`, `promotion`, `reversal` | what operators ask for |
+//! | `actions`, `dry_run`, `promotion`, `reversal` | what operators ask for |
 
+mod abort_open_transactions;
+mod acl_and_quota_sync;
 mod actions;
 mod commands;
+mod dry_run;
 mod fetch_memory;
 mod fetcher;
 mod following;
 mod group_offsets;
-mod health;
 mod local_groups;
 mod messages;
 mod offsets_state;
 mod partition;
-mod plan;
 mod progress;
 mod promotion;
 mod reversal;
 mod rewinding;
-mod rights;
 mod routing;
 mod running;
-mod sealing;
-mod sharing;
-mod source;
+mod source_client;
 mod source_error;
 mod source_groups;
+mod stuck_partitions;
 mod throttle;
+mod throttle_distribution;
 
 pub use actions::Caller;
 pub use fetch_memory::Reserve;

@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::fetch_session::Key;
 use crate::lag::Lag;
-use crate::source::Leader;
+use crate::source_response_parsing::Leader;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::mirror::{PartitionRow, partition_state};
 use coreline_io::Monotonic;

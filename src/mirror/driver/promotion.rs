@@ -12,7 +12,7 @@
 use super::Mirrors;
 use super::actions::{Caller, invalid};
 use super::commands::submit;
-use super::source::{Listing, Source};
+use super::source_client::{Listing, Source};
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::promotion::{losses, obstacle};

@@ -4,7 +4,7 @@
 use super::Mirrors;
 use super::actions::{Caller, invalid, link_of};
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
-use crate::copies::Copies;
+use crate::copied_acls_and_quotas::Copies;
 use crate::host::MirrorHost;
 use crate::topics::Selection;
 use crate::{first_few, reversal};

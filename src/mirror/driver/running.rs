@@ -3,11 +3,11 @@
 use super::fetch_memory::FetchMemory;
 use super::offsets_state::OffsetsState;
 use super::partition::{Duty, Partition};
-use super::source::Source;
+use super::source_client::Source;
 use super::throttle::Throttle;
+use crate::fetch_size_and_throttle::Pace;
 use crate::host::MirrorHost;
 use crate::metrics::MirrorTotals;
-use crate::pace::Pace;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};

@@ -1,6 +1,6 @@
 //! Why a step of a mirror has failed: for a missing permission at the source, or for a reason that may pass.
 
-use super::health::see_describe;
+use super::stuck_partitions::see_describe;
 use coreline_formats::error_code::ErrorCode;
 use coreline_jobs::Job;
 use std::fmt;

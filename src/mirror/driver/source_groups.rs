@@ -1,7 +1,7 @@
 //! Reads the groups of a source, and their offsets.
 
 use super::offsets_state::Group;
-use super::source::{Listing, Source};
+use super::source_client::{Listing, Source};
 use super::source_error::{SourceError, check};
 use crate::host::MirrorHost;
 use coreline_formats::error_code::ErrorCode;

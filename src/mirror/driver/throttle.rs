@@ -1,6 +1,6 @@
 //! One shard's share of the throttle of a mirror, and what it needs of it.
 
-use crate::pace::UNLIMITED;
+use crate::fetch_size_and_throttle::UNLIMITED;
 use coreline_io::Monotonic;
 use coreline_pacing::rate_limiter::{self, RateLimiter};
 use std::cell::Cell;

@@ -4,7 +4,7 @@ use crate::driver::{Caller, Mirrors};
 use crate::host::MirrorHost;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, AlterMirrorResponse};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// Handles the request.

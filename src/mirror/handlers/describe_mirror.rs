@@ -5,7 +5,7 @@ use crate::host::MirrorHost;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// Handles the request.

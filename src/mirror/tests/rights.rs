@@ -1,7 +1,7 @@
 //! ACLs and quotas between two clusters, each of which has a link to the other.
 
 use super::metadata::{Bed, link};
-use crate::copies::{Copies, keep_for_topics_that_stayed};
+use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed};
 use crate::lockout::{Guard, acls_after, spare_cluster};
 use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
@@ -10,7 +10,7 @@ use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::{Command, MetadataRecord};
 use coreline_formats::ids::LeaderEpoch;
 use coreline_formats::protocol::mirror::{Appended, DescribeMirrorResponse};
-use coreline_security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_security::{Acl, Principal};

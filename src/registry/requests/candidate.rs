@@ -1,12 +1,12 @@
 //! The schema in the body of a request, and the search for an equal one.
 
 use super::unsupported;
-use crate::budget::Counted;
 use crate::contract;
 use crate::errors::invalid_schema;
 use crate::records::{Config, SCHEMA_BYTES_MAX};
 use crate::rest::RestRequest;
 use crate::schema::{Reference, RestError, SchemaId, SchemaType};
+use crate::schema_memory_limit::Counted;
 use crate::state::{Definition, Registry, Version, Which};
 use serde::Deserialize;
 use serde_json::Value;

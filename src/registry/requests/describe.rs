@@ -2,11 +2,11 @@
 
 use super::candidate::Candidate;
 use super::unsupported;
-use crate::budget::Counted;
 use crate::errors::schema_not_found;
 use crate::formats::text_of_descriptor;
 use crate::rest::RestRequest;
 use crate::schema::{Reference, RestError, SchemaId, SchemaType};
+use crate::schema_memory_limit::Counted;
 use crate::state::{Definition, Registry, Schema, Version};
 use crate::subject;
 use serde_json::{Map, Value, json};

@@ -13,9 +13,9 @@ pub(super) use definition::Definition;
 pub use schemas::SchemaKey;
 pub(super) use schemas::{Schema, Schemas};
 
-use super::budget::Budget;
 use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaValue, SubjectVersion, shown};
 use super::schema::SchemaId;
+use super::schema_memory_limit::Budget;
 use super::subject;
 use settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,11 +4,11 @@
 //! points into that one.
 
 use super::{Registry, SchemaKey, Version, Which};
-use crate::budget::Counted;
 use crate::errors::{invalid_schema, schema_not_found};
 use crate::formats::Referenced;
 use crate::records::SubjectVersion;
 use crate::schema::{Reference, RestError, SchemaId};
+use crate::schema_memory_limit::Counted;
 use crate::subject;
 use std::sync::Arc;
 

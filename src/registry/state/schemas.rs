@@ -3,10 +3,10 @@
 //! A parameter `within` is a context, or any subject in it.
 
 use super::definition::{Definition, Opaque, from_opaque, to_opaque};
-use crate::budget::Counted;
 use crate::guid;
 use crate::records::{SchemaValue, SubjectVersion};
 use crate::schema::{Reference, SchemaId};
+use crate::schema_memory_limit::Counted;
 use crate::subject::{self, context_of};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};

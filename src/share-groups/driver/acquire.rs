@@ -1,9 +1,9 @@
 //! Fetches and acknowledgements, on the core that owns their partitions.
 
+use super::active_share_partition::Queue;
 use super::messages::{Acquire, ShareReply};
-use super::queue::Queue;
 use super::{Shares, refusal};
-use crate::delivery::{Batches, Delivery, Read};
+use crate::batch_acquisition::{Batches, Delivery, Read};
 use crate::host::ShareHost;
 use crate::partition::{Allowance, SharePartition};
 use crate::session::SessionKey;

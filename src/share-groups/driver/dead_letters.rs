@@ -7,12 +7,12 @@
 //! A letter that the topic refuses for its content must not stop the others. It is tried alone, and then without the copy of its
 //! record. If the topic refuses that, too, the record is dropped, counted and logged, and the job reports it.
 
-use super::brokers::takes_dead_letters;
-use super::queue::Queue;
+use super::active_share_partition::Queue;
+use super::coordinator_and_leader_calls::takes_dead_letters;
 use super::upkeep::BACKOFF;
 use super::{Shares, refusal};
+use crate::batch_acquisition::Batches;
 use crate::dead_letter::{self, Origin, Target};
-use crate::delivery::Batches;
 use crate::host::ShareHost;
 use crate::partition::SharePartition;
 use crate::snapshot::Unfinished;

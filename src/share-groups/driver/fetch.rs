@@ -5,7 +5,7 @@
 
 use super::messages::{Acquire, ShareMessage, ShareReply, ShareTask};
 use super::{Shares, refusal};
-use crate::delivery::Delivery;
+use crate::batch_acquisition::Delivery;
 use crate::host::ShareHost;
 use crate::partition::Allowance;
 use crate::session::SessionKey;

@@ -1,7 +1,7 @@
 //! The messages between the core of a share consumer's connection and the cores of its partitions. They travel as events:
 //! an acknowledgement waits for another broker, and a call of the mesh must not be held that long.
 
-use crate::delivery::Delivery;
+use crate::batch_acquisition::Delivery;
 use crate::partition::Allowance;
 use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;

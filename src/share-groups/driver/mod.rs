@@ -19,21 +19,21 @@
 //! | `fetch` | a fetch on the core of its connection: asks the cores of its partitions, and waits |
 //! | `acquire` | fetches and acknowledgements on the core of their partitions |
 //! | `messages` | what those cores send each other |
-//! | `settle` | begins the locks of records that were sent, and takes back those that were not |
-//! | `queue` | the state of a share-partition in use, and its waiting fetches |
-//! | `memory` | the memory of the queues, and its limits |
+//! | `release_undelivered_records` | begins the locks of records that were sent, and takes back those that were not |
+//! | `active_share_partition` | the state of a share-partition in use, and its waiting fetches |
+//! | `memory_limit` | the memory of the queues, and its limits |
 //! | `upkeep` | the task of a queue: loads and writes its state, and ends locks |
 //! | `dead_letters` | writes dead letters |
-//! | `brokers` | requests to the coordinator and to leaders, on this broker or another |
+//! | `coordinator_and_leader_calls` | requests to the coordinator and to leaders, on this broker or another |
 
 mod acquire;
-mod brokers;
+mod active_share_partition;
+mod coordinator_and_leader_calls;
 mod dead_letters;
 mod fetch;
-mod memory;
+mod memory_limit;
 mod messages;
-mod queue;
-mod settle;
+mod release_undelivered_records;
 mod upkeep;
 
 pub(crate) use fetch::Wanted;
@@ -43,6 +43,7 @@ use crate::host::ShareHost;
 use crate::metrics::{SharePartitionReport, ShareReport};
 use crate::partition::Outcomes;
 use crate::session::SessionKey;
+use active_share_partition::Queue;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::features::SHARE_VERSION;
 use coreline_config::share_keys::ShareSettings;
@@ -53,8 +54,7 @@ use coreline_io::{Clock, TaskGroup, Tasks};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
-use memory::Memory;
-use queue::Queue;
+use memory_limit::Memory;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::pin;

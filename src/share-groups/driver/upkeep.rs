@@ -1,6 +1,6 @@
 //! The task of a queue: loads its state from the group coordinator, writes it back, and ends locks whose time is over.
 
-use super::queue::Queue;
+use super::active_share_partition::Queue;
 use super::{Shares, refusal};
 use crate::host::ShareHost;
 use crate::lineage::Lineage;

@@ -10,7 +10,7 @@ use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::codec::text;
 use coreline_security::Resource;
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
 };

@@ -7,7 +7,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::text;
 use coreline_security::Resource;
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicResult;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use std::collections::BTreeSet;

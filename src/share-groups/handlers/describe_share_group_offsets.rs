@@ -13,7 +13,7 @@ use coreline_formats::protocol::{Request, ResponseFrame};
 use coreline_io::Tasks;
 use coreline_security::Resource;
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ pub mod share_fetch;
 
 use crate::driver::refusal;
 use coreline_formats::error_code::{CommandError, ErrorCode};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 
 /// Checks that the client may do something with a group, and that the group's id is not empty.

@@ -5,7 +5,7 @@ use crate::host::ShareHost;
 use coreline_formats::protocol::share::call::{ShareCallRequest, ShareCallResponse};
 use coreline_security::Resource;
 use coreline_security::Rights;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// Handles the request.

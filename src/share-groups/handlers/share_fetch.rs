@@ -12,7 +12,7 @@ use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::share::{FetchLimits, PartitionResponse, ShareRequest, ShareResponse};
 use coreline_io::{Clock, Entropy};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use futures_util::future::join;
 use std::collections::BTreeMap;
 use std::rc::Rc;

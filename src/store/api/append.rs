@@ -1,6 +1,6 @@
 //! Appends, transactions and commit hooks.
 
-use super::alarm::Patience;
+use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::partition::pending_appends::{AnswerSender, Payload};

@@ -1,6 +1,6 @@
 //! Removal of records: DeleteRecords, truncation and compaction.
 
-use super::alarm::Patience;
+use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, EndOffsets, ReadError};

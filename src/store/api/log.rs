@@ -1,6 +1,6 @@
 //! The handle through which all requests reach the log of a partition, on a node with one disk or with several.
 
-use super::alarm::{Alarm, Patience};
+use super::disk_failure_alarm::{Alarm, Patience};
 use crate::LogStore;
 use crate::types::ReadError;
 use coreline_formats::ids::PartitionId;

@@ -1,10 +1,10 @@
 //! The public methods of [`LogStore`](crate::LogStore) and [`PartitionLog`](crate::PartitionLog), by subject. Each passes the
 //! call to the parts that it concerns.
 
-pub(crate) mod alarm;
 pub(crate) mod append;
 mod backup;
 mod cleanup;
+pub(crate) mod disk_failure_alarm;
 pub(crate) mod log;
 pub(crate) mod metrics;
 mod moves;

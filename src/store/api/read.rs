@@ -1,6 +1,6 @@
 //! Reads and queries of offsets.
 
-use super::alarm::Patience;
+use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::types::{EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult};
 use coreline_formats::ids::LeaderEpoch;

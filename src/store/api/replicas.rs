@@ -1,6 +1,6 @@
 //! What replication needs of the logs of leaders and followers.
 
-use super::alarm::Patience;
+use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::replicas::Diverged;

@@ -1,7 +1,7 @@
 //! What tiered storage needs of a log. The store knows only the local part of a tiered log: its log start offset is the
 //! local one, and only [`PartitionLog::advance_local_start`] and the leader move it.
 
-use super::alarm::Patience;
+use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::types::{PartitionSpec, ReadError};

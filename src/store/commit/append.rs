@@ -1,7 +1,7 @@
 //! Adds a validated batch or a transaction marker to a loaded log, and queues the log for a commit.
 
 use crate::commit::Committer;
-use crate::commit::offers::refusal_after_retraction;
+use crate::commit::replicate_before_fsync::refusal_after_retraction;
 use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Payload, QueuedAppend};
 use crate::partition::tail::OWNED_BYTES_MIN;

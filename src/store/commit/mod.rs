@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `append` | adds a validated batch to a loaded log |
-//! | `offers` | lets followers fetch batches that are still being committed |
+//! | `replicate_before_fsync` | lets followers fetch batches that are still being committed |
 //! | `queue`, `group_commit`, `pause` | the task that writes the journal, its work, and its pace |
 //! | `direct_write` | large writes that bypass the journal |
 //! | `fair_share` | how light and heavy clients share the disk |
@@ -19,9 +19,9 @@ mod group_commit;
 mod hold;
 mod hooks;
 mod joint_commit;
-pub(crate) mod offers;
 mod pause;
 mod queue;
+pub(crate) mod replicate_before_fsync;
 mod unsynced_records;
 
 use crate::cache::BatchCache;

@@ -13,7 +13,7 @@ pub(crate) mod short_segments;
 mod transactions;
 
 use crate::common::Common;
-use crate::damage::Damage;
+use crate::corrupt_replicas::Damage;
 use crate::files::PartitionFiles;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;

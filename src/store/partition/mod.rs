@@ -11,7 +11,7 @@
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
 //! | `packed`, `only_if_empty`, `seldom` | an idle partition in a few bytes |
-//! | `turns` | one truncation of a log at a time |
+//! | `truncation_lock` | one truncation of a log at a time |
 //! | `prefetch` | many logs into the processor's cache at once |
 //! | `map`, `pending_appends`, `carried_state` | the partitions of a shard; appends that wait for a load; moves between shards |
 
@@ -41,7 +41,7 @@ mod seldom;
 mod summaries;
 pub(super) mod tail;
 mod truncating;
-pub(super) mod turns;
+pub(super) mod truncation_lock;
 mod unsynced;
 
 use crate::types::{Appended, EndOffsets, PartitionSpec};

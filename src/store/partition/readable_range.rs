@@ -47,7 +47,7 @@ impl Log {
     }
 
     /// Returns the offset up to which followers may fetch: the committed end, or the end of the batches that a leader
-    /// [offers](crate::commit::offers) while it commits them.
+    /// [offers](crate::commit::replicate_before_fsync) while it commits them.
     pub(crate) fn fetchable_end(&self) -> i64 {
         self.replica.as_ref().map_or(0, |replica| replica.offered_end).max(self.committed_end)
     }

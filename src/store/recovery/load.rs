@@ -468,7 +468,7 @@ impl<R: Runtime> Loader<R> {
     }
 
     /// Flushes a loaded partition, then removes its file, if it has one. If it has other replicas, the caller has the
-    /// [turn](crate::partition::turns::Turn). Before a truncation this must be done: the next load would
+    /// [turn](crate::partition::truncation_lock::Turn). Before a truncation this must be done: the next load would
     /// add the removed records again, also in the place of newer ones.
     pub(crate) async fn remove_refused(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
         if !self.refused.contains(partition.id) {

@@ -13,7 +13,7 @@
 use crate::lifecycle::RETRY_AFTER;
 use crate::partition::{Log, Partition};
 use crate::reads::read::{check_epoch, with_ends};
-use crate::replicas::fetched::last_epoch;
+use crate::replicas::follower_append::last_epoch;
 use crate::replicas::unreadable::UNREADABLE;
 use crate::replicas::{CheckRole, Diverged, Replicas, check_follows};
 use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};

@@ -4,7 +4,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `mod` | the high watermark, refusal of waiting appends |
-//! | `fetched` | appends batches as a leader has sent them |
+//! | `follower_append` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
 //! | `set_aside` | keeps a copy of the records that a follower removes after an unclean election |
 //! | `rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
@@ -17,7 +17,7 @@
 
 mod damaged;
 mod earlier_producers;
-mod fetched;
+mod follower_append;
 mod follower_truncation;
 mod log_start;
 mod removed_tombstones;
@@ -32,15 +32,15 @@ use crate::checkpoints::states::StateCheckpoints;
 use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
+use crate::corrupt_replicas::Damage;
 use crate::counters::Counters;
-use crate::damage::Damage;
 use crate::files::PartitionFiles;
 use crate::files::directories::Directories;
 use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
-use crate::partition::turns::Turns;
+use crate::partition::truncation_lock::Turns;
 use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;

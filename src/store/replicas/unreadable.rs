@@ -12,7 +12,7 @@
 //! While a follower is stuck at the corruption, this replica cannot be spared. So another one leads first, from which
 //! the follower gets the records.
 
-use crate::damage::FailedRead;
+use crate::corrupt_replicas::FailedRead;
 use crate::indexes::short_segments::lost_offsets;
 use crate::partition::Partition;
 use crate::replicas::{Replicas, check_follows};

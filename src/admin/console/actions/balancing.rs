@@ -8,7 +8,7 @@ use crate::console::page_elements::address;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::counted;
 use coreline_formats::protocol::balance::{Action as Task, BrokerRow, DescribeBalanceResponse, Scope};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::time::Duration;
 

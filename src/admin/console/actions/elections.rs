@@ -13,7 +13,7 @@ use coreline_connection::host_port;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::html;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use crate::console::page_elements::address;
 use coreline_client::Trouble;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::counted;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::html;
 
 pub(in crate::console) static DELETE: Action = Action {

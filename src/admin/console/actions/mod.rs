@@ -41,7 +41,7 @@ use coreline_connection::Client;
 use coreline_registry::access::TOPIC as SCHEMAS;
 use coreline_registry::wire::topic_of;
 use coreline_security::Resource;
-use coreline_security::acl::{Operation, ResourceKind};
+use coreline_security::acl_binding::{Operation, ResourceKind};
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, StatusCode};
 use maud::{Markup, html};

@@ -12,7 +12,7 @@ use coreline_client::record_json::{from_hex, text_or_hex};
 use coreline_client::{Trouble, now_ms};
 use coreline_connection::{Compression, NewRecord, ProduceOptions, partition_of_key};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::html;
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use crate::console::page_elements::address;
 use crate::console::security::quotas::{DEFAULT, in_words};
 use coreline_client::quotas::{change_quotas, parse_key, parse_quota};
 use coreline_client::topic_changes::Mode;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{EntityPart, QuotaEntity};
 use maud::html;
 

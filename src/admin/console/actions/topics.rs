@@ -16,7 +16,7 @@ use coreline_config::{topic_key, validate_topic};
 use coreline_connection::Client;
 use coreline_registry::access::TOPIC as SCHEMAS;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::html;
 use std::collections::BTreeMap;
 

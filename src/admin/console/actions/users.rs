@@ -6,7 +6,7 @@ use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::address;
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, delete_credentials};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Mechanism, Secret};
 use maud::html;
 

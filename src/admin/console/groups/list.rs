@@ -12,7 +12,7 @@ use coreline_client::Trouble;
 use coreline_client::groups::share::{SHARE, total_lag};
 use coreline_client::groups::{Groups, Listed};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

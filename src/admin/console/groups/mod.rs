@@ -19,7 +19,7 @@ use crate::login::User;
 use crate::request::Asked;
 use coreline_client::groups::Listed;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use coreline_client::groups::share::{Progress, SHARE};
 use coreline_client::groups::{Committed, Description, Groups, Member, TopicPartition, rows};
 use coreline_connection::OffsetSpec;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -22,7 +22,7 @@ use coreline_client::slow_requests::{api_name, busy, stage_name, stage_of};
 use coreline_formats::protocol::describe_latency::LatencyRow;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 

@@ -14,7 +14,7 @@ use coreline_client::status::{Broker, Status};
 use coreline_cluster::controller::{ClusterImage, Registration};
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::request::{Asked, Params};
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::sync::Arc;
 

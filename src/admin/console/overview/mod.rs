@@ -14,7 +14,7 @@ use coreline_client::in_words::counted;
 use coreline_client::status::{LaggingGroup, Status};
 use coreline_cluster::controller::ClusterImage;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use findings::{Finding, findings, remarks};
 use maud::{Markup, html};
 use std::collections::BTreeMap;

@@ -7,8 +7,8 @@
 //! /console/security/check    whether a user may do something, and by which ACL
 //! ```
 
+mod acl_check;
 pub(super) mod acls;
-mod check;
 pub(super) mod quotas;
 
 use super::actions::{Offer, users};
@@ -18,7 +18,7 @@ use crate::answer::Refusal;
 use crate::app::App;
 use crate::request::{Asked, Params};
 use coreline_cluster::controller::security::SecurityImage;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Mechanism, Resource};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page
             [] => (user_list(security, query, offer)),
             ["acls"] => (acls::list(&security.acls, authorizer.is_some(), query, offer)),
             ["quotas"] => (quotas::list(&security.quotas, query, offer)),
-            _ => (check::content(&security.acls, authorizer.as_ref(), query)),
+            _ => (acl_check::content(&security.acls, authorizer.as_ref(), query)),
         }
     };
     let refresh = (rest != ["check"]).then_some(REFRESH);

@@ -1,8 +1,8 @@
 //! Exports records as a file: lines of JSON as `coreline consume --json` prints them, or CSV for spreadsheets.
 
-use super::content::Decode;
 use super::logs::{Logs, Visitor};
-use super::wanted::Wanted;
+use super::record_display::Decode;
+use super::record_filter::Wanted;
 use crate::answer::{Answer, Refusal};
 use crate::app::Work;
 use crate::console::Tab;
@@ -18,7 +18,7 @@ use coreline_client::{Trouble, fetched_records};
 use coreline_connection::OffsetSpec;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_registry::wire::{id_headers, with_prefix};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
 use jiff::Timestamp;

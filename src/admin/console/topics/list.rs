@@ -17,7 +17,7 @@ use coreline_client::topic_volumes::{Volume, measure};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::BrokerConfig;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -7,21 +7,21 @@
 //! | `readers` | the groups that read it |
 //! | `records`, `record` | its records, by offset, time, key or text; one record |
 //! | `export` | its records as a file |
-//! | `wanted` | which records somebody wants to see. No I/O |
+//! | `record_filter` | which records somebody wants to see. No I/O |
 //! | `search` | decides which offsets to read next. No I/O |
-//! | `content` | how keys and values are shown. No I/O |
+//! | `record_display` | how keys and values are shown. No I/O |
 //! | `logs` | asks the leaders of partitions |
 
-mod content;
 mod export;
 mod list;
 mod logs;
 mod one;
 mod readers;
 mod record;
+mod record_display;
+mod record_filter;
 mod records;
 mod search;
-mod wanted;
 
 pub(super) use export::EXPORT;
 
@@ -31,7 +31,7 @@ use crate::app::App;
 use crate::request::Asked;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 
 pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page, Refusal> {
     let image = app.metadata().await?;

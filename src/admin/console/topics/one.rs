@@ -18,7 +18,7 @@ use coreline_config::tiering::is_enabled;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -2,8 +2,8 @@
 
 use super::super::page_elements::{address, bytes, facts};
 use super::super::{Page, Tab};
-use super::content::{ALONE, Content, Decode, IN_LIST};
 use super::logs::{Logs, Visitor};
+use super::record_display::{ALONE, Content, Decode, IN_LIST};
 use super::records::timestamp;
 use crate::answer::Refusal;
 use crate::app::App;
@@ -11,7 +11,7 @@ use crate::request::Asked;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 
 /// Headers on one page.

@@ -12,7 +12,7 @@ use coreline_client::Trouble;
 use coreline_client::groups::TopicPartition;
 use coreline_client::transactions::{Abort, Description, Transactions};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
 use maud::{Markup, html};
 

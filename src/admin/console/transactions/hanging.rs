@@ -15,7 +15,7 @@ use coreline_client::transactions::{Open, Transactions};
 use coreline_client::{Trouble, now_ms};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 

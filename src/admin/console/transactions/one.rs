@@ -11,7 +11,7 @@ use coreline_client::groups::TopicPartition;
 use coreline_client::transactions::{Description, Transactions};
 use coreline_client::{Trouble, now_ms};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use coreline_client::groups::TopicPartition;
 use coreline_connection::OffsetSpec;
 use coreline_rest::page::{Layout, Size};
 use coreline_rest::{ApiError, RECORDS_MAX, code, quoted};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -24,7 +24,7 @@ use coreline_config::BrokerConfig;
 use coreline_connection::OffsetSpec;
 use coreline_rest::{ApiError, Format, code, quoted};
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use futures_util::future::select;
 use hyper::StatusCode;
 use ring::rand::{SecureRandom, SystemRandom};

@@ -1,7 +1,7 @@
 //! Logs rebalances of groups: one line each, but only so many a minute, because thousands of groups may rebalance
 //! together.
 
-use crate::line_limit::LineLimit;
+use crate::logging_rate_limit::LineLimit;
 use coreline_coordinators::groups::Rebalance;
 use coreline_io::Monotonic;
 use std::cell::RefCell;

@@ -1,7 +1,7 @@
 //! Filters for ACLs, as DescribeAcls and DeleteAcls send them.
 
 use coreline_security::AclFilter;
-use coreline_security::acl::{Operation, PatternFilter, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{Operation, PatternFilter, PatternKind, Permission, ResourceKind};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 
 /// The code of an unknown resource type, pattern type, operation or permission.

@@ -13,7 +13,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Types of resources, as in `ConfigResource.Type` of Kafka's clients.

@@ -8,7 +8,7 @@ use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec;
 use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::{Identity, Principal, Resource};
 use std::sync::Arc;
 

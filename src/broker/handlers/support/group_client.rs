@@ -7,7 +7,7 @@ use coreline_coordinators::groups::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use crate::net::RequestContext;
 use coreline_coordinators::transactions::TopicPartition;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use std::sync::Arc;

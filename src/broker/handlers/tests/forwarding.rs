@@ -13,7 +13,7 @@ use coreline_formats::protocol::client_frame::{decode_answer, encode_request};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
 use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
-use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::{Acl, Principal};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};

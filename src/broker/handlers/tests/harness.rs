@@ -361,7 +361,7 @@ impl Node {
                     latencies: Rc::clone(&latencies),
                     meters: Rc::clone(&meters),
                     objective: None,
-                    move_pace: coreline_balancer::move_pace::MovePace::default(),
+                    move_pace: coreline_balancer::broker_move_throttle::MovePace::default(),
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     helpers: coreline_shards::Blocking::inline(),

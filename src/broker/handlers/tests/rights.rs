@@ -11,7 +11,7 @@ use coreline_config::shared_defaults::BrokerDefaults;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::{Api, ApiKey, schema};
-use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::required_rights::{Answer, REQUIRED_RIGHTS, RequiredRight, WITHOUT_RIGHTS};
 use coreline_security::{Acl, Principal, Resource};
 use kafka_protocol::messages::create_acls_request::AclCreation;

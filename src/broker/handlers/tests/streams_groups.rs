@@ -11,7 +11,7 @@ use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::streams_group::{
     DescribeRequest, DescribeResponse, DescribedGroup, HeartbeatRequest, Subtopology, TopicInfo, Topology,
 };
-use coreline_security::acl::{Operation, ResourceKind, WILDCARD};
+use coreline_security::acl_binding::{Operation, ResourceKind, WILDCARD};
 use kafka_protocol::protocol::Decodable;
 
 const AUTHORIZER: &[(&str, &str)] =

@@ -3,7 +3,7 @@
 use super::harness::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_security::acl::{CLUSTER_NAME, Operation, ResourceKind};
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, ResourceKind};
 use coreline_security::authorizer::AuthorizerRules;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;

@@ -5,7 +5,7 @@ use super::{End, Fetcher, Follower, Purpose, Terms};
 use crate::peers::Connection;
 use crate::replication::common::{LeaderCore, is_in_sync, setting};
 use crate::replication::throttles::ASKED_EVERY;
-use coreline_balancer::pace;
+use coreline_balancer::move_rate_controller;
 use coreline_cluster::controller::PartitionImage;
 use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_cluster::replication::following::LogEnd;
@@ -45,7 +45,7 @@ impl<R: Runtime> Follower<R> {
         while !fetcher.is_empty() && !connection.is_used_up() {
             let joined = fetcher.joined.notified();
             if self.paced_rate(fetcher) == Some(0) {
-                select(joined, pin!(self.shard.runtime.sleep(pace::PERIOD / 2))).await;
+                select(joined, pin!(self.shard.runtime.sleep(move_rate_controller::PERIOD / 2))).await;
                 continue;
             }
             let throttled_for = self.take_turns(fetcher);
@@ -107,7 +107,8 @@ impl<R: Runtime> Follower<R> {
 
     fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
         let (all, part) = (self.response_bytes_max(), setting(&self.shard, "replica.fetch.max.bytes"));
-        let paced = self.paced_rate(fetcher).and_then(|rate| i32::try_from(pace::response_bytes(rate)).ok());
+        let paced =
+            self.paced_rate(fetcher).and_then(|rate| i32::try_from(move_rate_controller::response_bytes(rate)).ok());
         let part = part.min(paced.unwrap_or(part));
         Terms {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),

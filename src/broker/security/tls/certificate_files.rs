@@ -5,8 +5,8 @@
 
 use crate::security::secret_files::warn_if_open;
 use coreline_io::Monotonic;
-use coreline_security::certificates::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
 use coreline_security::settings::{Store, StoreSource, TlsSettings};
+use coreline_security::tls_config::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
 use coreline_shards::Blocking;
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -3,8 +3,8 @@
 use super::session::TlsSession;
 use bytes::{Bytes, BytesMut};
 use coreline_security::certificate_authority::Authority;
-use coreline_security::certificates::{StoreFiles, client_config, server_config};
 use coreline_security::settings::TlsSettings;
+use coreline_security::tls_config::{StoreFiles, client_config, server_config};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ContentType, ServerConfig};
 use std::collections::VecDeque;

@@ -3,8 +3,8 @@
 //! rustls sees one record at a time, and refuses the last message of a handshake if it does not end its record. So
 //! whatever follows the handshake, text, tickets or new keys, is left for [`Traffic`].
 
+use super::established_session::{Rustls, Traffic};
 use super::records::whole_record_len;
-use super::traffic::{Rustls, Traffic};
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;

@@ -6,9 +6,9 @@
 //! parts of a response ─▶ records, encrypted in place ─▶ unsent ─▶ network
 //! ```
 
+use super::established_session::{PIECE, Traffic};
 use super::negotiation::Negotiation;
 use super::records::{ADDED_MAX, ADDED_MIN, HEADER, RECORD_TEXT, record_len, whole_record_len};
-use super::traffic::{PIECE, Traffic};
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, Error, ServerConfig};

@@ -4,8 +4,8 @@
 //! to tell the peer by itself, an alert for example, is sent at once if that needs no waiting, and otherwise before the
 //! next write.
 
+use super::established_session::PIECE;
 use super::session::TlsSession;
-use super::traffic::PIECE;
 use bytes::{Bytes, BytesMut};
 use coreline_io::{IoError, IoResult, Stream};
 use coreline_security::tls_errors::ConnectionError;

@@ -2,7 +2,7 @@
 
 use super::{Args, EntryFlags, Failure, ResourceFlags};
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource};
-use coreline_security::acl::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::BTreeSet;
 
 /// Checks which flags are used together.

@@ -1,7 +1,7 @@
 //! Commands of operators and of the [balancer](coreline_balancer). All of them can be repeated: one that finds its result in
 //! place succeeds, and changes nothing.
 
-use super::broker_modes::{check_decommission, check_maintenance};
+use super::decommission_and_maintenance_checks::{check_decommission, check_maintenance};
 use super::reassignments::{ReassignmentRules, alter};
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::balancing::{BALANCING_LEVEL, BalancingChange, Decision, Mode, OwnMove, Reason};

@@ -1,7 +1,7 @@
 //! Changes of the in-sync replicas, as leaders ask for them, with the checks of Kafka's AlterPartition (KIP-497,
 //! KIP-841, KIP-903); and brokers that leave them, because they may lack records.
 
-use super::leaders::ChangedPartitions;
+use super::leader_elections::ChangedPartitions;
 use super::stalled_brokers::keep_out;
 use super::{CommandError, Context, Evaluated, IsrChange, Outcome};
 use crate::controller::elections::ElectionRules;

@@ -1,6 +1,6 @@
 //! Elects the leaders that a [comparison of logs](crate::controller::log_comparison) has chosen.
 
-use super::leaders::ChangedPartitions;
+use super::leader_elections::ChangedPartitions;
 use super::{Context, Evaluated, Outcome};
 use crate::controller::image::{ClusterImage, PartitionImage};
 use coreline_formats::ids::PartitionId;

@@ -1,8 +1,8 @@
 //! Commands about mirrors. Brokers send them with what they have seen at the source, possibly late or twice, so each one
 //! is checked against the present state of its link and topics.
 
+use super::create_partitions::add_partitions;
 use super::mirror_reversal::{self, ReversedTopic, RewindStep};
-use super::partitions::add_partitions;
 use super::topics::create_topic;
 use super::{CommandError, Context, Evaluated, MorePartitions, NewTopic, Outcome, PARTITIONS_PER_COMMAND_MAX};
 use crate::controller::core_placement::Placer;
@@ -17,7 +17,7 @@ use coreline_config::tiering;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use coreline_security::Acl;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,7 @@
 //! The replicas before a reassignment are those that are not in `adding`. If another one takes its place, replicas that
 //! only the first one wanted are in both lists: they leave whether the other one is completed or cancelled.
 
-use super::replicas::check_replicas;
+use super::new_replica_assignment::check_replicas;
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::BrokerList;
 use crate::controller::core_placement::slot_of_shared;

@@ -16,7 +16,7 @@
 //! Each change of the leader removes a candidate or raises the high watermark, so the exchange ends.
 
 use super::isr::refuse_stale;
-use super::leaders::ChangedPartitions;
+use super::leader_elections::ChangedPartitions;
 use super::{CommandError, Context, Evaluated};
 use crate::controller::BrokerList;
 use crate::controller::elections::ElectionRules;

@@ -171,7 +171,7 @@ fn alter_scram(image: &ClusterImage, alterations: &[ScramAlteration]) -> Evaluat
 mod tests {
     use super::*;
     use coreline_security::Principal;
-    use coreline_security::acl::{Operation, PatternFilter, PatternKind, Permission, ResourceKind};
+    use coreline_security::acl_binding::{Operation, PatternFilter, PatternKind, Permission, ResourceKind};
     use coreline_security::quota::EntityPart;
 
     fn acl(topic: &str) -> Acl {

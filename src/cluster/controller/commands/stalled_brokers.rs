@@ -10,7 +10,7 @@
 //! ```
 
 use super::isr::refuse_stale;
-use super::leaders::ChangedPartitions;
+use super::leader_elections::ChangedPartitions;
 use super::sweep::Sweep;
 use super::{CommandError, Context, Evaluated};
 use crate::controller::broker_sessions::DiskState;

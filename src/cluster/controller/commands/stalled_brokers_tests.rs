@@ -1,4 +1,4 @@
-//! Tests of demotions, on the cluster of `leaders_tests.rs`.
+//! Tests of demotions, on the cluster of `leader_elections_tests.rs`.
 
 use super::*;
 use Standing::{OnProbation, Slow, Stalled};

@@ -1,6 +1,6 @@
 //! The part of a command that examines all partitions. It is a value, so that the caller can apply it to one topic at a time.
 
-use super::{Context, leaders, stalled_brokers};
+use super::{Context, leader_elections, stalled_brokers};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::MetadataRecord;
 use coreline_formats::ids::BrokerId;
@@ -54,7 +54,7 @@ impl Sweep {
         context: &Context<'_>,
     ) -> Option<MetadataRecord> {
         let partitions = match self {
-            Self::Settle(change) => leaders::settle_topic(image, topic, change, context),
+            Self::Settle(change) => leader_elections::settle_topic(image, topic, change, context),
             Self::Demote(brokers) => stalled_brokers::demote_topic(image, topic, brokers, context),
         };
         (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })

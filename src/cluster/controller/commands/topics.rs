@@ -1,7 +1,7 @@
 //! Commands about topics.
 
-use super::partitions::{check_partition_limit, count_names, place_partitions};
-use super::replicas::replicas_of_new_topic;
+use super::create_partitions::{check_partition_limit, count_names, place_partitions};
+use super::new_replica_assignment::replicas_of_new_topic;
 use super::{CommandError, Context, Evaluated, NewTopic, Outcome, TopicOutcome, TopicRef};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};

@@ -1,5 +1,5 @@
 //! The terms of the entries that a snapshot has replaced. Without them, a node could not tell whether a later snapshot
-//! continues its own log, or [another history](super::contradictions).
+//! continues its own log, or [another history](super::lost_state_detection).
 //!
 //! ```text
 //! record    kind 48 | version 0 | count u32 | count × (index of the first entry u64, term u64)

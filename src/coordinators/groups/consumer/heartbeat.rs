@@ -3,7 +3,7 @@
 use super::super::assignor::Assignment;
 use super::super::coordinator::{Client, Context};
 use super::member::{CurrentAssignment, LEFT_STATIC, MemberInfo, MemberState, sorted_names};
-use super::resolution;
+use super::regex_subscriptions;
 use super::state::ConsumerGroup;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::TopicId;
@@ -101,7 +101,7 @@ impl ConsumerGroup {
         }
         apply_request(&mut info, client, request);
         let new_regex = info.regex().filter(|regex| !self.regexes.contains_key(*regex)).cloned();
-        new_regex.as_deref().map_or(Ok(()), resolution::check)?;
+        new_regex.as_deref().map_or(Ok(()), regex_subscriptions::check)?;
         Ok(Update { info, replaces, new_regex })
     }
 

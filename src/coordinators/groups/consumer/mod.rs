@@ -19,7 +19,7 @@
 //! | `reconciliation` | how a member gets from its current to its target assignment |
 //! | `member` | metadata and current assignment of a member |
 //! | `subscription` | the subscribed topics, and their hash |
-//! | `resolution` | finds the topics of regular expressions, in slices |
+//! | `regex_subscriptions` | finds the topics of regular expressions, in slices |
 //! | `validate` | invalid requests |
 //! | `describe` | ConsumerGroupDescribe |
 //! | `classic_members` | members of the classic protocol in a consumer group |
@@ -33,7 +33,7 @@ mod heartbeat;
 mod member;
 mod migration;
 mod reconciliation;
-mod resolution;
+mod regex_subscriptions;
 mod sessions;
 mod state;
 mod subscription;

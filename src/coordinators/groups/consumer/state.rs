@@ -10,7 +10,7 @@ use super::super::records_consumer::{
     ConsumerGroupTargetAssignmentMetadataValue,
 };
 use super::member::{CurrentAssignment, Member, MemberInfo, from_record, to_record};
-use super::resolution::Resolution;
+use super::regex_subscriptions::Resolution;
 use coreline_formats::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

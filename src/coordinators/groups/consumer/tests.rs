@@ -8,7 +8,7 @@ use super::subscription::{group_hash, topic_hash};
 use super::test_bed::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
-use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::authorizer::ClientRights;
 use coreline_security::{Acl, Acls, Identity, Principal, Rights, SecurityProtocol};
 use kafka_protocol::messages as codec;

@@ -4,9 +4,10 @@ use coreline::broker::security::tls::fuzz_client_hello;
 use coreline::controller::MetadataRecord;
 use coreline::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
 use coreline::controller::security::SecurityChange;
-use coreline::security::acl::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind};
+use coreline::security::acl_binding::{
+    Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind,
+};
 use coreline::security::certificate_authority::Authority;
-use coreline::security::certificates::{StoreFiles, client_config};
 use coreline::security::delegation_token::DelegationToken;
 use coreline::security::fuzz::{certificates_in, fuzz_peer_certificate};
 use coreline::security::jaas::JaasEntry;
@@ -18,6 +19,7 @@ use coreline::security::protocol::ScramHash;
 use coreline::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline::security::scram::ScramCredential;
 use coreline::security::settings::TlsSettings;
+use coreline::security::tls_config::{StoreFiles, client_config};
 use coreline::security::{Principal, Secret};
 use std::time::{Duration, SystemTime};
 

@@ -2,8 +2,8 @@
 
 use super::wire::connect;
 use coreline::security::certificate_authority::Authority;
-use coreline::security::certificates::{StoreFiles, client_config};
 use coreline::security::settings::TlsSettings;
+use coreline::security::tls_config::{StoreFiles, client_config};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use std::fs;

@@ -18,7 +18,7 @@ fn all_topics() -> MetadataRequest {
     MetadataRequest::default().with_topics(None)
 }
 
-/// Watches the verifier of clients in `certificates::server_config` (`security/certificates.rs`), and the principal
+/// Watches the verifier of clients in `certificates::server_config` (`security/tls_config.rs`), and the principal
 /// that `ServerSecurity::accept` (`broker/security/mod.rs`) makes of a certificate.
 #[test]
 fn a_certificate_must_be_there_valid_and_trusted() {

@@ -1,10 +1,10 @@
 //! What a session makes of bytes, however they come.
 
 use crate::security::tls::TlsSession;
+use crate::security::tls::established_session::PIECE;
 use crate::security::tls::fuzz::{CONFIGS, Configs, HOST, configs, connected, pass};
 use crate::security::tls::records::{ADDED_MAX, ADDED_MIN, HEADER, RECORD_TEXT};
 use crate::security::tls::session::RECEIVED_ROOM;
-use crate::security::tls::traffic::PIECE;
 use bytes::{Bytes, BytesMut};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ use std::sync::{Arc, LazyLock};
 pub(super) static TLS_1_2: LazyLock<Configs> = LazyLock::new(|| configs(&[("ssl.enabled.protocols", "TLSv1.2")]));
 
 /// Somebody in between makes the client's hello say that it has nothing newer than TLS 1.2. This watches the versions
-/// in `security/certificates.rs`: only who has TLS 1.3 can tell.
+/// in `security/tls_config.rs`: only who has TLS 1.3 can tell.
 #[test]
 fn nobody_in_between_lowers_the_version() {
     let (server, client) = &*CONFIGS;

@@ -1,7 +1,7 @@
 //! All ACLs of a cluster, with an index: a check reads only those that are about its resource and for its client. They
 //! decide as Kafka's StandardAuthorizer does.
 
-use super::acl::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind, WILDCARD};
+use super::acl_binding::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind, WILDCARD};
 use super::principal::Principal;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use coreline_formats::cow_map::CowMap;

@@ -1,6 +1,6 @@
 //! The configuration keys of topics: all those of Kafka 4.4, and Coreline's own, with their defaults and descriptions.
 
-use super::broker_defaults::{
+use super::general_broker_keys::{
     CLEANUP_POLICIES, COMPRESSION_DOC, COMPRESSION_TYPES, DECOMPRESSED_DOC, DELETE_RETENTION_DOC, DURABILITY, GZIP_DOC,
     KEY_SCHEMA_DOC, LOCAL_BYTES_DOC, LOCAL_MS_DOC, LZ4_DOC, LZ4_LEVELS, MAX, MAX_LAG_DOC, MIN_IN_SYNC_DOC, MIN_LAG_DOC,
     MIN_RATIO_DOC, POLICIES_DOC, PREALLOCATE_DOC, TIMESTAMP_TYPES, UNCLEAN_DOC, VALUE_SCHEMA_DOC, ZSTD_DOC,

@@ -1,7 +1,7 @@
 //! Decides which moves of a plan start now.
 //!
 //! Each broker copies only a few replicas at a time. So each of them is done soon and frees the space of the old replica, a
-//! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to [the pace](super::pace).
+//! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to [the pace](super::move_rate_controller).
 
 use super::Plan;
 use coreline_cluster::controller::ClusterImage;

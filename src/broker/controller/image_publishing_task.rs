@@ -1,6 +1,6 @@
 //! Publishes each new image to the shards of this node, and gives them access to the controller.
 
-use super::publisher::Apply;
+use super::published_images::Apply;
 use super::{Controller, ControllerHandle};
 use crate::cores::messages::BrokerMesh;
 use coreline_cluster::controller::node_messages::QuorumCall;

@@ -4,7 +4,7 @@
 //! another reason, the next one is woken if records are left. So 200 idle consumers cost one wake-up for each commit.
 
 use super::Shares;
-use super::memory::Account;
+use super::memory_limit::Account;
 use super::messages::ShareMessage;
 use crate::host::ShareHost;
 use crate::partition::SharePartition;

@@ -6,8 +6,8 @@ use crate::console::actions::acls::read_access;
 use crate::console::page_elements::{Mood, ROWS, notice, table};
 use crate::request::Params;
 use coreline_security::Acls;
-use coreline_security::acl::{Operation, Permission, ResourceKind};
-use coreline_security::acls::{Verdict, address};
+use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
+use coreline_security::acl_matching::{Verdict, address};
 use coreline_security::authorizer::AuthorizerRules;
 use maud::{Markup, html};
 
@@ -63,7 +63,7 @@ fn verdict(acls: &Acls, rules: &AuthorizerRules, query: &Params) -> Result<Marku
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_security::acl::PatternKind;
+    use coreline_security::acl_binding::PatternKind;
     use coreline_security::{Acl, Principal};
 
     #[test]

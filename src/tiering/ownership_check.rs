@@ -10,7 +10,7 @@
 
 use crate::TierError;
 use crate::bucket::Bucket;
-use crate::logs::{Fate, Identity};
+use crate::host::{Fate, Identity};
 use crate::owner::{Incarnation, Owner, restore_of, take_over_by};
 use crate::shard::Tiers;
 use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};

@@ -1,7 +1,7 @@
-//! One broker's part in [pacing the balancer's moves](crate::pace): it counts Produce requests by their latency,
+//! One broker's part in [pacing the balancer's moves](crate::move_rate_controller): it counts Produce requests by their latency,
 //! and keeps the copies of all its cores to the rate that it is told. Both end by themselves when the balancer falls silent.
 
-use crate::pace::{CLASSES, class_of};
+use crate::move_rate_controller::{CLASSES, class_of};
 use coreline_io::Monotonic;
 use coreline_pacing::rate_limiter::RateLimiter;
 use std::sync::Arc;

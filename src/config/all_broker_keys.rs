@@ -2,7 +2,7 @@
 
 use super::acl_keys::ACL_KEYS;
 use super::balance_keys::BALANCE_KEYS;
-use super::broker_defaults::GENERAL_KEYS;
+use super::general_broker_keys::GENERAL_KEYS;
 use super::http_keys::HTTP_KEYS;
 use super::key_definition::Definition;
 use super::oauth_keys::OAUTH_KEYS;

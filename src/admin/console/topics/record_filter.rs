@@ -4,7 +4,7 @@
 //! partition=3 & from=latest | earliest | offset:7 | time:2026-01-31 12:00 & key=… & q=a text & rest=where the page before ended
 //! ```
 
-use super::content::Decode;
+use super::record_display::Decode;
 use super::search::Order;
 use crate::answer::Refusal;
 use crate::request::Params;

@@ -5,7 +5,7 @@ use crate::access;
 use crate::fetch_session::Key;
 use crate::host::Connections;
 use crate::host::MirrorHost;
-use crate::source::{Cluster, Settings, read_acls, read_quotas};
+use crate::source_response_parsing::{Cluster, Settings, read_acls, read_quotas};
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
 use coreline_config::Endpoint;

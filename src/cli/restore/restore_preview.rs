@@ -1,6 +1,6 @@
 //! What a restore would do, and what it cannot bring back.
 
-use super::choice::{earlier_backup, when};
+use super::backup_selection::{earlier_backup, when};
 use super::tiered::Manifests;
 use super::{Restore, patiently};
 use crate::table::table;

@@ -13,7 +13,7 @@ use super::state::ConsumerGroup;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::pattern::Pattern;
 use coreline_security::Resource;
-use coreline_security::acl::Operation;
+use coreline_security::acl_binding::Operation;
 use coreline_security::authorizer::ClientRights;
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
 use coreline_security::Acl;
-use coreline_security::acl::{PatternKind, ResourceKind, WILDCARD};
+use coreline_security::acl_binding::{PatternKind, ResourceKind, WILDCARD};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -181,5 +181,5 @@ fn elect_one(
 }
 
 #[cfg(test)]
-#[path = "leaders_tests.rs"]
+#[path = "leader_elections_tests.rs"]
 mod tests;

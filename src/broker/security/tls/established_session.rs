@@ -3,8 +3,8 @@
 //! rustls only derives new keys and keeps tickets. It would copy each record several times, so they are encrypted and
 //! decrypted here. What a peer may do, and how often, is as in rustls; but it is told of each fault.
 
-use super::encrypted;
 use super::records::{RECORD_TEXT, RecordKey, unexpected};
+use super::send_buffers;
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::client::ClientConnectionData;
 use rustls::kernel::KernelConnection;
@@ -278,7 +278,7 @@ impl Traffic {
         }
         let records = left.div_ceil(RECORD_TEXT);
         self.prepare_key(records as u64, unsent)?;
-        unsent.push_back(encrypted::write(left + records * self.outgoing.added(), |out| {
+        unsent.push_back(send_buffers::write(left + records * self.outgoing.added(), |out| {
             while left > 0 {
                 let len = left.min(RECORD_TEXT);
                 self.outgoing.seal(ContentType::ApplicationData, out, |out| move_text(parts, len, out));
@@ -338,7 +338,7 @@ impl Traffic {
     /// Encrypts a message of any type. It must fit into one record.
     pub(super) fn send(&mut self, kind: ContentType, message: &[u8], unsent: &mut VecDeque<Bytes>) {
         let len = message.len() + self.outgoing.added();
-        unsent.push_back(encrypted::write(len, |out| {
+        unsent.push_back(send_buffers::write(len, |out| {
             self.outgoing.seal(kind, out, |out| out.extend_from_slice(message));
         }));
     }

@@ -4,15 +4,17 @@
 //! is most likely misspelled; but what a plugin may read is accepted, so that the file of a running Kafka can be used.
 
 use super::acl_keys::acl_key_of_listener;
-use super::broker_keys::BROKER_KEYS;
+use super::all_broker_keys::BROKER_KEYS;
+use super::config_providers::PROVIDERS;
 use super::find_key::{nearest, unknown};
-use super::kafka_keys::{OF_IMAGES, OF_PLUGINS, RefusedKey, key_of_listener, refused_key, why_without_effect};
 use super::key_definition::{Definition, Kind};
 use super::quota_keys::listener_limit;
 use super::security_keys::security_key;
-use super::topic_defaults::TOPIC_KEYS;
+use super::topic_keys::TOPIC_KEYS;
+use super::unsupported_kafka_keys::{
+    OF_IMAGES, OF_PLUGINS, RefusedKey, key_of_listener, refused_key, why_without_effect,
+};
 use super::value::{ConfigError, parse_value};
-use super::variables::PROVIDERS;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A misspelled key differs from the right one by at most this many characters.

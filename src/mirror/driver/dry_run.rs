@@ -2,12 +2,12 @@
 
 use super::Mirrors;
 use super::following::{TOPICS_AT_ONCE, notes};
-use super::source::{EARLIEST, Source};
+use super::source_client::{EARLIEST, Source};
 use super::source_error::{SourceError, check};
 use crate::fetch_session::Key;
 use crate::first_few;
 use crate::host::MirrorHost;
-use crate::source::Cluster;
+use crate::source_response_parsing::Cluster;
 use crate::topics::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::mirrors::Link;
 use coreline_formats::log::batch::{self, BatchError};

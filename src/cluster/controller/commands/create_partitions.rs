@@ -1,6 +1,6 @@
 //! New partitions.
 
-use super::replicas::replicas_of_more;
+use super::new_replica_assignment::replicas_of_more;
 use super::topics::unknown_topic;
 use super::{CommandError, Evaluated, MorePartitions, Outcome, PARTITIONS_PER_COMMAND_MAX, TopicOutcome};
 use crate::controller::BrokerList;

@@ -4,7 +4,7 @@
 //! directory that is named `"data"`, quotes included. So a mistake is reported and never corrected.
 
 use super::key_definition::Kind;
-use super::recognize::obeyed_key;
+use super::unknown_key_checks::obeyed_key;
 use std::fmt;
 
 /// Quotes that people type, and those that word processors make of them.

@@ -1,9 +1,9 @@
 //! Reads the topics, settings, ACLs and quotas in the responses of a source.
 
 use coreline_config::{Endpoint, validate_topic};
-use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
-use coreline_security::{Acl, Principal, acls};
+use coreline_security::{Acl, Principal, acl_matching};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::{DescribeAclsResponse, DescribeClientQuotasResponse, MetadataResponse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,7 +178,7 @@ pub fn read_quotas(response: &DescribeClientQuotasResponse) -> Vec<(QuotaEntity,
                 ("user", name) => (&mut entity.user, name.map(str::to_owned)),
                 ("client-id", name) => (&mut entity.client_id, name.map(str::to_owned)),
                 ("ip", None) => (&mut entity.ip, None),
-                ("ip", Some(name)) => (&mut entity.ip, Some(acls::address(name)?.to_string())),
+                ("ip", Some(name)) => (&mut entity.ip, Some(acl_matching::address(name)?.to_string())),
                 _ => return None,
             };
             *place = Some(name.map_or(EntityPart::Default, EntityPart::Named));
