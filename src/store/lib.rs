@@ -2,7 +2,7 @@
 //!
 //! [`LogStore`] is a facade over parts that own their data. A part holds handles only to parts that come earlier in this table, so
 //! calls go one way. Where a lower part needs work from a higher one, it adds to a queue (`flush_queue`, `cleaner_queue`,
-//! `damage`) or sends a notification (`lifecycle`). `api/open.rs` builds the parts.
+//! `corrupt_replicas`) or sends a notification (`lifecycle`). `api/open.rs` builds the parts.
 //!
 //! | layer | module | main types | purpose |
 //! | --- | --- | --- | --- |
@@ -12,7 +12,7 @@
 //! | 1 | `partition` | `Partitions`, `Log`, `Turns` | the state of each log in memory; no I/O |
 //! | 1 | `lifecycle`, `common` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
-//! | 2 | `damage` | `Damage` | reports of corrupt replicas and failed reads |
+//! | 2 | `corrupt_replicas` | `Damage` | reports of corrupt replicas and failed reads |
 //! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction or retention is stuck |
 //! | 2 | `cleaner_queue` | `CleanerQueue` | partitions that wait for compaction |
 //! | 2 | `cache` | `BatchCache` | flushed batches in memory |

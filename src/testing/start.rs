@@ -468,7 +468,7 @@ fn the_compact_command() {
     assert!(text(&refused.stdout).contains("plain-0: POLICY_VIOLATION"), "{}", text(&refused.stdout));
     let refused = node.run(&["log", "compact", "none"], "");
     assert_eq!(refused.status.code(), Some(2));
-    assert!(text(&refused.stderr).contains("none does not exist"), "{}", text(&refused.stderr));
+    assert!(text(&refused.stderr).contains("topic \"none\" does not exist"), "{}", text(&refused.stderr));
     node.stop();
 }
 
