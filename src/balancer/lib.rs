@@ -45,7 +45,7 @@ mod report;
 mod tests;
 
 pub use concurrent_move_limits::Schedule;
-pub use coreline_cluster::singleton_tasks::runner;
+pub use coreline_cluster::singleton_tasks::staying_broker as runner;
 pub use plan_history::{Memory, Situation};
 pub use report::report;
 

@@ -144,3 +144,14 @@ fn leaders_return_promptly_and_in_steps_only_with_the_balancer_on() {
         assert_eq!([10, 11, 12, 300].map(next), expected);
     }
 }
+
+#[test]
+fn tasks_leave_a_broker_in_maintenance_only_when_no_node_has_the_old_rule() {
+    use coreline_cluster::controller::features::FORMAT_VERSION;
+    use coreline_cluster::singleton_tasks::runner;
+    let mut cluster = Cluster::new("abc");
+    cluster.command(BalanceCommand::Maintenance(BrokerId(1), true)).expect("it has no replicas");
+    assert_eq!((runner(&cluster.image), crate::runner(&cluster.image)), (Some(BrokerId(1)), Some(BrokerId(2))));
+    cluster.image.features.set(FORMAT_VERSION, 1);
+    assert_eq!(runner(&cluster.image), Some(BrokerId(2)));
+}
