@@ -18,6 +18,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::Job;
+use coreline_pacing::backoff::Backoff;
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -100,6 +101,7 @@ impl<R: Runtime> Driver<R> {
         let interval = self.schedule.interval;
         let (mut due, mut partial_due, mut seen) = (self.rt.now(), self.rt.now(), 0);
         let mut logged = None;
+        let mut backoff = Backoff::new(POLL, interval);
         loop {
             self.rt.sleep(POLL.min(interval)).await;
             if !self.cluster.drives() {
@@ -140,9 +142,11 @@ impl<R: Runtime> Driver<R> {
                 tracing::warn!("failed to take a backup; will retry: {why}");
                 logged = Some(why);
             }
-            let backoff = POLL.saturating_mul(2_u32.saturating_pow(self.failures.get()));
+            if self.failures.get() == 0 {
+                backoff.reset();
+            }
             self.failures.update(|failures| failures.saturating_add(1));
-            due = self.rt.now().plus(backoff.min(interval));
+            due = self.rt.now().plus(backoff.next_pause());
             if partial_due > began {
                 due = due.min(partial_due);
             }

@@ -187,6 +187,10 @@ fn start(
     if let Some(missing) = wanted.keys().find(|at| !now.contains_key(*at)) {
         return Err(not_hosted("partition", in_words(missing)));
     }
+    directories::check_exist(brokers, &plan.directories)?;
+    let placed =
+        plan.directories.iter().map(|((at, id), path)| format!("{} on broker {id} goes to {path}", in_words(at)));
+    let placed = lines(placed);
     if !args.dry_run.is_on {
         if let Some(rate) = args.throttle {
             throttles::throttle_copies(
@@ -212,7 +216,7 @@ fn start(
     let rows: Vec<_> = wanted.iter().map(|(at, to)| vec![in_words(at), joined(&now[at]), joined(to)]).collect();
     let next = args.throttle.map_or("", |_| "Afterwards, remove the throttle with 'coreline reassignment finish'.\n");
     Ok(format!(
-        "{}:\n{}{next}",
+        "{}:\n{}{placed}{next}",
         args.dry_run.words("Started", "Would start"),
         table(&["Partition", "From", "To"], 0..0, &rows)
     ))

@@ -17,7 +17,7 @@ pub(super) fn of(client: &mut Client, action: Action, request: AlterMirrorReques
     if action == Action::Reverse {
         return Ok(vec![format!(
             "Would {} mirror {name}. The topics matching {} that {source} has promoted would become read-only here, and their \
-             records that were never mirrored would be set aside.",
+             records that were never mirrored would be set aside. The dry run has not contacted {source}.",
             if exists { "reuse" } else { "create" },
             request.pattern
         )]);

@@ -56,10 +56,10 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
     if args.dry_run.is_on {
         let (text, topics) = (plan(&data_dir, &found, &remains), remains.image.topic_count());
         let all = json!({ "node": found.node_id, "topics": topics, "old_files": null, "plan": text });
-        return Ok(if as_json { format!("{all}\n") } else { text + "\n" });
+        return Ok(if as_json { format!("{all}\n") } else { text });
     }
     if !args.yes {
-        return Err(plan(&data_dir, &found, &remains));
+        return Err(plan(&data_dir, &found, &remains) + "To proceed, add --yes");
     }
     let aside = write(&data_dir, &found, &remains).map_err(failed)?;
     let (node, topics) = (found.node_id, remains.image.topic_count());
@@ -142,7 +142,7 @@ fn plan(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> String {
              corruption, continue with that one.\n"
         );
     }
-    text + "To proceed, add --yes"
+    text
 }
 
 /// Writes the metadata with its only voter. Returns the directory with the old files.

@@ -256,5 +256,12 @@ fn settings_show_their_source_and_plans_can_be_started() {
     let started = run(&format!("reassignment start --file {}", plan.display()));
     assert_eq!(started, "Started:\nPARTITION  FROM  TO\nt-0        1     1\n");
     assert_eq!(run("reassignment list --json"), "[]\n");
+    for (directory, exists) in [(dir.path().join("data"), true), (dir.path().join("other"), false)] {
+        let partition = json!({ "topic": "t", "partition": 0, "replicas": [1], "log_dirs": [directory] });
+        std::fs::write(&plan, json!({ "version": 1, "partitions": [partition] }).to_string()).expect("written");
+        let (has_succeeded, said) =
+            said(&node, dir.path(), &format!("reassignment start --file {} --dry-run", plan.display()));
+        assert!(has_succeeded == exists && said.contains(&*directory.to_string_lossy()), "{said}");
+    }
     node.stop();
 }

@@ -4,13 +4,15 @@ use super::brokers::Brokers;
 use super::json_files::{Replica, Replicas, in_words};
 use crate::kafka::print;
 use coreline_client::groups::TopicPartition;
+use coreline_client::in_words::not_found;
 use coreline_client::{error_name, str_bytes, topic_name};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The pause before a broker is asked again to move a replica that it does not have yet.
@@ -45,6 +47,18 @@ pub(crate) fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<
         response.results.iter().for_each(|directory| note(&mut found, id, directory));
     }
     Ok(found)
+}
+
+/// Checks that the brokers have the directories that a plan names.
+pub(crate) fn check_exist(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<(), String> {
+    for (id, directory) in BTreeSet::from_iter(wanted.iter().map(|((_, id), directory)| (*id, directory))) {
+        let Some(mut broker) = brokers.connect(id)? else { continue };
+        let known = broker.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())))?.results;
+        if known.iter().all(|known| Path::new(known.log_dir.as_str()) != Path::new(directory)) {
+            return Err(format!("{} on broker {id}", not_found("log directory", directory)));
+        }
+    }
+    Ok(())
 }
 
 /// Notes which replicas of a broker are in one of its directories.
