@@ -40,7 +40,7 @@ impl Nodes {
     }
 }
 
-/// See the [module](self).
+/// See the comment at the top of this file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The nodes.

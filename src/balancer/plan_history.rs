@@ -36,7 +36,7 @@ impl Situation {
     }
 }
 
-/// See the [module](self). Times are those of the broker's monotonic clock.
+/// See the comment at the top of this file. Times are those of the broker's monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     /// The fenced brokers: the epoch of the registration, and since when.

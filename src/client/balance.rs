@@ -19,7 +19,7 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Finds the brokers. The one that [runs the balancer](coreline_balancer::runner) is asked if possible, because it
+    /// Finds the brokers. The one that runs the balancer is asked if possible, because it
     /// knows which partitions have just moved.
     pub fn connect(access: &ClusterAccess) -> Result<Self, String> {
         let mut all = describe_cluster(&mut Client::connect(&access.servers, &access.options)?)?.brokers;

@@ -1,4 +1,4 @@
-//! The configuration keys of the [balancer](coreline_balancer).
+//! The configuration keys of the balancer.
 
 use super::BrokerConfig;
 use super::describe::DynamicValues;

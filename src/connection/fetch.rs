@@ -176,7 +176,7 @@ impl Client {
     /// Fetches from the given position in each partition. The caller decodes the batches.
     ///
     /// # Errors
-    /// See [`ClientError`].
+    /// See [`ClientError`](crate::ClientError).
     pub fn fetch_batches(&mut self, positions: &Positions, limits: FetchLimits) -> ClientResult<Vec<FetchedBatches>> {
         let positions = positions.iter().map(|(topic, partitions)| (topic.as_str(), partitions));
         let request = fetch_request(positions, limits).with_isolation_level(i8::from(self.committed));
@@ -188,7 +188,7 @@ impl Client {
     /// record has the timestamp or a later one.
     ///
     /// # Errors
-    /// See [`ClientError`].
+    /// See [`ClientError`](crate::ClientError).
     pub fn list_offsets(
         &mut self,
         topic: &str,
@@ -202,7 +202,7 @@ impl Client {
     /// Looks up offsets like [`list_offsets`](Self::list_offsets), in several topics with one request.
     ///
     /// # Errors
-    /// See [`ClientError`].
+    /// See [`ClientError`](crate::ClientError).
     pub fn list_offsets_of(
         &mut self,
         wanted: &BTreeMap<&str, Vec<i32>>,

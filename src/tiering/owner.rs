@@ -66,7 +66,7 @@ impl FromStr for Incarnation {
     }
 }
 
-/// See the [module](self). Invariant: `incarnation.restore ≤ last_restore`.
+/// See the comment at the top of this file. Invariant: `incarnation.restore ≤ last_restore`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Owner {
     /// The owner.

@@ -1,4 +1,4 @@
-//! What the metadata holds for the [balancer](coreline_balancer): what operators have asked for, which reassignments are the
+//! What the metadata holds for the balancer: what operators have asked for, which reassignments are the
 //! balancer's own, and its last decisions. A plan is not stored, because any broker can compute it again from these.
 
 use super::broker_list::BrokerList;

@@ -33,7 +33,7 @@ pub enum Urgency {
     Internal,
     /// Nothing.
     Other,
-    /// The balancer is moving the replica here, at the rate that [the latency of producers](coreline_balancer::move_rate_controller) allows.
+    /// The balancer is moving the replica here, at the rate that the latency of producers allows.
     Paced,
 }
 

@@ -11,7 +11,7 @@
 //!                     partitions int32, bytes int64, nanoseconds int64,
 //!                     stall: task nullable string, nanoseconds int64]
 //! ```
-//! Stages have the numbers of [`Stage`](coreline_monitoring::latency::Stage).
+//! Stages have the numbers of `coreline_monitoring::latency::Stage`.
 
 use super::own_api_codec::{Field, Result, encoded_as_fields, own_api};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -70,7 +70,7 @@ pub struct SlowRow {
     pub peer: String,
     /// Nanoseconds between the end of the slow request and this response.
     pub ended_ago: i64,
-    /// Number and nanoseconds of each stage, in the order of [`Stage::ALL`](coreline_monitoring::latency::Stage::ALL).
+    /// Number and nanoseconds of each stage, in the order of `coreline_monitoring::latency::Stage::ALL`.
     pub stages: Vec<(i8, i64)>,
     /// The flush that the request waited for.
     pub flush: Option<FlushRow>,

@@ -22,7 +22,7 @@ pub struct DescribeObjectiveResponse {
     pub error_code: i16,
     /// The objective; 0 if the broker has none.
     pub objective_nanos: i64,
-    /// The [number](coreline_pacing::fair_share::objective::State::number) of the state.
+    /// The number of the state.
     pub state: i8,
     /// The limit of each heavy connection; 0 if there is none.
     pub limit_bytes_per_second: i64,

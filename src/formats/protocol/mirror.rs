@@ -33,7 +33,7 @@ pub struct DescribeMirrorResponse {
     pub local: Progress,
     /// The response to `origins_in`.
     pub origins: Vec<Origin>,
-    /// Also to `origins_in`: the encoded [`Copies`](coreline_mirror::copied_acls_and_quotas::Copies).
+    /// Also to `origins_in`: the encoded `coreline_mirror::copied_acls_and_quotas::Copies`.
     pub copies: Appended,
 }
 
@@ -56,7 +56,7 @@ impl Field for Appended {
 }
 
 /// What a cluster knows of a topic that it mirrors or has mirrored. The fields are those of
-/// [`MirroredTopic`](coreline_cluster::controller::mirrors::MirroredTopic).
+/// `coreline_cluster::controller::mirrors::MirroredTopic`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     /// Its id in the cluster that responds.

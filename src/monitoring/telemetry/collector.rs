@@ -81,7 +81,7 @@ pub struct Counts {
     pub rejected: u64,
 }
 
-/// See the [module](self). Times are monotonic milliseconds.
+/// See the comment at the top of this file. Times are monotonic milliseconds.
 ///
 /// Invariant: `expiry` has one entry for each instance, and `kept_bytes` is the sum of their bytes.
 #[derive(Debug)]

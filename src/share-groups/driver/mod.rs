@@ -10,7 +10,7 @@
 //!                                        └── dead letters ────────────────────▶ leader of the dead-letter partition
 //! ```
 //!
-//! A [`Queue`] is one share-partition while it is in use. It is created by the first fetch, and ends when the partition gets
+//! A `Queue` is one share-partition while it is in use. It is created by the first fetch, and ends when the partition gets
 //! another leader or core, when the coordinator fences it, or when it is idle. Locks are not durable: after that, records that
 //! were held are delivered again, and their earlier holders can no longer acknowledge them.
 //!

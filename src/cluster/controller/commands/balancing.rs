@@ -1,4 +1,4 @@
-//! Commands of operators and of the [balancer](coreline_balancer). All of them can be repeated: one that finds its result in
+//! Commands of operators and of the balancer. All of them can be repeated: one that finds its result in
 //! place succeeds, and changes nothing.
 
 use super::decommission_and_maintenance_checks::{check_decommission, check_maintenance};
@@ -60,7 +60,7 @@ impl Move {
     }
 }
 
-/// See the [module](self).
+/// See the comment at the top of this file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BalanceCommand {
     /// Begin or end the maintenance of a broker.

@@ -8,7 +8,7 @@
 //! removed 4200       ignored by older versions, which write the file without it
 //! ```
 
-/// See the [module](self).
+/// See the comment at the top of this file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct CleanerCheckpoint {
     /// The offset at which the last cleaning ended.
