@@ -99,7 +99,7 @@ pub struct SetAside {
     pub end: i64,
 }
 
-/// One partition of a reversed topic. See [`coreline_mirror::reversal`].
+/// One partition of a reversed topic. See `coreline_mirror::reversal`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rewind {
     /// Both clusters have the same records before this offset.

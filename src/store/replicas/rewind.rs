@@ -1,4 +1,4 @@
-//! Sets aside and removes the end of a leader's log, when a mirror is [reversed](coreline_mirror::reversal). The log
+//! Sets aside and removes the end of a leader's log, when a mirror is reversed. The log
 //! takes no appends in this leader epoch, and its followers learn of the truncation in the next one.
 
 use crate::partition::Partition;

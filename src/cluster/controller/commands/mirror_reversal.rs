@@ -1,4 +1,4 @@
-//! The commands that take a topic through the state `Rewinding`. [`coreline_mirror::reversal`] describes the steps.
+//! The commands that take a topic through the state `Rewinding`. `coreline_mirror::reversal` describes the steps.
 
 use super::mirrors::{Changes, new_leader_epochs};
 use crate::controller::features::REPLICATION_VERSION;
