@@ -13,7 +13,7 @@ mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
 
-pub(crate) use feature_trait::{Call, Waits};
+pub(crate) use feature_trait::{Call, Feature, Waits};
 
 use crate::Shard;
 use crate::coordinator::groups::Groups;
@@ -21,7 +21,6 @@ use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::FeatureMessage;
 use coreline_formats::protocol::ApiKey;
 use coreline_io::Runtime;
-use feature_trait::Feature;
 use host::ShardHost;
 use std::rc::Rc;
 

@@ -103,7 +103,7 @@ use crate::coordinator::groups::{self, Groups};
 use crate::coordinator::transactions::{self, Transactions};
 use crate::cores::messages::Event;
 use crate::cores::remote_appends;
-use crate::features::{Call, Features, Waits};
+use crate::features::{Call, Feature, Features, Waits};
 use crate::metrics::{PageSource, ShardReport, Steps, gather};
 use crate::net::request_memory::{RequestMemory, Reservation};
 use crate::net::timeline::RequestTimeline;
@@ -250,6 +250,7 @@ impl<R: Runtime> Handlers<R> {
         body: Bytes,
         memory: &Reservation,
         timeline: &RequestTimeline,
+        feature: Option<&Rc<dyn Feature<R>>>,
     ) -> Result<ResponseFrame, Close> {
         let (shard, request) = (&self.shard, &context.request);
         let (ids, transactions, version) = (&self.producer_ids, &self.transactions, request.header.api_version);
@@ -450,9 +451,24 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {
                 unreachable!("handled before the codec")
             }
-            api => {
-                let (feature, _) =
-                    self.features.serving(api).ok_or_else(|| Close::because("the API has no handler"))?;
+            // Listed, so that a new API without a handler does not compile.
+            ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
+            | ApiKey::DescribeShareGroupOffsets
+            | ApiKey::AlterShareGroupOffsets
+            | ApiKey::DeleteShareGroupOffsets
+            | ApiKey::ShareCall
+            | ApiKey::DescribeMirror
+            | ApiKey::AlterMirror
+            | ApiKey::BackupCall
+            | ApiKey::DescribeBalance
+            | ApiKey::AlterBalance
+            | ApiKey::PaceMoves
+            | ApiKey::ReplicaLoads
+            | ApiKey::GetTelemetrySubscriptions
+            | ApiKey::PushTelemetry
+            | ApiKey::DescribeClientMetrics => {
+                let feature = feature.ok_or_else(|| Close::because("this build lacks the feature of the API"))?;
                 Rc::clone(feature).handle(Call { codec: &call, context, memory }).await
             }
         };
@@ -512,11 +528,11 @@ impl<R: Runtime> Service for Handlers<R> {
             _ => {}
         }
         let api = context.request.api.key;
-        let waits = match api {
+        let (feature, waits) = match api {
             // The first waits for records, and the others for the other members of the group.
-            ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup => Waits::Minutes,
-            ApiKey::SelfTest => Waits::Seconds,
-            _ => self.features.serving(api).map_or(Waits::No, |(_, waits)| waits),
+            ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup => (None, Waits::Minutes),
+            ApiKey::SelfTest => (None, Waits::Seconds),
+            _ => self.features.serving(api).map_or((None, Waits::No), |(feature, waits)| (Some(feature), waits)),
         };
         // A fetch records its stages itself.
         let stage = if waits == Waits::No || api == ApiKey::Fetch { Stage::Handle } else { Stage::Wait };
@@ -526,7 +542,7 @@ impl<R: Runtime> Service for Handlers<R> {
         let timeline = RequestTimeline::new(context.timeline, stage, context.client());
         // Boxed: the futures of the handlers are large, and a connection is idle most of the time.
         let bytes = body.len();
-        let handler = Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline));
+        let handler = Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline, feature));
         let handling = self.shard.current_request.run(&timeline, handler);
         let handling = timeline.named(&self.shard.runtime, api, handling);
         let frame = match HeavyRequests::is_heavy(bytes) {
