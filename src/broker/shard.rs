@@ -151,7 +151,7 @@ impl<R: Runtime> Shard<R> {
         let mut sizes = Vec::with_capacity(ids.len());
         for id in ids {
             if let Ok(size) = self.store.log(id).size().await {
-                sizes.push((id, size, self.store.known_manifest(id).map(|manifest| manifest.bytes())));
+                sizes.push((id, size, self.store.log(id).known_manifest().map(|manifest| manifest.bytes())));
             }
             // Most partitions are loaded, so that nothing waits.
             self.runtime.yield_if_due().await;

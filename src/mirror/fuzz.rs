@@ -1,7 +1,7 @@
 //! The fuzz target for what a source sends. An input is the low byte of the key of an API, and then a response.
 
 use super::copied_acls_and_quotas::Copies;
-use super::cursor::{Cursor, LocalEnd};
+use super::next_offset_and_batches::{Cursor, LocalEnd};
 use super::source_response_parsing::{Cluster, Settings, read_acls, read_quotas};
 use super::verify::checked_headers;
 use bytes::{BufMut, Bytes, BytesMut};

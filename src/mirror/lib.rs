@@ -7,15 +7,15 @@
 //! | file | job |
 //! | --- | --- |
 //! | `access` | the address and the security settings of a source |
-//! | `cursor` | where a partition continues, and which fetched batches it appends |
+//! | `next_offset_and_batches` | where a partition continues, and which fetched batches it appends |
 //! | `fetch_session` | incremental Fetch requests to one broker of the source |
 //! | `lag` | how old the records are that a failure of the source would lose |
 //! | `fetch_size_and_throttle` | the size of fetches, and the shares of the throttle |
 //! | `source_response_parsing` | the topics, settings, ACLs and quotas in a source's responses |
-//! | `topics` | which topics to create, update or stop |
+//! | `topic_selection` | which topics to create, update or stop |
 //! | `copied_acls_and_quotas` | which ACLs and quotas of a source came from this cluster |
-//! | `lockout` | whether the ACLs of a source would harm this cluster |
-//! | `group_offsets` | which cluster owns a group, and which offsets to copy or to delete |
+//! | `acl_lockout` | whether the ACLs of a source would harm this cluster |
+//! | `group_offset_ownership` | which cluster owns a group, and which offsets to copy or to delete |
 //! | `promotion` | what a promotion waits for |
 //! | `reversal` | how a former source becomes the mirror |
 //! | `report` | the response to DescribeMirror |
@@ -23,25 +23,25 @@
 //! | `fuzz` | the fuzz target for the responses of a source |
 
 pub mod access;
+pub mod acl_lockout;
 pub mod copied_acls_and_quotas;
-pub mod cursor;
 pub mod driver;
 pub mod fetch_session;
 pub mod fetch_size_and_throttle;
 pub mod fuzz;
-pub mod group_offsets;
+pub mod group_offset_ownership;
 pub mod handlers;
 pub mod host;
 pub mod lag;
-pub mod lockout;
 pub mod metrics;
+pub mod next_offset_and_batches;
 pub mod promotion;
 pub mod report;
 pub mod reversal;
 pub mod source_response_parsing;
 #[cfg(test)]
 mod tests;
-pub mod topics;
+pub mod topic_selection;
 pub mod verify;
 
 pub use coreline_formats::log::synthetic_batches as own_batches;
@@ -55,4 +55,7 @@ pub fn first_few(texts: &[String], separator: &str) -> String {
 }
 
 // The names that they were released with.
+pub use group_offset_ownership as group_offsets;
+pub use next_offset_and_batches as cursor;
 pub use source_response_parsing as source;
+pub use topic_selection as topics;

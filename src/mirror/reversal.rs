@@ -16,7 +16,7 @@
 //! Each step follows from the metadata and the leader's log, so a new leader repeats what is not recorded.
 
 use super::source_response_parsing::Cluster;
-use super::topics::Selection;
+use super::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ReversedTopic;
 use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState};

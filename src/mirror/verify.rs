@@ -1,6 +1,6 @@
 //! Compares a range of offsets in both clusters, by the checksums of their batches.
 
-use super::cursor::is_same_batch;
+use super::next_offset_and_batches::is_same_batch;
 use coreline_formats::log::batch::{self, BatchError, RecordBatchHeader};
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -82,14 +82,14 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
     async fn is_replicated(&self, hosted: &Hosted<K>) -> Result<(), String> {
         let store = &self.shard.store;
         // Without other replicas, only what is being written is not committed yet: nothing if the log is not loaded.
-        if !hosted.has_replicas.get() && store.end_offsets(hosted.id).is_none() {
+        if !hosted.has_replicas.get() && store.log(hosted.id).end_offsets().is_none() {
             return Ok(());
         }
-        let end = store.load_end_offsets(hosted.id).await.map_err(|e| e.to_string())?.log_end;
+        let end = store.log(hosted.id).load_end_offsets().await.map_err(|e| e.to_string())?.log_end;
         self.waiting_loads.set(self.waiting_loads.get() + 1);
         loop {
             let moved = hosted.moved.notified();
-            let ends = store.end_offsets(hosted.id).filter(|_| !hosted.is_closed());
+            let ends = store.log(hosted.id).end_offsets().filter(|_| !hosted.is_closed());
             // The log may have become shorter: a full disk takes back what was not committed.
             if ends.is_none_or(|ends| ends.high_watermark >= end.min(ends.log_end)) {
                 break;
@@ -105,7 +105,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
     async fn replay(&self, hosted: &Hosted<K>) -> Result<(K::Machine, u64), String> {
         let (store, id) = (&self.shard.store, hosted.id);
         let mut machine = self.kind.machine(self.shard.runtime.next_u64(), hosted.leader_epoch);
-        let ends = store.load_end_offsets(id).await.map_err(|e| e.to_string())?;
+        let ends = store.log(id).load_end_offsets().await.map_err(|e| e.to_string())?;
         // In the same moment: later events are about what is behind these ends.
         hosted.begin_replay();
         let (mut next, end, mut records) = (ends.log_start, ends.high_watermark, 0);
@@ -118,7 +118,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 isolation: Isolation::ReadUncommitted,
                 current_leader_epoch: None,
             };
-            let read = store.read(id, request).await.map_err(|e| e.to_string())?;
+            let read = store.log(id).read(request).await.map_err(|e| e.to_string())?;
             let mut rest = concat(read.records);
             let before = next;
             while !rest.is_empty() {

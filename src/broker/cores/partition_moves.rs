@@ -266,10 +266,10 @@ pub(crate) async fn carry_out<R: Runtime>(
             apply_topic_config(shard, partition);
             // This load uses the state that would have moved along. If the load fails, the next request loads without
             // that state.
-            drop(store.load_end_offsets(partition).await);
+            drop(store.log(partition).load_end_offsets().await);
         }
         MoveStep::Expect(partition, state) => store.expect(partition, *state).await,
-        MoveStep::TakeOver(partition) => drop(store.load_end_offsets(partition).await),
+        MoveStep::TakeOver(partition) => drop(store.log(partition).load_end_offsets().await),
         MoveStep::Open(partition) => {
             store.move_is_over(partition);
             if !store.log(partition).is_here()
@@ -320,7 +320,7 @@ async fn hand_over<R: Runtime>(
 async fn wait_for_followers<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> Result<(), CommandError> {
     let until = shard.runtime.now().plus(REPLICATED_WITHIN);
     let leads = || shard.image().partition(id).is_some_and(|p| p.leader == shard.node_id() && p.replicas.len() > 1);
-    while leads() && shard.store.end_offsets(id).is_some_and(|ends| ends.high_watermark < ends.log_end) {
+    while leads() && shard.store.log(id).end_offsets().is_some_and(|ends| ends.high_watermark < ends.log_end) {
         if shard.runtime.now() >= until {
             let message = format!("the followers of {id} have not caught up within {REPLICATED_WITHIN:?}: try again");
             return Err(CommandError::new(ErrorCode::RequestTimedOut, message));

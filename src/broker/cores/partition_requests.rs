@@ -206,7 +206,7 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         }
         PartitionRequest::FindEpochEnds(lookups) => {
             let find = |lookup: EpochEndLookup| {
-                store.offset_for_leader_epoch(lookup.id, lookup.epoch, lookup.current_leader_epoch)
+                store.log(lookup.id).offset_for_leader_epoch(lookup.epoch, lookup.current_leader_epoch)
             };
             PartitionReply::EpochEnds(concurrently(many, lookups, find).await)
         }
@@ -226,7 +226,7 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         }
         // Concurrently, so that the deletions share group commits.
         PartitionRequest::DeleteRecords(items) => {
-            PartitionReply::RecordsDeleted(concurrently(many, items, |(id, to)| store.delete_records(id, to)).await)
+            PartitionReply::RecordsDeleted(concurrently(many, items, |(id, to)| store.log(id).delete_records(to)).await)
         }
         PartitionRequest::AwaitDeletions { items, within } => {
             let until = shard.runtime.now().plus(within);
@@ -261,14 +261,14 @@ fn found_at_once(lookups: &[OffsetLookup], gives_way: bool) -> usize {
 }
 
 async fn find_offset<R: Runtime>(store: &Stores<R>, lookup: OffsetLookup) -> Result<Option<OffsetFound>, ReadError> {
-    let found = store.list_offset(lookup.id, lookup.query, lookup.current_leader_epoch).await?;
+    let found = store.log(lookup.id).list_offset(lookup.query, lookup.current_leader_epoch).await?;
     if !is_search(lookup.query) {
         return Ok(found);
     }
-    let end = store.load_end_offsets(lookup.id).await?.readable(lookup.isolation);
+    let end = store.log(lookup.id).load_end_offsets().await?.readable(lookup.isolation);
     if found.is_some_and(|found| found.offset >= end) {
         // A new leader may not know yet that the transaction has ended. Then this fails, and the client asks again.
-        store.list_offset(lookup.id, OffsetQuery::Latest(lookup.isolation), lookup.current_leader_epoch).await?;
+        store.log(lookup.id).list_offset(OffsetQuery::Latest(lookup.isolation), lookup.current_leader_epoch).await?;
         return Ok(None);
     }
     Ok(found)
@@ -311,7 +311,7 @@ async fn read<R: Runtime>(
     if reads.len() > 1 {
         let pauses = Pauses::new(&shard.runtime);
         for read in &reads {
-            store.start_read(read.id, read.request.offset);
+            store.log(read.id).start_read(read.request.offset);
             pauses.step().await;
         }
     }
@@ -326,7 +326,7 @@ async fn read<R: Runtime>(
         }
         let limited = ReadRequest { max_bytes: request.max_bytes.min(left), at_least_one: all_empty, ..request };
         let mut result =
-            store.read_until(id, limited, Some(if all_empty { downloaded_by } else { Monotonic::default() })).await;
+            store.log(id).read_until(limited, Some(if all_empty { downloaded_by } else { Monotonic::default() })).await;
         if let Ok(found) = &mut result {
             let len: usize = found.records.iter().map(bytes::Bytes::len).sum();
             // The next batch has found no room. Other partitions get none either: to find out whether one of their

@@ -8,33 +8,33 @@
 //! | `log_dir` | the state of one disk, which all shards share |
 //! | `placement_records` | the durable record of each replica's disk |
 //! | `node_disks` | all disks of the node, and the moves that are requested |
-//! | `create`, `probe`, `locate` | startup: creates and recognizes the directories, and finds the replicas in them |
+//! | `create`, `startup_directory_checks`, `startup_replica_locations` | startup: creates and recognizes the directories, and finds the replicas in them |
 //! | `stores` | the stores of one shard: hands out the log of each partition, and calls all stores |
 //! | `shard_disks` | the routes of a shard with several disks, and the alarms that end waits for a disk that has failed or hangs |
 //! | `replica_disk_assignment` | gives new replicas a disk |
-//! | `watch`, `space` | notices failed, hung, slow and full disks |
+//! | `failure_detection`, `space` | notices failed, hung, slow and full disks |
 //! | `moves`, `copy`, `move_progress` | moves replicas between disks, and reports whether that advances |
 
 mod copy;
 mod create;
-mod locate;
+mod failure_detection;
 mod log_dir;
 mod move_progress;
 mod moves;
 mod node_disks;
 mod placement_records;
-mod probe;
 mod replica_disk_assignment;
 mod shard_disks;
 pub(crate) mod space;
+mod startup_directory_checks;
+mod startup_replica_locations;
 mod stores;
-mod watch;
 
 pub(crate) use create::create_durably;
-pub(crate) use locate::locate;
+pub(crate) use failure_detection::start;
 pub use log_dir::{LogDir, Trouble, absolute};
 pub use node_disks::{Disks, Move};
-pub(crate) use probe::{check_metadata_dir, probe};
 pub use shard_disks::{Absence, ShardDisks};
-pub use stores::Stores;
-pub(crate) use watch::start;
+pub(crate) use startup_directory_checks::{check_metadata_dir, probe};
+pub(crate) use startup_replica_locations::locate;
+pub use stores::{Stores, WholeLog};

@@ -254,7 +254,7 @@ impl<R: Runtime> Local for Logs<R> {
         Box::pin(async move {
             // This fails while a new leader's high watermark is behind that of its predecessor.
             let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
-            self.shard.store.list_offset(id, latest, Some(epoch)).await.map_err(|error| error.message)?;
+            self.shard.store.log(id).list_offset(latest, Some(epoch)).await.map_err(|error| error.message)?;
             let ends = self.shard.store.log(id).local_end_offsets().ok_or("it has moved")?;
             self.check_lease(id)?;
             Ok(Ends { epoch, start: ends.log_start.0, stable: ends.last_stable.0, end: ends.high_watermark.0 })
@@ -280,7 +280,7 @@ impl<R: Runtime> Local for Logs<R> {
         let request =
             ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch };
         Box::pin(async move {
-            let read = self.shard.store.read(id, request).await.map_err(|error| error.message)?;
+            let read = self.shard.store.log(id).read(request).await.map_err(|error| error.message)?;
             if read.records.is_empty() && read.behind {
                 return Err(format!("the records at offset {offset} cannot be read now"));
             }

@@ -79,7 +79,8 @@ impl<R: Runtime> BalancerHost for ShardHost<R> {
             let mut replicas = BTreeMap::new();
             for (id, partition) in topic.partitions_on(me, shard.id.0, shard.shards as u16) {
                 shard.runtime.yield_if_due().await;
-                let (Ok(bytes), Some(ends)) = (shard.store.log(id).size().await, shard.store.end_offsets(id)) else {
+                let (Ok(bytes), Some(ends)) = (shard.store.log(id).size().await, shard.store.log(id).end_offsets())
+                else {
                     continue;
                 };
                 let disk = disks.and_then(|disks| disks.disk_of(id)).unwrap_or(0);

@@ -110,15 +110,15 @@ impl From<crate::peers::PeerError> for NoResponse {
 
 impl<R: Runtime> LogHost for ShardHost<R> {
     fn end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
-        self.shard.store.end_offsets(id)
+        self.shard.store.log(id).end_offsets()
     }
 
     fn load_end_offsets(&self, id: PartitionId) -> impl Future<Output = Result<EndOffsets, ReadError>> {
-        self.shard.store.load_end_offsets(id)
+        self.shard.store.log(id).load_end_offsets()
     }
 
     fn read(&self, id: PartitionId, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
-        self.shard.store.read(id, request)
+        self.shard.store.log(id).read(request)
     }
 
     async fn call_group(&self, group: &str, client: &Client, request: Request) -> Result<Response, ErrorCode> {

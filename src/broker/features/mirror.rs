@@ -100,7 +100,7 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
     }
 
     async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
-        self.shard.store.delete_records(id, to).await
+        self.shard.store.log(id).delete_records(to).await
     }
 
     async fn set_aside(

@@ -151,7 +151,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
     }
 
     fn is_tiered(&self, id: PartitionId) -> bool {
-        self.shard.store.tiered_spec(id).is_some()
+        self.shard.store.log(id).tiered_spec().is_some()
     }
 
     fn fetch_deadline(&self) -> Monotonic {
@@ -164,7 +164,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
         request: ReadRequest,
         until: Monotonic,
     ) -> impl Future<Output = Result<ReadResult, ReadError>> {
-        self.shard.store.read_until(id, request, Some(until))
+        self.shard.store.log(id).read_until(request, Some(until))
     }
 
     async fn find_offset(
@@ -173,7 +173,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
         query: OffsetQuery,
         current: LeaderEpoch,
     ) -> Result<Option<Offset>, ReadError> {
-        Ok(self.shard.store.list_offset(id, query, Some(current)).await?.map(|found| found.offset))
+        Ok(self.shard.store.log(id).list_offset(query, Some(current)).await?.map(|found| found.offset))
     }
 
     async fn epoch_end(
@@ -182,7 +182,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
         epoch: LeaderEpoch,
         current: LeaderEpoch,
     ) -> Result<EpochEnd, ReadError> {
-        self.shard.store.offset_for_leader_epoch(id, epoch, Some(current)).await
+        self.shard.store.log(id).offset_for_leader_epoch(epoch, Some(current)).await
     }
 
     async fn high_watermarks(&self, ids: &[PartitionId]) -> Vec<i64> {

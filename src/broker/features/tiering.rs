@@ -194,7 +194,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
     fn leadership(&self, id: PartitionId) -> Option<Leadership> {
         let shard = self.shard.upgrade()?;
         // The store gets a new image a little later than the shard, so both must agree.
-        let (spec, image) = (shard.store.tiered_spec(id)?, shard.image());
+        let (spec, image) = (shard.store.log(id).tiered_spec()?, shard.image());
         let topic = image.topic_by_id(id.topic).filter(|topic| is_enabled(&topic.configs))?;
         spec.config.tiering.filter(|tiering| tiering.generation == generation(&topic.configs))?;
         let partition = topic.partition(id.index.0)?;

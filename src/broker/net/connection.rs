@@ -23,8 +23,8 @@
 use super::disconnect_detection::Presence;
 use super::frames::{Frame, FrameError, FrameReader, Peer};
 use super::max_connections::ConnectionSlot;
-use super::pipeline::{Pipeline, Sent};
 use super::request_memory::{RequestMemory, Reservation};
+use super::response_order::{Pipeline, Sent};
 use super::service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 use super::session::{RequestContext, Session};
 use crate::cores::connection_hand_over::ConnectionMover;

@@ -5,7 +5,7 @@
 //! | `listener` | accepts connections, takes over connections from other shards, closes idle ones |
 //! | `connection` | reads requests, has them handled, sends responses in order |
 //! | `frames` | reads whole requests off a socket |
-//! | `pipeline` | sends responses that are ready later than the next request is read |
+//! | `response_order` | sends responses that are ready later than the next request is read |
 //! | `disconnect_detection` | tells a waiting request that its client has gone |
 //! | `request_memory` | limits the memory of all requests of a shard |
 //! | `on_behalf` | requests of users who have no connection here |
@@ -21,9 +21,9 @@ pub mod frames;
 pub mod listener;
 mod max_connections;
 pub mod on_behalf;
-pub mod pipeline;
 pub mod recent_refusals;
 pub mod request_memory;
+pub mod response_order;
 mod service;
 mod session;
 #[cfg(test)]
@@ -34,3 +34,6 @@ pub use disconnect_detection::Presence;
 pub use max_connections::{ConnectionSlot, ConnectionSlots};
 pub use service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 pub use session::{ClientSoftware, RequestContext, Session};
+
+// The name that it was released with.
+pub use response_order as pipeline;

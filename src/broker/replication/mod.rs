@@ -17,15 +17,15 @@
 //! | `guarded_truncation`, `log_reports` | `TruncationGuard`, `LogReporter` | keep a leader that has lost records from deleting those of other replicas |
 //! | `removed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
 //! | `stuck_followers` | `Setbacks` | reports followers that do not advance, as jobs |
-//! | `damaged` | `Repairs` | partitions whose files are damaged here |
+//! | `corrupt_replica_repair` | `Repairs` | partitions whose files are damaged here |
 //! | `leading` | `Leader` | partitions that this broker leads: high watermarks, in-sync replicas, stalled followers |
 //! | `serve_follower_fetches` | `Server` | answers followers |
 //! | `following` | `Follower` | fetches from leaders: new records, and partitions that are far behind |
 //! | `stuck_reassignments` | `Reassignments` | reports whether reassignments advance |
-//! | `sick_disks` | `SickDisks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
+//! | `replicas_on_failed_disks` | `SickDisks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 
 mod common;
-mod damaged;
+mod corrupt_replica_repair;
 mod epoch_renewals;
 mod following;
 mod full_disk_leaves_isr;
@@ -33,9 +33,9 @@ mod guarded_truncation;
 mod leading;
 mod log_reports;
 mod removed_tombstones;
+mod replicas_on_failed_disks;
 mod serve_follower_fetches;
 mod sessions;
-mod sick_disks;
 mod stuck_followers;
 mod stuck_reassignments;
 mod throttles;
@@ -53,15 +53,15 @@ use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::{Monotonic, Runtime};
 use coreline_store::{CommitHook, Offer, OfferHook};
-use damaged::Repairs;
+use corrupt_replica_repair::Repairs;
 use epoch_renewals::EpochRenewals;
 use following::Follower;
 use full_disk_leaves_isr::WithoutRoom;
 use guarded_truncation::TruncationGuard;
 use leading::Leader;
 use log_reports::LogReporter;
+use replicas_on_failed_disks::SickDisks;
 use serve_follower_fetches::Server;
-use sick_disks::SickDisks;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -244,7 +244,7 @@ impl<R: Runtime> Server<R> {
     /// Returns the end of the uploaded records of a tiered log, if an empty follower is to begin there (KIP-1023).
     fn start_of_empty_follower(&self, id: PartitionId) -> Option<i64> {
         let shard = &self.shard;
-        let (uploaded, own) = (shard.store.known_manifest(id)?.end, shard.store.log(id).local_end_offsets()?);
+        let (uploaded, own) = (shard.store.log(id).known_manifest()?.end, shard.store.log(id).local_end_offsets()?);
         let skips = shard.config.flag(dynamic_values(&shard.image(), shard.node_id()), SKIP_UPLOADED);
         (skips && own.log_start.0 < uploaded && uploaded <= own.high_watermark.0).then_some(uploaded)
     }
@@ -257,7 +257,7 @@ impl<R: Runtime> Server<R> {
             return Ok(());
         }
         let too_long = runtime.sleep(until.since(runtime.now()));
-        match select(pin!(store.load_end_offsets(id)), pin!(too_long)).await {
+        match select(pin!(store.log(id).load_end_offsets()), pin!(too_long)).await {
             Either::Left((loaded, _)) => loaded.map(drop).map_err(|error| error.code),
             Either::Right(_) => Err(ErrorCode::LeaderNotAvailable),
         }
@@ -279,7 +279,7 @@ impl<R: Runtime> Server<R> {
                 isolation: Isolation::Replica,
                 current_leader_epoch: Some(position.leader_epoch),
             };
-            let read = if lag_bytes <= max_bytes as u64 { store.read(id, request).await.ok() } else { None };
+            let read = if lag_bytes <= max_bytes as u64 { store.log(id).read(request).await.ok() } else { None };
             let whole = read.filter(|read| !read.records.is_empty() && lag_after(lag_bytes, &read.records) == 0);
             let Some(read) = whole.filter(|read| !self.may_miss_tombstones(serving, id, position, read)) else {
                 serving.session.borrow_mut().has_records(id);
@@ -328,7 +328,7 @@ impl<R: Runtime> Server<R> {
                 current_leader_epoch: Some(position.leader_epoch),
             };
             let mut found = news_of(id, position);
-            let mut read = self.shard.store.read(id, request).await;
+            let mut read = self.shard.store.log(id).read(request).await;
             if read.as_ref().is_ok_and(|read| self.may_miss_tombstones(serving, id, position, read)) {
                 read = tell_removed_end(&self.shard, (id, Offset(position.end)), &mut found).await.and(read);
             }

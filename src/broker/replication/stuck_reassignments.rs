@@ -112,7 +112,7 @@ impl<R: Runtime> Reassignments<R> {
             return false;
         };
         let is_repair = image.balancing.moves.get(&id).is_some_and(|own| matches!(own.reason, Reason::Repair(_)));
-        let ends = self.shard.store.end_offsets(id);
+        let ends = self.shard.store.log(id).end_offsets();
         for broker in partition.target().filter(|id| !(partition.isr.contains(id) && image.is_active(*id))) {
             let lag = ends.and_then(|ends| {
                 let of_broker = |leading: &Leading| {

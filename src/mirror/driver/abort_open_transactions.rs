@@ -1,8 +1,8 @@
 //! Prepares partitions for their promotion: aborts the transactions that are still open, and resets each producer of the
 //! source whose id a producer of this cluster may have, too. Both take one marker, which replicates like any batch.
 
+use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition, Step};
-use super::running::Running;
 use crate::host::MirrorHost;
 use coreline_formats::log::synthetic_batches::{ENDED, end_markers};
 use coreline_io::Clock;

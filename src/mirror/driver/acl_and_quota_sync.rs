@@ -1,17 +1,17 @@
 //! Copies ACLs and quotas, and checks before a mirror begins that its ACLs will protect its topics and harm nobody here.
 
 use super::Mirrors;
-use super::actions::invalid;
 use super::commands::submit;
-use super::following::Leftovers;
+use super::create_change_delete::invalid;
 use super::source_client::{Source, all_acls};
 use super::source_error::SourceError;
+use super::topic_and_settings_sync::Leftovers;
+use crate::acl_lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed};
 use crate::first_few;
 use crate::host::MirrorHost;
-use crate::lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
 use crate::source_response_parsing::Cluster;
-use crate::topics::Selection;
+use crate::topic_selection::Selection;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, SourceSecurity, security_records};
 use coreline_cluster::controller::mirrors::{Copied, Link};

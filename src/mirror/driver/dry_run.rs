@@ -1,14 +1,14 @@
 //! Describes what a mirror would copy and what it would leave out, without changing anything.
 
 use super::Mirrors;
-use super::following::{TOPICS_AT_ONCE, notes};
 use super::source_client::{EARLIEST, Source};
 use super::source_error::{SourceError, check};
+use super::topic_and_settings_sync::{TOPICS_AT_ONCE, notes};
 use crate::fetch_session::Key;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
-use crate::topics::{Selection, Surveyor, missing_permissions};
+use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::mirrors::Link;
 use coreline_formats::log::batch::{self, BatchError};
 use coreline_formats::protocol::codec::text;

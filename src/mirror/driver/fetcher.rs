@@ -2,16 +2,16 @@
 //! one is sent when this broker has committed the last response, so a slow disk slows the mirror instead of filling memory.
 
 use super::fetch_memory::Share;
+use super::mirror_on_shard::Running;
 use super::partition::{Partition, SourceOffsets, Step};
-use super::running::Running;
 use super::source_client::{EARLIEST, LATEST, version};
 use super::source_error::{SourceError, check};
-use crate::cursor::{Cursor, Fault, LocalEnd};
 use crate::fetch_session::{FetchSession, Key, Position};
 use crate::fetch_size_and_throttle::FETCH_BYTES_MIN;
 use crate::host::MirrorHost;
 use crate::host::{Connection, Connections, FetchFailure};
-use crate::topics::is_purged_by_streams;
+use crate::next_offset_and_batches::{Cursor, Fault, LocalEnd};
+use crate::topic_selection::is_purged_by_streams;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::settings::topic_config;
 use coreline_formats::error_code::ErrorCode;

@@ -8,49 +8,49 @@
 //! | `source_client` | requests to the source, other than fetches |
 //! | `messages` | requests between the shards |
 //! | `commands` | changes of the metadata |
-//! | `running` | one mirror on one shard: its partitions and tasks |
+//! | `mirror_on_shard` | one mirror on one shard: its partitions and tasks |
 //! | `partition` | the state of one mirrored partition on its leader |
-//! | `routing` | finds the leader of each partition at the source |
+//! | `source_leaders` | finds the leader of each partition at the source |
 //! | `fetcher` | copies records from one broker of the source |
 //! | `fetch_memory` | the memory of all fetchers of a shard |
 //! | `throttle`, `throttle_distribution` | one shard's share of the throttle, and how the brokers divide it |
 //! | `stuck_partitions` | reports partitions that do not advance |
 //! | `rewinding` | removes the records that were never mirrored, during a reversal |
 //! | `abort_open_transactions` | ends the source's producers before a promotion |
-//! | `following` | copies topics and settings, on one broker of the cluster |
+//! | `topic_and_settings_sync` | copies topics and settings, on one broker of the cluster |
 //! | `acl_and_quota_sync` | copies ACLs and quotas, and checks that they do no harm here |
-//! | `group_offsets`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
+//! | `group_offset_copying`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
 //! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
 //! | `progress` | gathers the progress of all shards and brokers |
-//! | `actions`, `dry_run`, `promotion`, `reversal` | what operators ask for |
+//! | `create_change_delete`, `dry_run`, `promotion`, `reversal` | what operators ask for |
 
 mod abort_open_transactions;
 mod acl_and_quota_sync;
-mod actions;
 mod commands;
+mod create_change_delete;
 mod dry_run;
 mod fetch_memory;
 mod fetcher;
-mod following;
-mod group_offsets;
+mod group_offset_copying;
 mod local_groups;
 mod messages;
+mod mirror_on_shard;
 mod offsets_state;
 mod partition;
 mod progress;
 mod promotion;
 mod reversal;
 mod rewinding;
-mod routing;
-mod running;
 mod source_client;
 mod source_error;
 mod source_groups;
+mod source_leaders;
 mod stuck_partitions;
 mod throttle;
 mod throttle_distribution;
+mod topic_and_settings_sync;
 
-pub use actions::Caller;
+pub use create_change_delete::Caller;
 pub use fetch_memory::Reserve;
 pub use messages::{MirrorCall, MirrorReply};
 
@@ -61,7 +61,7 @@ use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
 use fetch_memory::FetchMemory;
 use futures_util::future::select;
-use running::Running;
+use mirror_on_shard::Running;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,8 +1,8 @@
 //! The state of one mirrored partition on its leader, for one leader epoch.
 
-use crate::cursor::Cursor;
 use crate::fetch_session::Key;
 use crate::lag::Lag;
+use crate::next_offset_and_batches::Cursor;
 use crate::source_response_parsing::Leader;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::mirror::{PartitionRow, partition_state};

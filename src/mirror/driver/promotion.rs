@@ -10,13 +10,13 @@
 //! Until `BeginPromotion`, a client that disconnects cancels it. If the broker fails after `BeginPromotion`, the same request to any broker completes the promotion.
 
 use super::Mirrors;
-use super::actions::{Caller, invalid};
 use super::commands::submit;
+use super::create_change_delete::{Caller, invalid};
 use super::source_client::{Listing, Source};
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::promotion::{losses, obstacle};
-use crate::topics::{CREATED_AGAIN, Surveyor};
+use crate::topic_selection::{CREATED_AGAIN, Surveyor};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
 use coreline_cluster::controller::mirrors::{LinkState, TopicState};

@@ -2,11 +2,11 @@
 //! without the source: one broker of the cluster also ends rewinds.
 
 use super::Mirrors;
-use super::actions::{Caller, invalid, link_of};
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
+use super::create_change_delete::{Caller, invalid, link_of};
 use crate::copied_acls_and_quotas::Copies;
 use crate::host::MirrorHost;
-use crate::topics::Selection;
+use crate::topic_selection::Selection;
 use crate::{first_few, reversal};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::MirrorCommand;

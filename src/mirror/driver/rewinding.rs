@@ -2,8 +2,8 @@
 
 use super::commands::submit;
 use super::fetcher::is_routine;
+use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition};
-use super::running::Running;
 use crate::host::MirrorHost;
 use crate::reversal::{Next, next_step};
 use coreline_cluster::controller::commands::{MirrorCommand, RewindStep};

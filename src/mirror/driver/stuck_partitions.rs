@@ -1,8 +1,8 @@
 //! Reports the partitions of a shard that do not advance, whatever the reason is and however routine it looks: in `describe`,
 //! and as a job, which `coreline status` shows.
 
+use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition};
-use super::running::Running;
 use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_io::{Clock, Monotonic, Tasks};

@@ -2,9 +2,9 @@
 //! shards their shares. If one does not tell, as an older version cannot, the shares follow the numbers of partitions.
 
 use super::Mirrors;
-use super::following::INTERVAL;
 use super::messages::{MirrorCall, MirrorReply};
-use super::running::Running;
+use super::mirror_on_shard::Running;
+use super::topic_and_settings_sync::INTERVAL;
 use crate::fetch_size_and_throttle::shares;
 use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::LinkState;

@@ -1,6 +1,6 @@
 //! Cursors, the mirror's own batches, and the comparison of two logs.
 
-use crate::cursor::{Cursor, Fault, GAP_MAX, LocalEnd};
+use crate::next_offset_and_batches::{Cursor, Fault, GAP_MAX, LocalEnd};
 use crate::verify::{Comparison, checked_headers};
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};

@@ -1,8 +1,8 @@
 //! ACLs and quotas between two clusters, each of which has a link to the other.
 
 use super::metadata::{Bed, link};
+use crate::acl_lockout::{Guard, acls_after, spare_cluster};
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed};
-use crate::lockout::{Guard, acls_after, spare_cluster};
 use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
 use coreline_cluster::controller::mirrors::{Copied, Link};

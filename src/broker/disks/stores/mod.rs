@@ -4,7 +4,7 @@
 //! | file | methods about |
 //! | --- | --- |
 //! | `appends` | appends to several partitions at once |
-//! | `whole_log` | reads, offsets and DeleteRecords, which include the object store of tiered logs |
+//! | `whole_log` | one log, including its part in the object store |
 //! | `assignment` | which partitions the shard has |
 //! | `all` | all stores: metrics, corrupt replicas, shutdown |
 
@@ -12,6 +12,8 @@ mod all;
 mod appends;
 mod assignment;
 mod whole_log;
+
+pub use whole_log::WholeLog;
 
 use super::shard_disks::ShardDisks;
 use coreline_formats::ids::PartitionId;
@@ -61,11 +63,12 @@ impl<R: Runtime> Stores<R> {
 
     /// Returns the log of a partition.
     #[inline]
-    pub fn log(&self, id: PartitionId) -> PartitionLog<'_, R> {
-        match &self.0 {
+    pub fn log(&self, id: PartitionId) -> WholeLog<'_, R> {
+        let local = match &self.0 {
             Layout::One(store) => store.log(id),
             Layout::Several(shard) => PartitionLog::routed(&**shard, id),
-        }
+        };
+        WholeLog { id, local, tiering: &self.1 }
     }
 
     /// Returns the store of a partition, unless its disk is offline.

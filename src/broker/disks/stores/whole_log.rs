@@ -10,7 +10,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::{Monotonic, Runtime};
 use coreline_store::{
     AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
-    OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
+    OffsetQuery, PartitionLog, PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
 };
 use coreline_tiering::{Manifest, TierError, Tiers};
 use futures_util::FutureExt;
@@ -112,111 +112,102 @@ fn too_slow(code: ErrorCode) -> ReadError {
     ReadError::new(code, format!("the object store has not responded within {} s", REMOTE_WITHIN.as_secs()))
 }
 
-impl<R: Runtime> Stores<R> {
-    /// Sets the tiered storage of the shard, once.
-    pub(crate) fn use_tiers(&self, tiers: Option<Rc<Tiers<R>>>, runtime: &R) {
-        assert!(self.1.tiers.set(tiers.map(|tiers| (tiers, runtime.clone()))).is_ok(), "a shard starts once");
-    }
+/// The one way to the log of a partition. It has the methods of the local part, on whichever disk that is, and those here.
+pub struct WholeLog<'a, R: Runtime> {
+    pub(super) id: PartitionId,
+    pub(super) local: PartitionLog<'a, R>,
+    pub(super) tiering: &'a Tiering<R>,
+}
 
-    /// Returns the tiered storage of the shard, if the node has an object store.
-    pub(crate) fn tiers(&self) -> Option<Rc<Tiers<R>>> {
-        self.1.tiers.get()?.as_ref().map(|(tiers, _)| Rc::clone(tiers))
-    }
+// Derived implementations would require `R: Copy`.
+impl<R: Runtime> Copy for WholeLog<'_, R> {}
 
-    /// Returns the manifest of a tiered partition that this shard leads, if it is in memory.
-    pub(crate) fn known_manifest(&self, id: PartitionId) -> Option<Rc<Manifest>> {
-        self.1.manifest(&self.tiered_spec(id)?, self.log(id).local_end_offsets()?.log_start)
+impl<R: Runtime> Clone for WholeLog<'_, R> {
+    fn clone(&self) -> Self {
+        *self
     }
+}
 
-    /// Returns the log start offset of each tiered one of these partitions, as [`Self::end_offsets`] does, with its position.
+impl<R: Runtime> std::fmt::Debug for WholeLog<'_, R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.local.fmt(f)
+    }
+}
+
+impl<'a, R: Runtime> std::ops::Deref for WholeLog<'a, R> {
+    type Target = PartitionLog<'a, R>;
+
     #[inline]
-    pub(crate) fn tiered_starts(&self, ids: impl Iterator<Item = PartitionId>) -> Vec<(usize, Offset)> {
-        if !self.1.is_used.get() {
-            return Vec::new();
-        }
-        let tiered = ids.enumerate().filter(|(_, id)| self.tiered_spec(*id).is_some());
-        tiered.map(|(at, id)| (at, self.end_offsets(id).map_or(Offset(0), |ends| ends.log_start))).collect()
+    fn deref(&self) -> &Self::Target {
+        &self.local
+    }
+}
+
+impl<R: Runtime> WholeLog<'_, R> {
+    /// Returns the manifest of a tiered partition that this shard leads, if it is in memory.
+    pub(crate) fn known_manifest(self) -> Option<Rc<Manifest>> {
+        self.tiering.manifest(&self.tiered_spec()?, self.local.local_end_offsets()?.log_start)
     }
 
     /// Returns the spec of a partition if it is tiered.
     #[inline]
-    pub(crate) fn tiered_spec(&self, id: PartitionId) -> Option<PartitionSpec> {
-        if self.1.is_used.get() { self.of(id)?.0.tiered_spec(id) } else { None }
+    pub(crate) fn tiered_spec(self) -> Option<PartitionSpec> {
+        if self.tiering.is_used.get() { self.local.store()?.0.tiered_spec(self.id) } else { None }
     }
 
-    /// See [`coreline_store::PartitionLog::local_end_offsets`]. The log start offset of a tiered log is 0 while it is not known.
+    /// See [`PartitionLog::local_end_offsets`]. The log start offset of a tiered log is 0 while it is not known.
     #[inline]
-    pub fn end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
-        let (store, _) = self.of(id)?;
-        Some(self.1.whole(store, id, store.log(id).local_end_offsets()?))
+    pub fn end_offsets(self) -> Option<EndOffsets> {
+        let (store, _) = self.local.store()?;
+        Some(self.tiering.whole(store, self.id, store.log(self.id).local_end_offsets()?))
     }
 
     /// As [`Self::end_offsets`], but loads the partition if necessary.
     ///
     /// # Errors
-    /// As [`coreline_store::PartitionLog::load_local_offsets`]; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
-    pub async fn load_end_offsets(&self, id: PartitionId) -> Result<EndOffsets, ReadError> {
-        let ends = self.log(id).load_local_offsets().await?;
-        Ok(self.1.whole(self.of(id).ok_or_else(|| self.log(id).refusal())?.0, id, ends))
+    /// As [`PartitionLog::load_local_offsets`]; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
+    pub async fn load_end_offsets(self) -> Result<EndOffsets, ReadError> {
+        let ends = self.local.load_local_offsets().await?;
+        Ok(self.tiering.whole(self.local.store().ok_or_else(|| self.local.refusal())?.0, self.id, ends))
     }
 
-    /// See [`LogStore::on_high_watermark`]. The hook gets offsets as from [`Self::end_offsets`].
-    pub fn on_high_watermark(&self, hook: HighWatermarkHook) {
-        let tiering = Rc::clone(&self.1);
-        self.set_up(move |store| {
-            let (tiering, hook, own) = (Rc::clone(&tiering), Rc::clone(&hook), Rc::downgrade(store));
-            store.on_high_watermark(Rc::new(move |id, ends| {
-                let store = if tiering.is_used.get() { own.upgrade() } else { None };
-                hook(id, store.map_or(ends, |store| tiering.whole(&store, id, ends)));
-            }));
-        });
-    }
-
-    /// See [`coreline_store::PartitionLog::read_local`]. The log start offset of a tiered log is -1 while it is not known.
+    /// See [`PartitionLog::read_local`]. The log start offset of a tiered log is -1 while it is not known.
     ///
     /// # Errors
     /// As there; `KAFKA_STORAGE_ERROR` if the partition's disk is offline, or the object store fails or is slow.
-    pub fn read(&self, id: PartitionId, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
-        self.read_until(id, request, None)
+    pub fn read(self, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
+        self.read_until(request, None)
     }
 
     /// As [`Self::read`]. If records are not downloaded by `until`, the result is empty and marked as behind.
     pub(crate) async fn read_until(
-        &self,
-        id: PartitionId,
+        self,
         request: ReadRequest,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
-        let local = self.log(id).read_local(request).await;
-        match self.tiered_spec(id).filter(|_| request.isolation != Isolation::Replica) {
+        let local = self.local.read_local(request).await;
+        match self.tiered_spec().filter(|_| request.isolation != Isolation::Replica) {
             None => local,
             // In a box: otherwise the future of each read would have space for it.
             Some(spec) => Box::pin(self.read_tiered(spec, request, local, until)).await,
         }
     }
 
-    /// Returns the time until which a fetch that begins now waits for downloads.
-    #[inline]
-    pub(crate) fn fetch_deadline(&self) -> Monotonic {
-        let tiers = self.1.tiers.get().and_then(Option::as_ref);
-        tiers.map_or_else(Monotonic::default, |(_, runtime)| runtime.now().plus(FETCH_WITHIN))
-    }
-
     /// See [`Tiering::remote`]. Tiered storage takes a partition whose store has gone for one that another broker leads. The
     /// client gets the error of a local read instead, which tells an offline disk from a move or a deletion.
     async fn remote<T>(
-        &self,
+        self,
         spec: &PartitionSpec,
         until: Option<Monotonic>,
         work: impl AsyncFnOnce(&Rc<Tiers<R>>) -> Result<T, TierError>,
     ) -> Result<Option<T>, ReadError> {
-        let result = self.1.remote(spec, until, work).await;
-        result.map_err(|error| if self.of(spec.id).is_some() { error } else { self.log(spec.id).refusal() })
+        let result = self.tiering.remote(spec, until, work).await;
+        result.map_err(|error| if self.local.store().is_some() { error } else { self.local.refusal() })
     }
 
     /// Completes what the local part of a tiered log has returned.
     async fn read_tiered(
-        &self,
+        self,
         spec: PartitionSpec,
         request: ReadRequest,
         local: Result<ReadResult, ReadError>,
@@ -225,11 +216,11 @@ impl<R: Runtime> Stores<R> {
         let (id, offset) = (spec.id, request.offset);
         let deleted = |start: Offset| {
             let message = format!("offset {offset} is before the log start offset {start}");
-            Err(ReadError { offsets: self.end_offsets(id), ..ReadError::new(ErrorCode::OffsetOutOfRange, message) })
+            Err(ReadError { offsets: self.end_offsets(), ..ReadError::new(ErrorCode::OffsetOutOfRange, message) })
         };
         let ends = match local {
             Ok(result) => {
-                let start = self.1.start(&spec, result.log_start_offset).unwrap_or(Offset(-1));
+                let start = self.tiering.start(&spec, result.log_start_offset).unwrap_or(Offset(-1));
                 return if offset < start {
                     deleted(start)
                 } else {
@@ -238,12 +229,12 @@ impl<R: Runtime> Stores<R> {
             }
             Err(error) => {
                 let ends = match error.offsets {
-                    None if error.code == ErrorCode::OffsetOutOfRange => Some(self.log(id).load_local_offsets().await?),
+                    None if error.code == ErrorCode::OffsetOutOfRange => Some(self.local.load_local_offsets().await?),
                     known => known,
                 };
                 match ends.filter(|ends| error.code == ErrorCode::OffsetOutOfRange && offset < ends.log_start) {
                     Some(ends) => ends,
-                    None => return Err(ReadError { offsets: self.end_offsets(id), ..error }),
+                    None => return Err(ReadError { offsets: self.end_offsets(), ..error }),
                 }
             }
         };
@@ -257,7 +248,7 @@ impl<R: Runtime> Stores<R> {
         let empty = ReadResult {
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,
-            log_start_offset: self.1.start(&spec, ends.log_start).unwrap_or(Offset(-1)),
+            log_start_offset: self.tiering.start(&spec, ends.log_start).unwrap_or(Offset(-1)),
             // No follower has these records.
             followers_begin: Offset(i64::MAX),
             behind: true,
@@ -282,7 +273,7 @@ impl<R: Runtime> Stores<R> {
             }
             // A gap, left by unclean elections. If the local start moves meanwhile, the reader tries again.
             Some((start, None)) => {
-                match self.log(id).read_local(ReadRequest { offset: ends.log_start, ..request }).await {
+                match self.local.read_local(ReadRequest { offset: ends.log_start, ..request }).await {
                     Ok(result) => Ok(ReadResult {
                         log_start_offset: Offset(start),
                         followers_begin: empty.followers_begin,
@@ -296,33 +287,32 @@ impl<R: Runtime> Stores<R> {
 
     /// Begins to load a partition, or to download the records at `offset`, so that the partitions of a fetch do so together.
     #[inline]
-    pub(crate) fn start_read(&self, id: PartitionId, offset: Offset) {
-        self.log(id).start_load();
-        let Some(Some((tiers, _))) = self.1.tiers.get() else { return };
-        let Some(ends) =
-            self.tiered_spec(id).and(self.log(id).local_end_offsets()).filter(|ends| offset < ends.log_start)
+    pub(crate) fn start_read(self, offset: Offset) {
+        self.local.start_load();
+        let Some(Some((tiers, _))) = self.tiering.tiers.get() else { return };
+        let Some(ends) = self.tiered_spec().and(self.local.local_end_offsets()).filter(|ends| offset < ends.log_start)
         else {
             return;
         };
         let download = async {
-            let manifest = tiers.manifest(id, ends.log_start.0).await.ok().filter(|known| offset.0 >= known.start)?;
-            tiers.read(id, &manifest, offset.0, (0, false)).await.ok()
+            let manifest =
+                tiers.manifest(self.id, ends.log_start.0).await.ok().filter(|known| offset.0 >= known.start)?;
+            tiers.read(self.id, &manifest, offset.0, (0, false)).await.ok()
         };
         download.now_or_never();
     }
 
-    /// See [`coreline_store::PartitionLog::list_local_offset`].
+    /// See [`PartitionLog::list_local_offset`].
     ///
     /// # Errors
     /// As there; `OFFSET_NOT_AVAILABLE` if the object store is slow, `KAFKA_STORAGE_ERROR` if it or the disk fails.
     pub async fn list_offset(
-        &self,
-        id: PartitionId,
+        self,
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let local = self.log(id).list_local_offset(query, current_leader_epoch).await?;
-        match self.tiered_spec(id).filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
+        let local = self.local.list_local_offset(query, current_leader_epoch).await?;
+        match self.tiered_spec().filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
             None => Ok(local),
             Some(spec) => Box::pin(self.list_tiered(spec, query, local)).await,
         }
@@ -330,12 +320,12 @@ impl<R: Runtime> Stores<R> {
 
     /// The local part was searched first. What it has deleted since is in the object store, so no record is missed.
     async fn list_tiered(
-        &self,
+        self,
         spec: PartitionSpec,
         query: OffsetQuery,
         local: Option<OffsetFound>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let (id, local_start) = (spec.id, self.log(spec.id).load_local_offsets().await?.log_start.0);
+        let (id, local_start) = (spec.id, self.local.load_local_offsets().await?.log_start.0);
         let at = |manifest: &Manifest, offset: i64| {
             let known = manifest.epochs.epoch_of(Offset(offset)).or(local.map(|found| found.leader_epoch));
             OffsetFound { offset: Offset(offset), timestamp: -1, leader_epoch: known.unwrap_or(spec.leader_epoch) }
@@ -362,25 +352,24 @@ impl<R: Runtime> Stores<R> {
         self.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))
     }
 
-    /// See [`coreline_store::PartitionLog::local_epoch_end`].
+    /// See [`PartitionLog::local_epoch_end`].
     ///
     /// # Errors
     /// As [`Self::read`].
     pub async fn offset_for_leader_epoch(
-        &self,
-        id: PartitionId,
+        self,
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<EpochEnd, ReadError> {
-        let local = self.log(id).local_epoch_end(epoch, current_leader_epoch).await?;
-        let Some(spec) = self.tiered_spec(id).filter(|spec| epoch < spec.leader_epoch) else { return Ok(local) };
-        let local_start = self.log(id).load_local_offsets().await?.log_start;
+        let local = self.local.local_epoch_end(epoch, current_leader_epoch).await?;
+        let Some(spec) = self.tiered_spec().filter(|spec| epoch < spec.leader_epoch) else { return Ok(local) };
+        let local_start = self.local.load_local_offsets().await?.log_start;
         if !(Offset(0)..=local_start).contains(&local.end_offset) {
             return Ok(local);
         }
         // The epoch has ended before the local part.
         let find = async |tiers: &Rc<Tiers<R>>| {
-            let manifest = tiers.manifest(id, local_start.0).await?;
+            let manifest = tiers.manifest(self.id, local_start.0).await?;
             Ok(manifest.epochs.end_offset_for(epoch, spec.leader_epoch, local.end_offset))
         };
         let found =
@@ -388,13 +377,13 @@ impl<R: Runtime> Stores<R> {
         Ok(found.map_or(local, |(leader_epoch, end_offset)| EpochEnd { leader_epoch, end_offset }))
     }
 
-    /// See [`coreline_store::PartitionLog::delete_local_records`].
+    /// See [`PartitionLog::delete_local_records`].
     ///
     /// # Errors
     /// As there; `REQUEST_TIMED_OUT` if the object store is slow, `KAFKA_STORAGE_ERROR` if it or the disk fails.
-    pub async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
-        let Some(spec) = self.tiered_spec(id) else { return self.log(id).delete_local_records(to).await };
-        let high_watermark = self.log(id).load_local_offsets().await?.high_watermark;
+    pub async fn delete_records(self, to: Offset) -> Result<Offset, ReadError> {
+        let Some(spec) = self.tiered_spec() else { return self.local.delete_local_records(to).await };
+        let high_watermark = self.local.load_local_offsets().await?.high_watermark;
         let to = if to.0 == -1 { high_watermark } else { to };
         if spec.role != Role::Follower && !(Offset(0)..=high_watermark).contains(&to) {
             return Err(ReadError::new(
@@ -402,18 +391,59 @@ impl<R: Runtime> Stores<R> {
                 format!("offset {to} is not in 0..={high_watermark}"),
             ));
         }
-        let delete = async |tiers: &Rc<Tiers<R>>| tiers.delete_records(id, to.0).await;
+        let delete = async |tiers: &Rc<Tiers<R>>| tiers.delete_records(self.id, to.0).await;
         Box::pin(self.remote(&spec, None, delete))
             .await?
             .map(Offset)
             .ok_or_else(|| too_slow(ErrorCode::RequestTimedOut))
     }
+}
 
-    /// Replaces the local starts of tiered logs by those of [`Self::end_offsets`].
+impl<R: Runtime> Stores<R> {
+    /// Sets the tiered storage of the shard, once.
+    pub(crate) fn use_tiers(&self, tiers: Option<Rc<Tiers<R>>>, runtime: &R) {
+        assert!(self.1.tiers.set(tiers.map(|tiers| (tiers, runtime.clone()))).is_ok(), "a shard starts once");
+    }
+
+    /// Returns the tiered storage of the shard, if the node has an object store.
+    pub(crate) fn tiers(&self) -> Option<Rc<Tiers<R>>> {
+        self.1.tiers.get()?.as_ref().map(|(tiers, _)| Rc::clone(tiers))
+    }
+
+    /// Returns the log start offset of each tiered one of these partitions, as [`WholeLog::end_offsets`] does, with its position.
+    #[inline]
+    pub(crate) fn tiered_starts(&self, ids: impl Iterator<Item = PartitionId>) -> Vec<(usize, Offset)> {
+        if !self.1.is_used.get() {
+            return Vec::new();
+        }
+        let tiered = ids.enumerate().filter(|(_, id)| self.log(*id).tiered_spec().is_some());
+        tiered.map(|(at, id)| (at, self.log(id).end_offsets().map_or(Offset(0), |ends| ends.log_start))).collect()
+    }
+
+    /// See [`LogStore::on_high_watermark`]. The hook gets offsets as from [`WholeLog::end_offsets`].
+    pub fn on_high_watermark(&self, hook: HighWatermarkHook) {
+        let tiering = Rc::clone(&self.1);
+        self.set_up(move |store| {
+            let (tiering, hook, own) = (Rc::clone(&tiering), Rc::clone(&hook), Rc::downgrade(store));
+            store.on_high_watermark(Rc::new(move |id, ends| {
+                let store = if tiering.is_used.get() { own.upgrade() } else { None };
+                hook(id, store.map_or(ends, |store| tiering.whole(&store, id, ends)));
+            }));
+        });
+    }
+
+    /// Returns the time until which a fetch that begins now waits for downloads.
+    #[inline]
+    pub(crate) fn fetch_deadline(&self) -> Monotonic {
+        let tiers = self.1.tiers.get().and_then(Option::as_ref);
+        tiers.map_or_else(Monotonic::default, |(_, runtime)| runtime.now().plus(FETCH_WITHIN))
+    }
+
+    /// Replaces the local starts of tiered logs by those of [`WholeLog::end_offsets`].
     pub(crate) async fn report_whole_logs(&self, logs: &mut LogsById, pause: &impl AsyncFn()) {
         let (mut last, mut count) = (None, 0_usize);
         while let Some(id) = logs.after(last).filter(|_| self.1.is_used.get()) {
-            if let Some((log, ends)) = logs.get_mut(&id).zip(self.end_offsets(id)) {
+            if let Some((log, ends)) = logs.get_mut(&id).zip(self.log(id).end_offsets()) {
                 log.log_start = log.log_start.min(ends.log_start.0.unsigned_abs());
             }
             (last, count) = (Some(id), count + 1);

@@ -96,7 +96,7 @@ impl Watches {
                 let _ = mesh.post(to, event).await;
             });
         };
-        let ends = move |id: PartitionId| match store.end_offsets(id) {
+        let ends = move |id: PartitionId| match store.log(id).end_offsets() {
             // The partition has moved to another shard or was deleted: the fetch must look it up again.
             None if !store.log(id).is_here() => Some(BEYOND_ALL),
             ends => ends,

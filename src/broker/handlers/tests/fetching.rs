@@ -231,7 +231,7 @@ fn a_fetch_that_waits_for_more_holds_no_records() {
         let (isolation, current_leader_epoch) = (Isolation::ReadUncommitted, None);
         let all =
             ReadRequest { offset: Offset(0), max_bytes: 1 << 20, at_least_one: true, isolation, current_leader_epoch };
-        let records = store.read(id, all).await.unwrap().records;
+        let records = store.log(id).read(all).await.unwrap().records;
         // The log frees what it has in memory.
         store.log(id).truncate(Offset(1)).await.unwrap();
         let free = records.iter().filter(|records| records.is_unique()).count();

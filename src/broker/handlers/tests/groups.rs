@@ -637,7 +637,7 @@ fn the_long_steps_of_a_large_group_leave_the_core_free() {
         let committed = || {
             shards
                 .iter()
-                .filter_map(|shard| shard.store.end_offsets(topic))
+                .filter_map(|shard| shard.store.log(topic).end_offsets())
                 .map(|ends| ends.high_watermark.0)
                 .sum::<i64>()
         };

@@ -490,7 +490,7 @@ impl Node {
 
     /// Returns where the log of a partition begins and ends; `None` while it is not loaded.
     pub(super) fn end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
-        self.handlers.borrow().iter().find_map(|handlers| handlers.shard().store.end_offsets(id))
+        self.handlers.borrow().iter().find_map(|handlers| handlers.shard().store.log(id).end_offsets())
     }
 
     /// Returns the number of fetches that wait for records.

@@ -242,7 +242,7 @@ fn a_page_loads_partitions_a_few_at_a_time() {
         let topic = image.topic("t").expect("created");
         let here = topic.partitions.iter().enumerate().filter(|(_, partition)| shard.owns(partition));
         let here: Vec<PartitionId> = here.map(|(index, _)| topic.partition_id(index)).collect();
-        let is_loaded = |id: &&PartitionId| shard.store.end_offsets(**id).is_some();
+        let is_loaded = |id: &&PartitionId| shard.store.log(**id).end_offsets().is_some();
         assert!(here.len() > TOPICS / 6 && !here.iter().any(|id| is_loaded(&id)));
 
         let latest =

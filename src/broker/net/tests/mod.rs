@@ -388,10 +388,10 @@ fn a_pipeline_is_bounded() {
     let broker = start(1, |_| {});
     broker.world.block_on(async {
         let mut client = broker.connect().await;
-        let many = super::pipeline::PIPELINE_MAX + 50;
+        let many = super::response_order::PIPELINE_MAX + 50;
         let frames: Vec<_> = (0..many).map(|i| frame(PRODUCE, i as i32, b"x")).collect();
         client.send(&frames).await;
-        let most = super::pipeline::PIPELINE_MAX + 1;
+        let most = super::response_order::PIPELINE_MAX + 1;
         broker.wait_for(|b| b.handled() >= most).await;
         broker.client_runtime().sleep(Duration::from_secs(1)).await;
         assert_eq!(broker.handled(), most);

@@ -17,7 +17,7 @@ impl<R: Runtime> Leader<R> {
             let now = self.now();
             for id in step {
                 // A partition that is not loaded has had no new records since the start.
-                let Some(ends) = self.shard.store.end_offsets(*id) else { continue };
+                let Some(ends) = self.shard.store.log(*id).end_offsets() else { continue };
                 if let Some(led) = self.led.borrow().get(id) {
                     let found = led.leading.lags(ends.committed.0, now);
                     found.for_each(|(follower, lag)| lags.add(*id, follower, lag));

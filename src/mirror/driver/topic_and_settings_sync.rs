@@ -3,7 +3,7 @@
 
 use super::Mirrors;
 use super::commands::submit;
-use super::running::Running;
+use super::mirror_on_shard::Running;
 use super::source_client::{Listing, Source};
 use super::source_error::SourceError;
 use super::stuck_partitions::see_describe;
@@ -11,7 +11,7 @@ use crate::first_few;
 use crate::host::MirrorHost;
 use crate::reversal::reversed_at_source;
 use crate::source_response_parsing::Cluster;
-use crate::topics::{Selection, Surveyor, complete};
+use crate::topic_selection::{Selection, Surveyor, complete};
 use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_cluster::singleton_tasks::runner;

@@ -5,7 +5,7 @@ use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source_client::{Listing, Source};
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
-use crate::topics::{Selection, Surveyor, missing_permissions};
+use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
 use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAccess};
 use coreline_cluster::controller::{Command, CommandError, Outcome};

@@ -1,16 +1,16 @@
-//! Copies the offsets of groups, by the [rules of ownership](crate::group_offsets). Each broker does so for the
+//! Copies the offsets of groups, by the [rules of ownership](crate::group_offset_ownership). Each broker does so for the
 //! groups that it coordinates.
 
 use super::Mirrors;
-use super::following::INTERVAL;
 use super::local_groups::Local;
 use super::messages::{MirrorCall, MirrorReply};
+use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets};
-use super::running::Running;
 use super::source_error::{SourceError, check};
 use super::source_groups::SourceGroups;
+use super::topic_and_settings_sync::INTERVAL;
 use crate::first_few;
-use crate::group_offsets::{self as rules, Owner, Step};
+use crate::group_offset_ownership::{self as rules, Owner, Step};
 use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};

@@ -16,7 +16,7 @@
 use super::copy::{FutureReplica, remove_directory, rename_aside};
 use super::log_dir::Trouble;
 use super::node_disks::Disks;
-use super::probe::{Refusal, has_journals};
+use super::startup_directory_checks::{Refusal, has_journals};
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::disks::FUTURE_DIRECTORY;

@@ -2,13 +2,13 @@
 
 use super::commands::submit;
 use super::fetcher::Fetcher;
+use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition, Step};
-use super::running::Running;
 use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
-use crate::topics::CREATED_AGAIN;
+use crate::topic_selection::CREATED_AGAIN;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_io::Clock;
 use coreline_pacing::backoff::Backoff;

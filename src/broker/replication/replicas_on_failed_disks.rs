@@ -56,7 +56,7 @@ impl<R: Runtime> SickDisks<R> {
                 }
                 if self.leader.has(id) {
                     // The new store knows nothing of the other replicas, and takes it only for a loaded log.
-                    drop(self.shard.store.load_end_offsets(id).await);
+                    drop(self.shard.store.log(id).load_end_offsets().await);
                     self.leader.tell_store_again(id);
                 }
                 self.shard.runtime.yield_if_due().await;

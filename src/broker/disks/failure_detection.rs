@@ -2,9 +2,9 @@
 
 use super::log_dir::Trouble;
 use super::node_disks::Disks;
-use super::probe::PROPERTIES;
 use super::shard_disks::ShardDisks;
 use super::space::{accepts_data, disk_space};
+use super::startup_directory_checks::PROPERTIES;
 use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::self_check::{SelfCheck, Symptom};
 use coreline_formats::ids::PartitionId;
