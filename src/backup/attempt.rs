@@ -2,11 +2,12 @@
 //! all chunks exist, writes an index, and names that in the head. It is safe if several brokers try at once: only the last claim
 //! can succeed.
 
-use crate::cut::{self, Cut, Mode, Participants};
+use crate::consistent_cut::{self, Cut, Mode, Participants};
 use crate::driver::Driver;
 use crate::format::{Additions, Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, partitions, seal};
 use crate::messages::{Call, Step, Task};
-use crate::worker::{COPY_WITHIN, HOLD_MAX};
+use crate::shard_steps::COPY_WITHIN;
+use crate::transaction_hold::HOLD_MAX;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::encode_image;
 use coreline_config::tiering::is_enabled;
@@ -14,11 +15,9 @@ use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_io::Runtime;
 use coreline_io::objects::Version;
 use futures_util::future::join_all;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const TASKS_IN_A_CALL: usize = 1024;
-const DELETIONS_AT_ONCE: usize = 8;
 const CHUNK_MISSING: &str = "a chunk is missing from the object store: it was deleted, or written to another store";
 const REPLACED: &str = "another broker or a restore has changed the backup";
 
@@ -38,12 +37,12 @@ pub(crate) struct Known {
     pub(crate) partial: Option<Name>,
     topics: BTreeSet<TopicId>,
     /// The index and the chunks of the complete backup, and whether they all exist.
-    complete_objects: BTreeSet<Name>,
+    pub(crate) complete_objects: BTreeSet<Name>,
     is_restorable: bool,
     /// The chains of the newer of both backups. A partial backup keeps them for the partitions that it cannot copy.
-    published: BTreeMap<PartitionId, Chain>,
+    pub(crate) published: BTreeMap<PartitionId, Chain>,
     /// Those chains as later attempts have changed them. A failed attempt thus loses no upload.
-    chains: BTreeMap<PartitionId, Chain>,
+    pub(crate) chains: BTreeMap<PartitionId, Chain>,
 }
 
 impl Known {
@@ -73,7 +72,7 @@ impl<R: Runtime> Driver<R> {
         self.note_progress();
         let attempt = head.attempt;
         let mut participants = Participants::new(&*self.cluster, attempt, mode);
-        let mut taken = cut::take(&self.rt, &mut participants).await;
+        let mut taken = consistent_cut::take(&self.rt, &mut participants).await;
         if let Ok(cut) = &mut taken {
             let gaps = self.copy(attempt, cut).await;
             cut.gaps.extend(gaps);
@@ -277,31 +276,5 @@ impl<R: Runtime> Driver<R> {
         }
         self.known.borrow_mut().add(latest.index, backup);
         Ok(())
-    }
-
-    /// Deletes those of `names` that neither the backups in the head nor a later one can name, once they have been unused for the
-    /// delay. Until then, a copy of the bucket that is under way gets all objects of the backup that it has begun with.
-    async fn clean_up(&self, attempt: u64, mut names: BTreeSet<Name>) -> Result<(), String> {
-        let known = self.known.take();
-        for chain in known.published.values().chain(known.chains.values()) {
-            for chunk in &chain.chunks {
-                names.remove(&chunk.name);
-            }
-            self.rt.yield_if_due().await;
-        }
-        let is_unused = |name: &Name| name.attempt <= attempt && !known.complete_objects.contains(name);
-        let (now, before) = (self.rt.now(), self.unused.take());
-        let since = |name| (name, before.get(&name).copied().unwrap_or(now));
-        let unused: BTreeMap<_, _> = names.into_iter().filter(is_unused).map(since).collect();
-        assert!(known.partial.is_none_or(|index| !unused.contains_key(&index)), "the partial backup must stay");
-        let due = unused.iter().filter(|(_, since)| now.since(**since) >= self.schedule.delete_delay);
-        let due: Vec<Name> = due.map(|(name, _)| *name).collect();
-        self.known.replace(known);
-        self.unused.replace(unused);
-        if !due.is_empty() {
-            self.cluster.check_store().await?;
-        }
-        let deletions = stream::iter(due).map(|name| self.archive.delete(name));
-        deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect().await
     }
 }

@@ -11,7 +11,7 @@
 
 use crate::archive::Archive;
 use crate::attempt::{Known, Outcome};
-use crate::cut::Mode;
+use crate::consistent_cut::Mode;
 use crate::format::Name;
 use crate::messages::{Call, Report};
 use coreline_cluster::controller::ClusterImage;

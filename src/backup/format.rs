@@ -3,7 +3,7 @@
 //!
 //! Fields that release b1b18319 lacks are [appended]. That release ignores them, and they are left out while they are empty.
 
-use crate::plan::Plan;
+use crate::restore_plan::Plan;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::decode_records;

@@ -12,8 +12,9 @@
 //! ```
 
 use crate::format::{Chain, Chunk, Name, Tiered};
+use crate::host::LogFacts;
 use crate::messages::{Report, Task};
-use crate::worker::{LogFacts, Worker};
+use crate::shard_steps::Worker;
 use coreline_config::tiering::UPLOADS_MAX;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch;

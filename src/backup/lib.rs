@@ -8,26 +8,32 @@
 //! | --- | --- |
 //! | `format`, `archive` | the formats in the object store, and their reads and writes |
 //! | `messages` | what the driver asks of the shards of all brokers |
-//! | `cut` | finds a cut that splits no transaction |
+//! | `consistent_cut` | finds a cut that splits no transaction |
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
+//! | `unused_objects` | deletes what no backup needs |
 //! | `defaults` | the settings of the brokers that a restore keeps |
-//! | `worker`, `incremental_upload` | the part of each shard: holds commits back, reports offsets, uploads chunks |
-//! | `plan` | the nodes and the metadata of a restored cluster |
-//! | `rebuild`, `committed_offset_clamping` | turns chunks into the files of a partition; keeps committed offsets within the restored records |
+//! | `shard_steps`, `incremental_upload` | the part of each shard: reports offsets, uploads chunks |
+//! | `transaction_hold` | holds the commits of transactions back during a cut |
+//! | `host` | what a backup needs of a shard |
+//! | `restore_plan` | the nodes and the metadata of a restored cluster |
+//! | `partition_rebuild`, `committed_offset_clamping` | turns chunks into the files of a partition; keeps committed offsets within the restored records |
 
 mod archive;
 mod attempt;
 mod committed_offset_clamping;
-mod cut;
+mod consistent_cut;
 pub mod defaults;
 mod driver;
 mod format;
 mod fuzz;
+mod host;
 mod incremental_upload;
 mod messages;
-mod plan;
-mod rebuild;
-mod worker;
+mod partition_rebuild;
+mod restore_plan;
+mod shard_steps;
+mod transaction_hold;
+mod unused_objects;
 
 #[cfg(test)]
 mod tests;
@@ -37,7 +43,8 @@ pub use committed_offset_clamping::Limits;
 pub use driver::{Cluster, Driver, Schedule};
 pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, Name, Tiered};
 pub use fuzz::{fuzz, fuzz_seeds};
+pub use host::{Local, LogFacts};
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
-pub use plan::{Nodes, Plan, incarnation_index};
-pub use rebuild::{Files, Rebuild};
-pub use worker::{Local, LogFacts, Worker};
+pub use partition_rebuild::{Files, Rebuild};
+pub use restore_plan::{Nodes, Plan, incarnation_index};
+pub use shard_steps::Worker;

@@ -2,7 +2,7 @@
 
 use super::DiskMove;
 use super::model::{Mobility, Role};
-use super::placement::Placement;
+use super::move_constraints::Placement;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
 use std::cmp::Reverse;

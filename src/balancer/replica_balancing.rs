@@ -5,7 +5,7 @@
 //! is spread least evenly moves. A new broker thus gets a part of every topic, which evens out all amounts at once.
 
 use super::model::{Mobility, Partition};
-use super::placement::{Amount, Placement};
+use super::move_constraints::{Amount, Placement};
 use coreline_cluster::controller::balancing::Reason;
 use coreline_formats::ids::mix;
 use std::cmp::Reverse;

@@ -14,6 +14,8 @@
 //! | `client_login` | the client's side of SASL |
 //! | `gssapi`, `kerberos_rules` | both sides of a login by Kerberos; the names of its clients |
 //! | `tls_config` | makes the configurations of rustls |
+//! | `own_certificates` | which certificate is presented to a peer |
+//! | `tls_warnings` | warnings about certificates and cipher suites |
 //! | `key_store`, `certificate_checks` | reads key stores and trust stores; decides who is trusted |
 //! | `adapted_certificate` | lets webpki verify certificates that only Java would accept, such as X.509 version 1 |
 //! | `distinguished_name`, `principal_mapping` | the name of a client that has a certificate |
@@ -22,6 +24,7 @@
 //! | `scram`, `scram_message` | credentials of SCRAM, and the texts of its messages |
 //! | `delegation_token` | delegation tokens |
 //! | `acl_binding`, `acl_matching` | one ACL; all of them, with an index |
+//! | `acl_hosts` | the addresses and ranges in ACLs |
 //! | `authorizer` | decides what the client of a request may do |
 //! | `required_rights` | what each API asks for |
 //! | `quota` | quotas, and whom they are for |
@@ -31,6 +34,7 @@
 //! | `test_kerberos` | stands for the Kerberos library in tests |
 
 pub mod acl_binding;
+mod acl_hosts;
 pub mod acl_matching;
 mod adapted_certificate;
 pub mod authorizer;
@@ -47,6 +51,7 @@ mod java_regex;
 pub mod kerberos_rules;
 mod key_store;
 pub mod oauth;
+mod own_certificates;
 pub mod plain;
 pub mod principal;
 pub mod principal_mapping;
@@ -65,6 +70,7 @@ pub mod test_kerberos;
 pub mod time_quota;
 pub mod tls_config;
 pub mod tls_errors;
+mod tls_warnings;
 
 pub use acl_binding::{Acl, AclFilter};
 pub use acl_matching::Acls;

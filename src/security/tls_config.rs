@@ -1,24 +1,18 @@
 //! Makes the configurations of rustls from settings and the bytes of key stores. Whoever calls this reads the files: a
 //! node again and again, to notice new certificates, and a command line tool once.
 
-use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust, readable};
-use super::key_store::{Identity, certificates_of, place, read_keys, read_trusted, with_public_key};
+pub use crate::tls_warnings::{has_expired, key_store_warnings, unknown_cipher_suites};
+
+use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust};
+use super::key_store::{certificates_of, place, read_trusted};
 use super::settings::{ClientAuth, TlsSettings, TlsVersion};
-use super::tls_errors::certificate_problem;
-use rustls::client::{ResolvesClientCert, Resumption, verify_server_name};
+use crate::own_certificates::own_certificates;
+use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{
-    ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig, SignatureScheme, SupportedCipherSuite,
-    SupportedProtocolVersion,
-};
+use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
-use x509_parser::asn1_rs::Tag;
-use x509_parser::public_key::PublicKey;
 
 /// Where Linux distributions have the authorities that the system trusts: Debian, Red Hat, Alpine and SUSE. The first
 /// file that exists counts.
@@ -107,53 +101,8 @@ pub fn client_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<C
     Ok(Arc::new(config))
 }
 
-/// Returns warnings about the key store of a listener that starts nevertheless: keys that are ignored, and certificates
-/// that other nodes and the commands will reject even if they trust the issuer.
-#[must_use]
-pub fn key_store_warnings(settings: &TlsSettings, files: &StoreFiles, now: UnixTime) -> Vec<String> {
-    use rustls::CertificateError::{InvalidPurpose, UnknownIssuer};
-    let Some(store) = &settings.key_store else { return Vec::new() };
-    // The issuer is needed to judge a signature, but a listener need not have a trust store.
-    let provider = default_provider();
-    let trust = trust(settings, files).unwrap_or_else(|_| Trust {
-        roots: RootCertStore::empty(),
-        configured: Vec::new(),
-        algorithms: provider.signature_verification_algorithms,
-    });
-    let warning = |identity: Identity| {
-        let own = match certified(identity, &provider) {
-            Ok(own) => own,
-            Err(why) => return Some(format!("ignoring one of the keys: {why}")),
-        };
-        match trust.verify(&own.cert[0], &own.cert[1..], webpki::KeyUsage::server_auth(), None, now) {
-            // Peers may have another trust store, and the certificate may be meant for connections to others.
-            Err(Error::InvalidCertificate(why)) if !matches!(why, UnknownIssuer | InvalidPurpose) => {
-                Some(format!("other nodes and commands will reject the certificate: it {}", certificate_problem(&why)))
-            }
-            _ => None,
-        }
-    };
-    let found = read_keys(store, files.key_store.as_deref()).unwrap_or_default();
-    found.into_iter().filter_map(warning).map(|why| format!("{}{why}", place(store, "ssl.keystore"))).collect()
-}
-
-/// Returns the items of `ssl.cipher.suites` that are not used, because they are unknown or not safe.
-#[must_use]
-pub fn unknown_cipher_suites(settings: &TlsSettings) -> Vec<&str> {
-    let known = default_provider().cipher_suites;
-    let is_known = |name: &str| known.iter().any(|suite| java_name(suite) == name);
-    settings.cipher_suites.iter().map(String::as_str).filter(|name| !is_known(name)).collect()
-}
-
-/// Returns true if a certificate in DER has expired. `now` is the time since 1970, in seconds.
-#[must_use]
-pub fn has_expired(certificate: &[u8], now: u64) -> bool {
-    let parsed = x509_parser::parse_x509_certificate(certificate);
-    parsed.is_ok_and(|(_, parsed)| parsed.validity().not_after.timestamp() < i64::try_from(now).unwrap_or(i64::MAX))
-}
-
 /// Returns Java's name of a cipher suite, which is the registered one.
-fn java_name(suite: &SupportedCipherSuite) -> String {
+pub(crate) fn java_name(suite: &SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
@@ -196,7 +145,7 @@ fn wrong_versions(_: Error) -> CertificateError {
 }
 
 /// Reads the trust store.
-fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, CertificateError> {
+pub(crate) fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, CertificateError> {
     let (mut roots, algorithms) = (RootCertStore::empty(), default_provider().signature_verification_algorithms);
     let Some(store) = &settings.trust_store else {
         // Some of a system's CAs may be too odd for the library. There are others.
@@ -217,108 +166,19 @@ fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, Certificat
     Ok(Trust { roots, configured, algorithms })
 }
 
-/// The own certificates, with their keys.
-#[derive(Debug)]
-struct OwnCertificates(Vec<Arc<CertifiedKey>>);
-
-/// Reads the own certificates; `None` if the settings have no key store.
-fn own_certificates(
-    settings: &TlsSettings,
-    files: &StoreFiles,
-    provider: &CryptoProvider,
-) -> Result<Option<OwnCertificates>, CertificateError> {
-    let Some(store) = &settings.key_store else { return Ok(None) };
-    let (mut usable, mut first_error) = (Vec::new(), None);
-    for identity in read_keys(store, files.key_store.as_deref())? {
-        match certified(identity, provider) {
-            Ok(own) => usable.push(Arc::new(own)),
-            Err(why) => first_error = first_error.or(Some(why)),
-        }
-    }
-    // As in Java, a key that TLS cannot use does no harm beside one that it can.
-    match first_error.filter(|_| usable.is_empty()) {
-        Some(why) => Err(CertificateError(format!("{}{why}", place(store, "ssl.keystore")))),
-        None => Ok(Some(OwnCertificates(usable))),
-    }
-}
-
-/// Loads a key, and checks that the first certificate is its own.
-fn certified(Identity { key, chain }: Identity, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-    let completed = with_public_key(&key, &chain[0]);
-    let mut keys = [Some(key), completed].into_iter().flatten();
-    let key = keys.find_map(|key| provider.key_provider.load_private_key(key).ok()).ok_or_else(|| {
-        let expected =
-            "expected an RSA key of 2048, 3072 or 4096 bits, an ECDSA key on P-256 or P-384, or an Ed25519 key";
-        format!("{expected}; the certificate {}", describe_key(&chain[0]))
-    })?;
-    let own = readable(&chain[0]).der().clone().into_owned();
-    match CertifiedKey::new(vec![own], Arc::clone(&key)).keys_match() {
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err("expected the certificate of the key before those of the CAs".to_owned())
-        }
-        // Clients may accept a certificate that the library cannot read.
-        _ => Ok(CertifiedKey::new(chain, key)),
-    }
-}
-
-/// Completes the sentence "the certificate …" with the type of its key.
-fn describe_key(certificate: &CertificateDer<'_>) -> String {
-    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return "is corrupt".to_owned() };
-    let algorithm = &parsed.public_key().algorithm;
-    let curve = algorithm.parameters.as_ref().filter(|parameters| parameters.tag() == Tag::Oid);
-    let curve = curve.and_then(|curve| curve.as_oid().ok());
-    let id = curve.as_ref().unwrap_or(&algorithm.algorithm).to_id_string();
-    let kind = match (id.as_str(), parsed.public_key().parsed()) {
-        (_, Ok(PublicKey::RSA(key))) => {
-            format!("RSA with {} bits", key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8)
-        }
-        ("1.2.840.10040.4.1", _) => "DSA".to_owned(),
-        ("1.2.840.113549.1.1.10", _) => "RSASSA-PSS".to_owned(),
-        ("1.3.101.113", _) => "Ed448".to_owned(),
-        ("1.3.132.0.35", _) => "ECDSA on P-521".to_owned(),
-        _ => format!("the algorithm or curve {id}"),
-    };
-    format!("is for {kind}")
-}
-
-impl OwnCertificates {
-    /// Chooses a certificate whose algorithm the peer has; of several, one for the name that it asks for.
-    fn choose(&self, name: Option<&str>, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let usable: Vec<_> = self.0.iter().filter(|own| own.key.choose_scheme(schemes).is_some()).collect();
-        let name = name.filter(|_| usable.len() > 1).and_then(|name| ServerName::try_from(name).ok());
-        let is_named = |own: &&&Arc<CertifiedKey>| {
-            let certificate = own.cert.first().and_then(|certificate| ParsedCertificate::try_from(certificate).ok());
-            certificate.zip(name.as_ref()).is_some_and(|(own, name)| verify_server_name(&own, name).is_ok())
-        };
-        usable.iter().find(is_named).or(usable.first()).copied().cloned()
-    }
-}
-
-impl ResolvesServerCert for OwnCertificates {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.choose(hello.server_name(), hello.signature_schemes())
-    }
-}
-
-impl ResolvesClientCert for OwnCertificates {
-    fn resolve(&self, _authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.choose(None, schemes)
-    }
-
-    fn has_certs(&self) -> bool {
-        true
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::certificate_authority::Authority;
+    use crate::own_certificates::OwnCertificates;
     use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKeyChain};
     use pkcs8::pkcs5::pbes2::Parameters;
     use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
+    use rustls::SignatureScheme;
     use rustls::pki_types::PrivateKeyDer;
     use rustls::pki_types::pem::PemObject;
+    use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+    use rustls::sign::CertifiedKey;
     use rustls::{ClientConnection, Connection, ServerConnection};
     use std::ops::Range;
     use std::time::{Duration, SystemTime};

@@ -1,6 +1,6 @@
 //! Acquires the records of batches that were read from the log, and selects the batches to send without copying them.
 
-use super::partition::{Allowance, SharePartition};
+use super::record_delivery_state::{Allowance, SharePartition};
 use bytes::Bytes;
 use coreline_formats::ids::ProducerId;
 use coreline_formats::log::batch::{self, BatchError, HEADER_LEN, RecordBatchHeader};

@@ -5,20 +5,20 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `partition` | the state machine of a share-partition: locks, acknowledgements and redelivery |
+//! | `record_delivery_state` | the state machine of a share-partition: locks, acknowledgements and redelivery |
 //! | `batch_acquisition` | acquires the records of batches that were read |
 //! | `kafka_state` | reads Kafka's stored state, for an import |
 //! | `session` | share sessions |
-//! | `dead_letter` | the records of dead-letter topics |
+//! | `dead_letter_records` | the records of dead-letter topics |
 
 pub mod batch_acquisition;
-pub mod dead_letter;
+pub mod dead_letter_records;
 pub mod driver;
 pub mod handlers;
 pub mod host;
 pub mod kafka_state;
 pub mod metrics;
-pub mod partition;
+pub mod record_delivery_state;
 pub mod session;
 #[cfg(test)]
 mod tests;
@@ -27,3 +27,5 @@ pub use coreline_coordinators::share_state::{lineage, progress, snapshot};
 
 // The names that they were released with.
 pub use batch_acquisition as delivery;
+pub use dead_letter_records as dead_letter;
+pub use record_delivery_state as partition;

@@ -1,6 +1,6 @@
 //! The metrics of share groups.
 
-use crate::partition::Outcomes;
+use crate::record_delivery_state::Outcomes;
 use coreline_host::Metrics;
 use coreline_monitoring::metrics::{Family, Page};
 use std::cmp::Reverse;

@@ -1,8 +1,8 @@
 //! Tests of the state machine with real batches, and a comparison with a model that keeps one entry for each offset.
 
 use super::batch_acquisition::{Batches, Delivery, Read};
-use super::dead_letter::{self, Origin, Target};
-use super::partition::{Allowance, SENT_WITHIN_MS, SharePartition};
+use super::dead_letter_records::{self, Origin, Target};
+use super::record_delivery_state::{Allowance, SENT_WITHIN_MS, SharePartition};
 use super::session::{PARTITIONS_MAX, SessionKey, ShareSession};
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use bytes::Bytes;
@@ -254,7 +254,7 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
     let dead =
         [(9, 9), (11, 14)].map(|(first, last)| Unfinished { first, last, deliveries: 2, dead: Some(Cause::Rejected) });
     let target = |bytes_max| Target { bytes_max, needs_keys: false };
-    let letters = dead_letter::build(&origin, &dead, in_pieces(&original, 7), target(10_000), 99);
+    let letters = dead_letter_records::build(&origin, &dead, in_pieces(&original, 7), target(10_000), 99);
     assert_eq!(letters.offsets, [9, 11, 12], "those behind the read wait for the next batch");
     let (header, mut found) = (batch::parse_header(&letters.batch).expect("valid"), Vec::new());
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -268,11 +268,11 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
         format!("topic=t partition=3 offset={offset} group=g delivery.count=2 message=Offset rejected by client.")
     };
     assert_eq!(found[..2], [(None, context(9)), (Some("v1".into()), format!("own=header {}", context(11)))]);
-    let small = dead_letter::build(&origin, &dead[1..], in_pieces(&original, 7), target(400), 99);
+    let small = dead_letter_records::build(&origin, &dead[1..], in_pieces(&original, 7), target(400), 99);
     assert!(small.offsets == [11] && small.batch.len() <= 400);
     let compacted = Target { needs_keys: true, ..target(10_000) };
-    let keyed = dead_letter::build(&origin, &dead, in_pieces(&original, 7), compacted, 99).batch;
-    let bare = dead_letter::build(&origin, &dead, in_pieces(&[], 7), compacted, 99).batch;
+    let keyed = dead_letter_records::build(&origin, &dead, in_pieces(&original, 7), compacted, 99).batch;
+    let bare = dead_letter_records::build(&origin, &dead, in_pieces(&[], 7), compacted, 99).batch;
     let header = batch::parse_header(&bare).expect("valid");
     let values: Vec<_> = batch::records(&header, &bare).map(|letter| letter.expect("valid").value.map(text)).collect();
     assert!(!values.is_empty() && values.iter().all(|value| value.as_deref() == Some("")), "tombstones: {values:?}");

@@ -13,7 +13,7 @@
 use crate::TierError;
 use crate::encoding::Malformed;
 use crate::manifest::{Entry, Manifest, Name};
-use crate::object::Block;
+use crate::object_format::Block;
 use bytes::Bytes;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};

@@ -1,7 +1,7 @@
 //! The fuzz target for what is read from the object store.
 
 use crate::manifest::{Entry, Manifest, Name};
-use crate::object::{Batches, ObjectBuilder, decode_index, records_by_time, split_object};
+use crate::object_format::{Batches, ObjectBuilder, decode_index, records_by_time, split_object};
 use crate::owner::Owner;
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId};

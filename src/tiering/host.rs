@@ -1,7 +1,7 @@
 //! What tiered storage needs of its broker: the local logs of a shard, and the cluster metadata.
 
 use crate::TierError;
-use crate::object::Batches;
+use crate::object_format::Batches;
 use crate::owner::Incarnation;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;

@@ -19,40 +19,48 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `manifest`, `object`, `encoding` | the formats, and the decisions that need no I/O |
+//! | `manifest`, `object_format`, `encoding` | the formats, and the decisions that need no I/O |
 //! | `bucket` | the layout of keys; reads and writes of those formats |
 //! | `request_timeouts_and_quotas` | timeouts and counters of requests; quotas |
 //! | `owner`, `ownership_check` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
-//! | `view`, `rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
-//! | `writer` | fencing, uploads and retention |
-//! | `cache`, `reader` | downloads in bounded memory; reads and searches |
-//! | `cleanup` | deletes orphans, and the objects of deleted topics |
-//! | `missing` | finds the objects that a manifest names and the store lacks, and lets readers skip them |
-//! | `rewind` | takes a manifest back to the state of a backup, and forward again |
+//! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
+//! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
+//! | `retention` | which remote and local records are deleted |
+//! | `upload` | which records are uploaded, and when |
+//! | `cache`, `remote_reads` | downloads in bounded memory; reads and searches |
+//! | `cleanup_round` | runs the next two, and takes requests to discard records |
+//! | `deleted_topics` | removes the objects of deleted and untiered topics |
+//! | `orphaned_objects` | deletes objects that no manifest names |
+//! | `missing_objects` | finds the objects that a manifest names and the store lacks, and lets readers skip them |
+//! | `manifest_rewind` | takes a manifest back to the state of a backup, and forward again |
 //! | `set_aside` | lists and reads the records that are set aside |
 //! | `verify` | checks all objects of a partition |
 
 mod bucket;
 mod cache;
-mod cleanup;
+mod cleanup_round;
+mod deleted_topics;
 mod encoding;
 mod fuzz;
 mod host;
 mod manifest;
-mod missing;
-mod object;
+mod manifest_loading;
+mod manifest_rebuild;
+mod manifest_rewind;
+mod manifest_writer;
+mod missing_objects;
+mod object_format;
+mod orphaned_objects;
 mod owner;
 mod ownership_check;
-mod reader;
-mod rebuild;
+mod remote_reads;
 mod request_timeouts_and_quotas;
-mod rewind;
+mod retention;
 mod set_aside;
 mod shard;
+mod upload;
 mod verify;
-mod view;
-mod writer;
 
 #[cfg(test)]
 mod tests;
@@ -61,7 +69,7 @@ pub use bucket::Bucket;
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
 pub use manifest::Manifest;
-pub use object::Batches;
+pub use object_format::Batches;
 pub use owner::{Incarnation, Owner};
 pub use request_timeouts_and_quotas::Requests;
 pub use set_aside::SetAside;

@@ -3,7 +3,7 @@
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
 use crate::manifest::{Entry, Manifest, Walk};
-use crate::object::{Batches, decode_index, select};
+use crate::object_format::{Batches, decode_index, select};
 use coreline_formats::ids::PartitionId;
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -2,9 +2,9 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
-use crate::cleanup::survey;
 use crate::manifest::{Entry, Manifest, Walk};
-use crate::object::{decode_index, select};
+use crate::object_format::{decode_index, select};
+use crate::orphaned_objects::survey;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
 

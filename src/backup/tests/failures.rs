@@ -2,7 +2,7 @@
 
 use super::model::{INTERVAL, World, id};
 use crate::attempt::Outcome;
-use crate::cut::Mode;
+use crate::consistent_cut::Mode;
 use crate::{Archive, Backup, Head, Latest};
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{MetadataRecord, PartitionImage};

@@ -2,7 +2,7 @@
 //! the clients did. `CORELINE_SEEDS` sets the number of seeds, and `CORELINE_SEED` replays one.
 
 use super::model::{INTERVAL, World, id};
-use crate::cut::Mode;
+use crate::consistent_cut::Mode;
 use crate::{Archive, Nodes, Rebuild};
 use coreline_cluster::controller::MetadataRecord;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, ProducerEpoch, ProducerId};

@@ -9,14 +9,14 @@
 //! | `pacer` | adapts the rate of moves to the latency of producers |
 //! | `planner` | computes plans |
 //! | `runner` | carries plans out |
-//! | `task` | reports whether the task advances |
+//! | `job_progress` | reports whether the task advances |
 
+mod job_progress;
 mod loads;
 mod messages;
 mod pacer;
 mod planner;
 mod runner;
-mod task;
 
 pub(crate) use loads::measure;
 pub use messages::{BalancerCall, BalancerReply};

@@ -1,9 +1,9 @@
 //! Carries out the plans of the balancer, in rounds: measure, plan, and start moves until the plan is done or outdated. A
 //! round can begin from the metadata alone, so it does not matter which broker ran the last one, or which controller committed it.
 
+use super::job_progress::{Task, TaskProgress, decommissioning};
 use super::loads::{call, collect};
 use super::planner::{Planner, settings};
-use super::task::{Task, TaskProgress, decommissioning};
 use crate::host::BalancerHost;
 use crate::{DiskMove, Loads, Plan, Schedule, Situation, runner};
 use coreline_cluster::controller::balancing::DECISIONS_MAX;

@@ -5,7 +5,7 @@ use BalanceCommand::{Cancel, CancelDecommission, Decommission, FinishDecommissio
 use coreline_cluster::controller::balancing::Mode;
 use coreline_cluster::controller::commands::Reassignment;
 use coreline_cluster::controller::elections::led_in_maintenance;
-use coreline_cluster::controller::leader_return::LeaderReturn;
+use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::records::{decode_records, encode_image};
 use std::time::Duration;
 

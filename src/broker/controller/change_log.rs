@@ -1,7 +1,7 @@
 //! Logs changes of topics, settings, ACLs, credentials and quotas: one line for each, with the client that asked for
 //! it.
 
-use super::security_changes::{self, Words, deleted_acls};
+use super::security_change_log::{self, Words, deleted_acls};
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::{Command, Outcome, TopicOutcome};
 use coreline_config::AlterOperation;
@@ -65,7 +65,7 @@ impl Change {
                 Some(Self::Configure(changes.iter().map(in_words).collect()))
             }
             Command::Security(command) => {
-                security_changes::in_words(command).map(|(name, items)| Self::Secure(name, items))
+                security_change_log::in_words(command).map(|(name, items)| Self::Secure(name, items))
             }
             Command::Balance { validate_only: false, .. } => Some(Self::Balance),
             Command::Mirror(..) => Some(Self::Mirror),

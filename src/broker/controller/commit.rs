@@ -1,17 +1,19 @@
 //! Commits commands while this node leads. Commands that wait are evaluated and committed together: one entry, one
 //! write, one flush, one image.
 
+mod delegation_token_expiration;
+mod full_disk;
+
 use super::brokers::Brokers;
 use super::command_queue::{CommandQueue, Done, NotDone, Waiting, Work};
+use super::data_loss_warnings::LostRecords;
 use super::first_users::FirstUsers;
 use super::log_comparison::LogComparison;
-use super::lost_records::LostRecords;
 use super::node::Node;
 use super::published_images::Publisher;
 use super::quorum::Quorum;
 use super::replica::Fate;
-use super::snapshots::Snapshots;
-use crate::fatal::ExitReason;
+use super::snapshot_schedule::{Snapshots, is_misread_by_older_versions};
 use bytes::BytesMut;
 use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
 use coreline_cluster::controller::broker_sessions::Sessions;
@@ -27,12 +29,12 @@ use coreline_config::DynamicValues;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender};
-use coreline_io::{Blocking, IoErrorKind, Runtime, TaskGroup};
+use coreline_io::{Blocking, Runtime, TaskGroup};
+use full_disk::is_vital;
 use futures_util::future::{Either, select};
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// An entry takes no more commands once its records have this size: it has to fit into a message to other nodes.
 const ENTRY_BYTES: usize = 4 << 20;
@@ -222,7 +224,7 @@ impl<R: Runtime> Committer<R> {
         let result = match fate {
             Some(Fate::Committed) => {
                 let replica = self.node.replica();
-                if replica.is_misread_by_older_versions(&records) {
+                if records.iter().any(|record| is_misread_by_older_versions(record, &replica.image())) {
                     self.snapshots.ask_for_one();
                 }
                 lost.log();
@@ -337,29 +339,6 @@ impl<R: Runtime> Committer<R> {
         }
     }
 
-    /// Makes room on the disk, so that a full one is noticed before anything is proposed.
-    async fn reserve(&self, bytes: usize, vital: bool) -> Result<(), NotDone> {
-        match self.node.replica().writer.reserve(bytes, vital).await {
-            Ok(()) => Ok(()),
-            Err(error) if error.kind == IoErrorKind::StorageFull => {
-                tracing::warn!("failed to change the metadata: {error}");
-                // The next command may find a leader with more room.
-                self.quorum.offer_leadership_with_room().await;
-                let message = format!(
-                    "The disk of node {}, the active controller, is full: free some space on it. Topics can still be \
-                     deleted and settings changed, but nothing new can be created.",
-                    self.node.config.node_id
-                );
-                Err(NotDone::Refused(CommandError::new(ErrorCode::KafkaStorageError, message)))
-            }
-            Err(error) => {
-                let message = format!("the metadata log cannot be written: {error}");
-                (self.node.fatal)(ExitReason::MetadataFailed, &message);
-                Err(NotDone::Stopping)
-            }
-        }
-    }
-
     /// Adds and removes voters in one step, and waits until the change is complete.
     async fn commit_voters(&self, add: Vec<Voter>, remove: &[u64]) -> Done {
         let replica = self.node.replica();
@@ -408,51 +387,6 @@ impl<R: Runtime> Committer<R> {
             Some(Fate::Lost) => Err(NotDone::NotLeader),
             Some(Fate::Unknown) | None => Err(lost_leadership()),
         }
-    }
-
-    /// Removes delegation tokens that have ended, while this node leads. Nobody can use them any more.
-    pub(super) async fn remove_ended_tokens(&self) {
-        let interval = self.node.config.integer("delegation.token.expiry.check.interval.ms").unsigned_abs();
-        loop {
-            self.node.runtime.sleep(Duration::from_millis(interval)).await;
-            let now_ms = self.node.runtime.wall_ms();
-            let ended = self.node.image().security.tokens.iter().filter(|(_, token)| token.has_ended(now_ms)).count();
-            if ended > 0 && self.node.replica().raft(RaftNode::may_decide) {
-                tracing::info!("removed {ended} expired delegation tokens");
-                let command = Command::Security(SecurityCommand::RemoveEndedTokens { now_ms });
-                drop(self.commands.commit(command, None).await);
-            }
-        }
-    }
-}
-
-/// Returns true for what must work on a full disk, too: changes that make room, new leaders and in-sync replicas, and
-/// what each start of a broker asks for. Without that, no client is sent there, or a deletion of records waits for a
-/// replica that is late, and nobody can make room.
-fn is_vital(waiting: &Waiting) -> bool {
-    match &waiting.work {
-        Work::Command(command) => matches!(
-            command,
-            Command::DeleteTopics { .. }
-                | Command::AlterConfigs { .. }
-                | Command::RegisterBroker { .. }
-                | Command::UnregisterBroker { .. }
-                | Command::Heartbeat { .. }
-                | Command::FenceBrokers { .. }
-                | Command::DemoteBrokers
-                | Command::ElectMissingLeaders
-                | Command::UpdateVoter { .. }
-                | Command::ChangeShards { .. }
-                | Command::AlterIsr { .. }
-                | Command::LoseRecords { .. }
-                | Command::LoseReplicas { .. }
-                | Command::DemoteReplicas { .. }
-                | Command::ReportLogs { .. }
-                | Command::ElectLongestLogs { .. }
-                | Command::RefuseTruncations { .. }
-                | Command::RenewLeaderEpochs { .. }
-        ),
-        Work::Voters(..) => true,
     }
 }
 

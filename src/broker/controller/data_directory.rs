@@ -1,10 +1,10 @@
-//! What `meta.properties` says of the metadata directory: its ids, and the last registration of its broker.
+//! The ids of the metadata directory, as `meta.properties` has them.
+
+mod saved_broker_epoch;
 
 use super::meta_properties;
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::voters::parse_directory_id;
-use coreline_cluster::controller::{ClusterImage, Member};
-use coreline_formats::ids::BrokerId;
 use coreline_io::{IoResult, Runtime};
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -75,33 +75,5 @@ impl<R: Runtime> DataDirectory<R> {
             self.properties.replace(Some(changed));
         }
         Ok(())
-    }
-
-    /// Takes the epoch of the last registration from this node's metadata if `meta.properties` lacks it, although a broker
-    /// has served from the directory: the disk was full, or somebody has removed the line. A broker that registers without
-    /// an epoch counts as one with an empty disk.
-    pub(super) async fn recall_broker_epoch(&self, image: &ClusterImage, node: BrokerId) -> IoResult<()> {
-        let is_here = |member: &Member| member.directory == self.id();
-        let last = image.brokers.get(&node).filter(|last| last.member.as_ref().is_some_and(is_here));
-        let lacks_epoch = self.properties.borrow().as_ref().is_some_and(|found| found.broker_epoch.is_none());
-        let Some(last) = last.filter(|_| lacks_epoch) else { return Ok(()) };
-        // The metadata prove nothing by themselves: a node with an empty disk has got them from the others.
-        let is_one_of_several = self.properties.borrow().as_ref().is_some_and(|found| found.is_one_of_several);
-        let has_served = is_one_of_several || meta_properties::has_journals(&self.runtime, &self.path).await?;
-        if let Some(properties) = self.properties.borrow_mut().as_mut().filter(|_| has_served) {
-            properties.broker_epoch = Some(last.epoch);
-        }
-        Ok(())
-    }
-
-    /// Durably notes the epoch of a registration, unless a later one is known.
-    pub(super) async fn save_broker_epoch(&self, epoch: Option<i64>) -> IoResult<()> {
-        let changed = {
-            let mut properties = self.properties.borrow_mut();
-            let Some(properties) = properties.as_mut() else { return Ok(()) };
-            properties.broker_epoch = epoch.max(properties.broker_epoch);
-            properties.clone()
-        };
-        meta_properties::write(&self.runtime, &self.path, &changed).await
     }
 }

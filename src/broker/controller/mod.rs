@@ -19,12 +19,12 @@
 //! | `handle`, `published_images` | `Publisher` | brings new images to all shards |
 //! | `node_connections`, `contacts` | `Contacts` | where the other controllers are; sends to them; notices that the leader has ended |
 //! | `lag` | `Lag` | how far this node is behind |
-//! | `snapshots` | `Snapshots` | when a snapshot takes the place of the log |
-//! | `observe` | `MetadataFetcher` | metadata for nodes that are no voters |
+//! | `snapshot_schedule` | `Snapshots` | when a snapshot takes the place of the log |
+//! | `observer_fetch` | `MetadataFetcher` | metadata for nodes that are no voters |
 //! | `quorum` | `Quorum` | ticks; the progress of voters and observers; changes of the voters |
 //! | `brokers` | `Brokers` | sessions and stalls of brokers; fences and demotes them, and moves leaderships |
 //! | `log_comparison` | `LogComparison` | elects after a comparison of logs |
-//! | `first_users`, `lost_records`, `commit` | `Committer` | makes and commits records, while this node leads |
+//! | `first_users`, `data_loss_warnings`, `commit` | `Committer` | makes and commits records, while this node leads |
 //! | `submit` | `Submitter` | brings commands to the node that leads, and finds out what became of them |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
@@ -39,6 +39,7 @@ mod command_queue;
 mod commit;
 mod contacts;
 mod data_directory;
+mod data_loss_warnings;
 mod error;
 mod first_users;
 mod handle;
@@ -48,12 +49,11 @@ mod lag;
 mod log;
 mod log_comparison;
 mod log_writer;
-mod lost_records;
 pub(crate) mod meta_properties;
 mod new_cluster;
 mod node;
 mod node_connections;
-mod observe;
+mod observer_fetch;
 mod open;
 mod outbox;
 mod peer_requests;
@@ -61,9 +61,9 @@ mod published_images;
 mod quorum;
 mod registration;
 mod replica;
-mod security_changes;
+mod security_change_log;
 pub mod settings;
-mod snapshots;
+mod snapshot_schedule;
 mod stall_watch;
 mod status;
 mod submit;
@@ -91,11 +91,11 @@ use lag::Lag;
 use log::Opened;
 use log_comparison::LogComparison;
 use node::Node;
-use observe::MetadataFetcher;
+use observer_fetch::MetadataFetcher;
 use published_images::Publisher;
 use quorum::Quorum;
 use registration::OwnBroker;
-use snapshots::Snapshots;
+use snapshot_schedule::Snapshots;
 use stall_watch::StallWatch;
 use std::cell::RefCell;
 use std::pin::pin;

@@ -3,7 +3,8 @@
 //! [`Replica::step`] never waits. What Raft wants written or sent goes to the [`LogWriter`] and the [`Outbox`], which
 //! come back with further events.
 
-use super::log::Compacted;
+mod snapshot_encoding;
+
 use super::log_writer::LogWriter;
 use super::outbox::Outbox;
 use super::unanswered_commands::UnansweredCommands;
@@ -11,13 +12,12 @@ use crate::fatal::{ExitReason, FatalHandler};
 use bytes::Bytes;
 use coreline_cluster::controller::image_queue::ImageQueue;
 use coreline_cluster::controller::quorum_recovery::advice_for_two_histories;
-use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot};
+use coreline_cluster::controller::raft_log::SnapshotFile;
 use coreline_cluster::controller::raft_node::{
     Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError,
 };
-use coreline_cluster::controller::records::{decode_records, encode_image, encode_records};
+use coreline_cluster::controller::records::{decode_records, encode_records};
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
-use coreline_io::Blocking;
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -247,37 +247,6 @@ impl Replica {
         fate
     }
 
-    /// Replaces the log up to the last applied entry by a snapshot. Does nothing while the voters change.
-    pub(super) async fn snapshot(&self, helpers: &Blocking) {
-        let Some(begun) = self.raft(RaftNode::begin_snapshot) else { return };
-        self.needs_snapshot.set(false);
-        let image = self.image();
-        let has_terms = image.features.has_recorded_decisions() && !image.voters.is_empty();
-        let terms = has_terms.then(|| encode_records(&[MetadataRecord::Terms(self.raft(RaftNode::term_history))]));
-        // With a million partitions, this would hold the core for a tenth of a second.
-        let encoded = helpers.run(move || {
-            let records = match terms {
-                Some(terms) => [terms, encode_image(&image)].concat().into(),
-                None => encode_image(&image),
-            };
-            let snapshot = SnapshotFile { records, ..begun };
-            (snapshot.index, encode_snapshot(&snapshot), snapshot)
-        });
-        let (index, file, snapshot) = encoded.await.expect("a panic ends the process");
-        let Some((entries, hard_state)) = self.node.borrow_mut().compact(snapshot) else { return };
-        self.writer.replace(Compacted { index, file, entries, hard_state }).await;
-    }
-
-    /// Makes a snapshot if there is none. All nodes that join together wait for the same one.
-    pub(super) async fn ensure_snapshot(&self, helpers: &Blocking) {
-        if !self.raft(RaftNode::has_snapshot) {
-            let _turn = self.first_snapshot.acquire(1).await;
-            if !self.raft(RaftNode::has_snapshot) {
-                self.snapshot(helpers).await;
-            }
-        }
-    }
-
     /// Returns true if older versions need a snapshot to read what was applied.
     pub(super) fn needs_snapshot(&self) -> bool {
         self.needs_snapshot.get()
@@ -362,13 +331,7 @@ impl Replica {
         Some(image)
     }
 
-    /// Returns true if older versions need a snapshot to read these records, which were just committed.
-    pub(super) fn is_misread_by_older_versions(&self, records: &[MetadataRecord]) -> bool {
-        let image = self.image();
-        records.iter().any(|record| is_misread_by_older_versions(record, &image))
-    }
-
-    /// Asks for a snapshot, see [`snapshots`](super::snapshots).
+    /// Asks for a snapshot, see [`snapshot_schedule`](super::snapshot_schedule).
     pub(super) fn ask_for_snapshot(&self) {
         self.needs_snapshot.set(true);
         self.changed.notify_all();
@@ -393,19 +356,5 @@ impl Replica {
                 (self.fatal)(ExitReason::Damaged, &message);
             }
         }
-    }
-}
-
-/// Returns true if older versions, which know only nodes that are clusters of their own, need a snapshot to read what
-/// follows from a record.
-///
-/// - They do not see in the log that a registration raises leader epochs. If one went on with lower epochs, consumers
-///   would ignore its metadata, and partitions would refuse its transaction markers.
-/// - They do not know the record of a feature level. A snapshot has none for a level that was set back.
-fn is_misread_by_older_versions(record: &MetadataRecord, image: &ClusterImage) -> bool {
-    match record {
-        MetadataRecord::BrokerRegistered { member, .. } => member.is_none() && image.topic_count() > 0,
-        MetadataRecord::FeatureLevelChanged { .. } => image.voters.is_empty(),
-        _ => false,
     }
 }

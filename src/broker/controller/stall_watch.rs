@@ -5,7 +5,7 @@
 use super::brokers::Brokers;
 use super::contacts::{Contacts, Leader};
 use super::node::Node;
-use super::observe::MetadataFetcher;
+use super::observer_fetch::MetadataFetcher;
 use super::published_images::Publisher;
 use super::registration::OwnBroker;
 use crate::cores::messages::{Reply, Request};

@@ -3,7 +3,7 @@
 
 use super::busy_cores::{self, SilentCore};
 use super::http_queries::{EndpointPage, Question};
-use super::isr_and_broker_history::History;
+use super::isr_change_counts::History;
 use super::node_health_checks::{Problem, RESPONSE_MAX, problems_of_broker, problems_of_cores, problems_of_node};
 use super::node_report::{NodeReport, ProcessUsage};
 use super::page_source::PageSource;

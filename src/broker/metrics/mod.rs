@@ -15,13 +15,15 @@
 //! | `request_times`, `top_clients`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
 //! | `fair_share` | the part of the page about the disk's model and the latency objective |
 //! | `feature_report` | the parts of the page that features write |
-//! | `isr_and_broker_history` | what happened to partitions and brokers since the start |
+//! | `isr_change_counts` | how often replicas fell out of sync and came back |
+//! | `absent_brokers` | which brokers count as gone |
 //! | `endpoint`, `rolling_restart_check` | responses to scrapes and health checks; whether the node is ready |
 //! | `node_health_checks` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
 //! | `busy_cores` | whether a core that does not respond is only busy |
 //! | `http_queries` | what the HTTP side of the node asks the endpoint |
 //! | `page_source` | the page, for request handlers |
 
+mod absent_brokers;
 pub mod busy_cores;
 mod core_connections;
 mod core_load;
@@ -32,7 +34,7 @@ mod feature_report;
 mod gather;
 mod group_lag;
 mod http_queries;
-mod isr_and_broker_history;
+mod isr_change_counts;
 mod latencies;
 mod meters;
 mod node_health_checks;

@@ -1,6 +1,6 @@
 //! What a page is made of: the reports of all shards, and what is known of the whole node.
 
-use super::isr_and_broker_history::IsrChanges;
+use super::isr_change_counts::IsrChanges;
 use super::node_health_checks::Problem;
 use super::shard_report::ShardReport;
 use crate::controller::QuorumStatus;

@@ -1,6 +1,6 @@
 //! Pages made of reports that the tests write.
 
-use super::isr_and_broker_history::IsrChanges;
+use super::isr_change_counts::IsrChanges;
 use super::node_report::{NodeReport, ProcessUsage};
 use super::shard_report::ShardReport;
 use super::topic_metrics::OtherTopics;

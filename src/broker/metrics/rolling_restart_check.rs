@@ -1,6 +1,6 @@
 //! Whether a rolling restart may go on to the next node. What is wrong with this node itself is in `problems`.
 
-use super::isr_and_broker_history::History;
+use super::isr_change_counts::History;
 use crate::controller::QuorumStatus;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_formats::ids::BrokerId;

@@ -2,60 +2,76 @@
 //!
 //! | file | commands about |
 //! | --- | --- |
-//! | `topics` | new and deleted topics |
+//! | `create_topics` | new topics |
+//! | `delete_topics` | deleted topics |
 //! | `create_partitions`, `new_replica_assignment` | new partitions, and their brokers; moves to other cores |
 //! | `reassignments` | other replicas for partitions that exist |
 //! | `internal_topic_replication` | more replicas for internal topics when the cluster grows |
-//! | `isr`, `leader_elections` | in-sync replicas; elections |
-//! | `stalled_brokers` | demotions of brokers that are slow or stalled |
-//! | `longest_logs`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
-//! | `balancing`, `decommission_and_maintenance_checks` | the balancer's moves; maintenance and decommissioning |
-//! | `mirrors`, `mirror_reversal` | links to other clusters, and their topics |
-//! | `configs` | settings |
+//! | `alter_partition`, `elect_leaders` | in-sync replicas; elections |
+//! | `replicas_with_lost_records` | replicas that may not lead, because they may lack records |
+//! | `stalled_broker_demotion` | demotions of brokers that are slow or stalled |
+//! | `elect_longest_log`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
+//! | `balancer_runs_and_moves`, `decommission_and_maintenance` | the balancer's moves; maintenance and decommissioning |
+//! | `mirror_lifecycle`, `mirror_reversal` | links to other clusters, and the states of their topics |
+//! | `mirrored_acls_and_quotas` | the ACLs and quotas that a mirror copies |
+//! | `mirrored_topics` | the topics that a mirror creates and updates |
+//! | `alter_configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
-//! | `broker_registration`, `broker_heartbeat_and_fencing` | registrations; heartbeats, voters |
-//! | `security` | ACLs, credentials, quotas, delegation tokens |
+//! | `broker_registration`, `broker_heartbeat_and_fencing` | registrations; heartbeats |
+//! | `broker_unregistration` | the removal of brokers |
+//! | `core_count_changes` | a broker that starts with another number of cores |
+//! | `voter_updates` | the addresses and feature levels of voters |
+//! | `acls_scram_quotas_and_tokens` | ACLs, credentials, quotas, delegation tokens |
 //!
-//! A command that concerns all partitions returns a `sweep`, which an [`Evaluation`] applies to one topic at a time.
+//! A command that concerns all partitions returns a `Sweep`, which an [`Evaluation`] applies to one topic at a time.
 
-mod balancing;
+mod acls_scram_quotas_and_tokens;
+mod alter_configs;
+mod alter_partition;
+mod balancer_runs_and_moves;
 mod broker_heartbeat_and_fencing;
 mod broker_registration;
-mod configs;
+mod broker_unregistration;
+mod core_count_changes;
 mod core_moves;
 mod create_partitions;
-mod decommission_and_maintenance_checks;
+mod create_topics;
+mod decommission_and_maintenance;
+mod delete_topics;
+mod elect_leaders;
+mod elect_longest_log;
 mod epoch_renewals;
-mod evaluation;
 mod internal_topic_replication;
-mod isr;
-mod leader_elections;
-mod longest_logs;
+mod mirror_lifecycle;
 mod mirror_reversal;
-mod mirrors;
+mod mirrored_acls_and_quotas;
+mod mirrored_topics;
 mod new_replica_assignment;
+mod partition_sweep;
 mod producer_ids;
 mod reassignments;
 mod refused_truncations;
-mod security;
-mod stalled_brokers;
-mod sweep;
-mod topics;
+mod replicas_with_lost_records;
+mod stalled_broker_demotion;
+mod stepwise_evaluation;
+mod voter_updates;
 
-pub use balancing::{BalanceCommand, Move, check_level as check_balancing_level};
+pub use acls_scram_quotas_and_tokens::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
+pub use balancer_runs_and_moves::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
-pub use evaluation::Evaluation;
+pub use elect_leaders::check_election;
 pub use internal_topic_replication::more_internal_replicas;
-pub use leader_elections::check_election;
+pub use mirror_lifecycle::{MirrorCommand, check_new_link, find_link};
 pub use mirror_reversal::{ReversedTopic, RewindStep};
-pub use mirrors::{MirrorCommand, SourceSecurity, SourceTopic, check_new_link, find_link, security_records};
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;
 pub use refused_truncations::RefusedTruncation;
-pub use security::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
-pub use topics::find_topic;
+pub use stepwise_evaluation::Evaluation;
 
 pub use coreline_formats::error_code::CommandError;
+pub use delete_topics::find_topic;
+pub use mirrored_acls_and_quotas::{SourceSecurity, security_records};
+pub use mirrored_topics::SourceTopic;
 
 use super::broker_sessions::DiskState;
 use super::core_placement;
@@ -71,12 +87,12 @@ use coreline_config::{AlterOperation, Scope};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::journal::salvage::{LogEnd, LogEnds};
 use coreline_security::Acl;
-use evaluation::Decision;
-use isr::Loss;
+use partition_sweep::{BrokerChange, Sweep};
 use reassignments::ReassignmentRules;
+use replicas_with_lost_records::Loss;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use sweep::{BrokerChange, Sweep};
+use stepwise_evaluation::Decision;
 
 /// Maximum number of partitions that one request may create, as in Kafka.
 pub const PARTITIONS_PER_COMMAND_MAX: i64 = 10_000;
@@ -549,9 +565,9 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
     let only = |sweep| Decision { sweep, records: Vec::new(), outcome: Outcome::Done };
     Decision::from(match command {
         Command::CreateTopics { topics, validate_only } => {
-            topics::create_topics(image, topics, *validate_only, context)
+            create_topics::create_topics(image, topics, *validate_only, context)
         }
-        Command::DeleteTopics { topics } => topics::delete_topics(image, topics, context),
+        Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, context),
         Command::CreatePartitions { topics, validate_only } => {
             create_partitions::create_partitions(image, topics, *validate_only)
         }
@@ -561,7 +577,7 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::AddInternalReplicas { factors } => (internal_topic_replication::add(image, factors), Outcome::Done),
         Command::AlterConfigs { changes, validate_only } => {
-            leader_elections::follow_settings(image, configs::alter_configs(image, changes, *validate_only), context)
+            elect_leaders::follow_settings(image, alter_configs::alter_configs(image, changes, *validate_only), context)
         }
         Command::AllocateProducerIds => producer_ids::allocate(image),
         Command::RegisterBroker { id, host, port, rack, served, member } => {
@@ -590,25 +606,29 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
             return broker_heartbeat_and_fencing::heartbeat(image, (*id, *epoch), *serves);
         }
         Command::FenceBrokers { brokers } => return broker_heartbeat_and_fencing::fence(image, brokers, context),
-        Command::UnregisterBroker { id } => return broker_heartbeat_and_fencing::unregister(image, *id, context),
-        Command::UpdateVoter { voter, levels } => broker_heartbeat_and_fencing::update_voter(image, voter, levels),
-        Command::AlterIsr { leader, epoch, changes } => isr::alter(image, (*leader, *epoch), changes, context),
+        Command::UnregisterBroker { id } => return broker_unregistration::unregister(image, *id, context),
+        Command::UpdateVoter { voter, levels } => voter_updates::update_voter(image, voter, levels),
+        Command::AlterIsr { leader, epoch, changes } => {
+            alter_partition::alter(image, (*leader, *epoch), changes, context)
+        }
         Command::LoseRecords { broker, epoch, partitions, .. } => {
-            isr::lose_records(image, (*broker, *epoch), partitions, Loss::Possible, context)
+            replicas_with_lost_records::lose_records(image, (*broker, *epoch), partitions, Loss::Possible, context)
         }
         Command::LoseReplicas { broker, epoch, partitions } => {
-            isr::lose_records(image, (*broker, *epoch), partitions, Loss::Certain, context)
+            replicas_with_lost_records::lose_records(image, (*broker, *epoch), partitions, Loss::Certain, context)
         }
         Command::DemoteReplicas { broker, epoch, partitions } => {
-            stalled_brokers::demote_replicas(image, (*broker, *epoch), partitions, context)
+            stalled_broker_demotion::demote_replicas(image, (*broker, *epoch), partitions, context)
         }
-        Command::ElectLeaders { election, partitions } => {
-            leader_elections::elect(image, *election, partitions, context)
-        }
+        Command::ElectLeaders { election, partitions } => elect_leaders::elect(image, *election, partitions, context),
         Command::ElectMissingLeaders => return only(Sweep::settle(image, BrokerChange::default())),
-        Command::DemoteBrokers => return only(Some(stalled_brokers::demote(image, context))),
-        Command::ReportLogs { reports, .. } => longest_logs::elect(image, reports.iter().map(|r| r.partition), context),
-        Command::ElectLongestLogs { partitions } => longest_logs::elect(image, partitions.iter().copied(), context),
+        Command::DemoteBrokers => return only(Some(stalled_broker_demotion::demote(image, context))),
+        Command::ReportLogs { reports, .. } => {
+            elect_longest_log::elect(image, reports.iter().map(|r| r.partition), context)
+        }
+        Command::ElectLongestLogs { partitions } => {
+            elect_longest_log::elect(image, partitions.iter().copied(), context)
+        }
         Command::RefuseTruncations { broker, epoch, refusals } => {
             refused_truncations::decide(image, (*broker, *epoch), refusals, context)
         }
@@ -625,7 +645,7 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
             core_moves::move_replica(image, (*partition, *partition_epoch), (*broker, *epoch), *to)
         }
         Command::ChangeShards { broker, epoch, shards } => {
-            broker_heartbeat_and_fencing::change_shards(image, *broker, *epoch, *shards)
+            core_count_changes::change_shards(image, *broker, *epoch, *shards)
         }
         Command::UpdateFeatures { controller, updates, validate_only } => {
             match update_features(image, *controller, updates) {
@@ -634,15 +654,15 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
             }
         }
         Command::Balance { command, at_ms, validate_only } => {
-            balancing::evaluate(image, command, (*at_ms, *validate_only), context)
+            balancer_runs_and_moves::evaluate(image, command, (*at_ms, *validate_only), context)
         }
-        Command::Mirror(name, command) => mirrors::evaluate(image, name, command, context),
+        Command::Mirror(name, command) => mirror_lifecycle::evaluate(image, name, command, context),
         Command::IdentifyObjectStore { location } => {
             (Vec::from_iter(super::object_store::identify(image, *location, &mut *context.random)), Outcome::Done)
         }
         Command::Security(command) => {
-            let (mut records, outcome) = security::evaluate(image, command);
-            security::add_unknown_users_secret(image, &mut records, context.random);
+            let (mut records, outcome) = acls_scram_quotas_and_tokens::evaluate(image, command);
+            acls_scram_quotas_and_tokens::add_unknown_users_secret(image, &mut records, context.random);
             (records, outcome)
         }
     })

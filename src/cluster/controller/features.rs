@@ -28,7 +28,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// lowered, so from this level on the metadata may hold mirrors and subscriptions to client metrics.
 pub const RELEASE_4_4: i16 = 33;
 
-/// Coreline's own feature. From level 1 on, [unclean elections are recorded](super::unclean_elections). A broker that supports
+/// Coreline's own feature. From level 1 on, [unclean elections are recorded](super::unclean_election_history). A broker that supports
 /// level 1 also [reports its logs](super::log_comparison), whatever the level of the cluster is. From level 2 on, brokers
 /// can [move their replicas](super::MovedReplicas) between cores. From level 3 on, the metadata holds the
 /// [state of the balancer](super::balancing).

@@ -31,7 +31,7 @@ pub struct PartitionImage {
     /// Increases with every change of this partition's metadata.
     pub partition_epoch: i32,
     /// Committed records of earlier leader epochs may have been given up by an
-    /// [unclean election](super::unclean_elections). 0 if none is recorded.
+    /// [unclean election](super::unclean_election_history). 0 if none is recorded.
     pub unclean_epoch: LeaderEpoch,
     /// Node ids of the replicas, the preferred leader first.
     pub replicas: BrokerList,

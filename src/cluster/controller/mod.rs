@@ -10,8 +10,9 @@
 //! | `features`, `feature_updates` | feature levels, and their changes |
 //! | `replica_placement`, `core_placement` | decide which brokers get a new partition, and which of their cores |
 //! | `elections` | the rules by which partitions get leaders |
-//! | `leader_return` | when leadership returns to preferred leaders |
-//! | `log_comparison`, `unclean_elections` | which of the restarted replicas leads; which committed records may be removed |
+//! | `leaders_to_replace` | working leaders that should hand over |
+//! | `preferred_leader_return` | when leadership returns to preferred leaders |
+//! | `log_comparison`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | how many replicas must be in sync for a write with `acks=all` |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `balancing` | modes of brokers, and the moves and decisions of the balancer |
@@ -50,7 +51,7 @@ pub mod features;
 pub mod format;
 pub mod image;
 pub mod image_queue;
-pub mod leader_return;
+mod leaders_to_replace;
 pub mod log_comparison;
 pub mod meta_properties;
 pub mod metadata_lag;
@@ -60,6 +61,7 @@ mod moved_replicas;
 pub mod node_messages;
 pub mod object_store;
 pub mod partition_names;
+pub mod preferred_leader_return;
 pub mod quorum_followers;
 pub mod quorum_recovery;
 pub mod raft_log;
@@ -72,7 +74,7 @@ mod replicas_by_core;
 pub mod replication_factor;
 pub mod salvage;
 pub mod security;
-pub mod unclean_elections;
+pub mod unclean_election_history;
 pub mod voters;
 
 pub use broker_list::BrokerList;
@@ -83,3 +85,7 @@ pub use min_insync_replicas::AFTER_EVICTION_MIN;
 pub use moved_replicas::MovedReplicas;
 pub use records::{ConfigResource, MetadataRecord};
 pub use replicas_by_core::ReplicasByCore;
+
+// The names that they were released with.
+pub use preferred_leader_return as leader_return;
+pub use unclean_election_history as unclean_elections;

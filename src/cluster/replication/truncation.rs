@@ -7,7 +7,7 @@
 //! leader     parts at 100, begins at 180    truncate: the committed records were deleted there
 //! ```
 
-use crate::controller::unclean_elections::is_protected;
+use crate::controller::unclean_election_history::is_protected;
 use crate::controller::{ClusterImage, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset};
 

@@ -8,7 +8,9 @@
 //! | file | job |
 //! | --- | --- |
 //! | `coordinator` | finds the group that an event is about |
-//! | `requests` | passes requests to their groups; creates, lists and deletes groups |
+//! | `requests` | passes requests to their groups; creates and lists groups |
+//! | `delete_groups` | which groups may be deleted |
+//! | `replay` | rebuilds groups and offsets from the records |
 //! | `long_steps` | which steps may take long |
 //! | `seen_topics` | the topics that the client of a request may describe |
 //! | `classic` | groups whose members elect a leader that assigns the partitions |
@@ -16,7 +18,7 @@
 //! | `share` | groups whose members share partitions |
 //! | `streams` | groups of Kafka Streams applications, whose tasks are assigned by the coordinator |
 //! | `assignor` | how the coordinator divides partitions among members |
-//! | `offsets` | committed offsets |
+//! | `offsets`, `offset_fetch`, `offset_delete` | committed offsets |
 //! | `copied_offsets` | offsets that a mirror copies from another cluster |
 //! | `transactional_offsets` | offsets that are pending until their transaction ends |
 //! | `offset_expiration` | when offsets and empty groups are deleted |
@@ -31,12 +33,16 @@ pub mod config;
 pub mod consumer;
 pub mod coordinator;
 pub mod copied_offsets;
+mod delete_groups;
 mod group_metrics;
 mod long_steps;
+mod offset_delete;
 mod offset_expiration;
+mod offset_fetch;
 pub mod offsets;
 pub mod records;
 pub mod records_consumer;
+mod replay;
 mod requests;
 mod seen_topics;
 pub mod share;

@@ -1,27 +1,21 @@
-//! Committed offsets: OffsetCommit, OffsetFetch and OffsetDelete.
+//! The committed offsets of a group, and OffsetCommit.
 
 use super::classic::ClassicGroup;
 use super::coordinator::{Context, Group, Groups, Slot};
 use super::records::{OffsetCommitValue, offset_commit_key};
 use super::transactional_offsets::Pending;
-use super::{Client, Effects, Record, Topics};
+use super::{Client, Effects, Record};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::offsets_by_topic_id::BY_TOPIC_ID;
 use kafka_protocol::messages as codec;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::offset_fetch_response::{
-    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
-};
-use kafka_protocol::messages::{offset_commit_response, offset_delete_response};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::offset_commit_response;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Offsets of a group, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupOffsets {
-    topics: BTreeMap<Arc<str>, BTreeMap<i32, OffsetCommitValue>>,
+    pub(super) topics: BTreeMap<Arc<str>, BTreeMap<i32, OffsetCommitValue>>,
     /// Offsets of ongoing transactions.
     pub(super) pending: Pending,
 }
@@ -40,7 +34,7 @@ impl GroupOffsets {
     }
 
     /// Returns the committed offset of a partition; `None` if it belongs to another topic than the one with this id.
-    fn get_for(&self, topic: &str, id: TopicId, partition: i32) -> Option<&OffsetCommitValue> {
+    pub(super) fn get_for(&self, topic: &str, id: TopicId, partition: i32) -> Option<&OffsetCommitValue> {
         self.get(topic, partition).filter(|value| belongs_to(value, id))
     }
 
@@ -293,121 +287,4 @@ pub(super) fn commit_value(
         topic_id,
         is_copy: false,
     })
-}
-
-/// Handles OffsetFetch for one group. With `require_stable`, partitions with pending offsets get an error.
-pub(super) fn fetch(
-    topics: &dyn Topics,
-    groups: &Groups,
-    client: &Client,
-    request: &OffsetFetchRequestGroup,
-    require_stable: bool,
-) -> OffsetFetchResponseGroup {
-    let response = OffsetFetchResponseGroup::default().with_group_id(request.group_id.clone());
-    let slot = groups.get(request.group_id.as_str());
-    let (member, epoch) = (request.member_id.as_deref(), request.member_epoch);
-    let allowed = match slot.map(|slot| &slot.group) {
-        Some(Group::Consumer(group)) => group.validate_offset_fetch(member, epoch),
-        Some(Group::Streams(group)) => group.validate_offset_fetch(member, epoch),
-        _ => Ok(()),
-    };
-    if let Err(code) = allowed {
-        return response.with_error_code(code as i16);
-    }
-    let none = GroupOffsets::default();
-    let offsets = slot.map_or(&none, |slot| &slot.offsets);
-    let fetched = |topic: &str, index: i32, value: Option<&OffsetCommitValue>| {
-        let unstable = require_stable && offsets.pending.has(topic, index);
-        if unstable { fetched_unstable(index) } else { fetched(index, value) }
-    };
-    let current_id = |name: &str| topics.id_of(name).unwrap_or_default();
-    let by_id = client.api_version >= BY_TOPIC_ID;
-    let topics = match &request.topics {
-        Some(asked) => asked
-            .iter()
-            .map(|topic| {
-                let id = if topic.topic_id.is_nil() { current_id(&topic.name) } else { TopicId(topic.topic_id) };
-                let one = |&index: &i32| fetched(&topic.name, index, offsets.get_for(&topic.name, id, index));
-                OffsetFetchResponseTopics::default()
-                    .with_name(topic.name.clone())
-                    .with_topic_id(topic.topic_id)
-                    .with_partitions(topic.partition_indexes.iter().map(one).collect())
-            })
-            .collect(),
-        None => offsets
-            .iter()
-            .map(|(name, partitions)| {
-                let id = current_id(name);
-                let listed_id = if by_id { id } else { TopicId::default() };
-                let partitions = partitions.iter().filter(|(_, value)| belongs_to(value, id));
-                OffsetFetchResponseTopics::default()
-                    .with_name(codec::TopicName(StrBytes::from_string(name.to_string())))
-                    .with_topic_id(listed_id.0)
-                    .with_partitions(partitions.map(|(i, value)| fetched(name, *i, Some(value))).collect())
-            })
-            // Offsets may be left of a topic that was deleted. Without an id, the client would not know whose they are.
-            .filter(|topic| !topic.partitions.is_empty() && (!by_id || !topic.topic_id.is_nil()))
-            .collect(),
-    };
-    response.with_topics(topics)
-}
-
-fn fetched(index: i32, value: Option<&OffsetCommitValue>) -> OffsetFetchResponsePartitions {
-    let response = OffsetFetchResponsePartitions::default().with_partition_index(index);
-    match value {
-        Some(value) => response
-            .with_committed_offset(value.offset)
-            .with_committed_leader_epoch(value.leader_epoch)
-            .with_metadata(Some(StrBytes::from_string(value.metadata.to_string()))),
-        None => {
-            response.with_committed_offset(-1).with_committed_leader_epoch(-1).with_metadata(Some(StrBytes::default()))
-        }
-    }
-}
-
-fn fetched_unstable(index: i32) -> OffsetFetchResponsePartitions {
-    fetched(index, None).with_error_code(ErrorCode::UnstableOffsetCommit.code())
-}
-
-/// Handles OffsetDelete. Offsets of topics with a subscribed member are kept.
-pub(super) fn delete(
-    cx: &mut Context<'_>,
-    groups: &mut Groups,
-    request: &codec::OffsetDeleteRequest,
-) -> codec::OffsetDeleteResponse {
-    let refused = |code: ErrorCode| codec::OffsetDeleteResponse::default().with_error_code(code as i16);
-    if request.group_id.is_empty() {
-        return refused(ErrorCode::InvalidGroupId);
-    }
-    let Some(slot) = groups.get_mut(request.group_id.as_str()) else { return refused(ErrorCode::GroupIdNotFound) };
-    let allowed = match &slot.group {
-        Group::Classic(group) => group.validate_offset_delete(),
-        Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
-        _ => Ok(()),
-    };
-    if let Err(code) = allowed {
-        return refused(code);
-    }
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in &request.topics {
-        let subscribed = slot.group.is_subscribed(&topic.name);
-        let partitions = topic.partitions.iter().map(|partition| {
-            let index = partition.partition_index;
-            if !subscribed && slot.offsets.remove(&topic.name, index) {
-                let key = offset_commit_key(&request.group_id, &topic.name, index);
-                cx.effects.divide();
-                cx.effects.records.push(Record { key, value: None });
-            }
-            let code = if subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
-            offset_delete_response::OffsetDeleteResponsePartition::default()
-                .with_partition_index(index)
-                .with_error_code(code as i16)
-        });
-        topics.push(
-            offset_delete_response::OffsetDeleteResponseTopic::default()
-                .with_name(topic.name.clone())
-                .with_partitions(partitions.collect()),
-        );
-    }
-    codec::OffsetDeleteResponse::default().with_topics(topics)
 }

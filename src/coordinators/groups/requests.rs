@@ -2,6 +2,7 @@
 
 use super::consumer::{ConsumerGroup, validate_heartbeat};
 use super::coordinator::{Context, Coordinator, Group, Groups, Slot, remove_group, slot_or_new};
+use super::delete_groups::delete_group;
 use super::share::requests as share;
 use super::streams::requests as streams;
 use super::{Client, Effects, Now, Request, Response, Token, Topics};
@@ -41,9 +42,11 @@ impl Coordinator {
             }
             Request::TxnOffsetCommit { .. } => unreachable!("handled above"),
             Request::OffsetFetch { group, require_stable } => {
-                Response::OffsetFetch(super::offsets::fetch(topics, groups, client, &group, require_stable))
+                Response::OffsetFetch(super::offset_fetch::fetch(topics, groups, client, &group, require_stable))
             }
-            Request::OffsetDelete(request) => Response::OffsetDelete(super::offsets::delete(cx, groups, &request)),
+            Request::OffsetDelete(request) => {
+                Response::OffsetDelete(super::offset_delete::delete(cx, groups, &request))
+            }
             Request::CopyOffsets(request) => Response::CopyOffsets(super::copied_offsets::copy(cx, groups, &request)),
             Request::DescribeGroup(id) => Response::DescribeGroup(describe_group(groups, client, id)),
             Request::DeleteGroup(id) => Response::DeleteGroup(delete_group(cx, groups, id)),
@@ -245,24 +248,6 @@ fn describe_group(
         .with_group_id(id)
         .with_error_code(ErrorCode::GroupIdNotFound as i16)
         .with_error_message(Some(StrBytes::from_string(message)))
-}
-
-fn delete_group(
-    cx: &mut Context<'_>,
-    groups: &mut Groups,
-    id: codec::GroupId,
-) -> codec::delete_groups_response::DeletableGroupResult {
-    let code = match groups.get_mut(id.as_str()) {
-        None => ErrorCode::GroupIdNotFound,
-        Some(slot) if !slot.group.is_empty() => ErrorCode::NonEmptyGroup,
-        Some(slot) => {
-            slot.offsets.delete_all(id.as_str(), cx);
-            slot.group.tombstones(cx);
-            groups.remove(id.as_str());
-            ErrorCode::None
-        }
-    };
-    codec::delete_groups_response::DeletableGroupResult::default().with_group_id(id).with_error_code(code as i16)
 }
 
 fn list_groups(

@@ -7,7 +7,7 @@ use super::Shares;
 use super::memory_limit::Account;
 use super::messages::ShareMessage;
 use crate::host::ShareHost;
-use crate::partition::SharePartition;
+use crate::record_delivery_state::SharePartition;
 use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::PartitionId;

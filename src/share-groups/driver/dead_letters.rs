@@ -9,12 +9,12 @@
 
 use super::active_share_partition::Queue;
 use super::coordinator_and_leader_calls::takes_dead_letters;
-use super::upkeep::BACKOFF;
+use super::state_persistence::BACKOFF;
 use super::{Shares, refusal};
 use crate::batch_acquisition::Batches;
-use crate::dead_letter::{self, Origin, Target};
+use crate::dead_letter_records::{self, Origin, Target};
 use crate::host::ShareHost;
-use crate::partition::SharePartition;
+use crate::record_delivery_state::SharePartition;
 use crate::snapshot::Unfinished;
 use bytes::Bytes;
 use coreline_cluster::controller::{Command, NewTopic, Outcome, TopicImage};
@@ -172,7 +172,7 @@ impl<H: ShareHost> Shares<H> {
         let bytes_max = log.max_message_bytes.min(usize::try_from(log.segment_bytes).unwrap_or(usize::MAX));
         let (limits, wall_ms) = (Target { bytes_max, needs_keys: log.compacted }, self.host.runtime().wall_ms());
         // Decompression may take milliseconds.
-        let build = move || dead_letter::build(&origin, &dead, Batches::new(originals), limits, wall_ms);
+        let build = move || dead_letter_records::build(&origin, &dead, Batches::new(originals), limits, wall_ms);
         let letters = self.host.helpers().run(build).await.map_err(|_| refusal(ErrorCode::UnknownServerError))?;
         let index = queue.id.index.0 as usize % target.partitions.len();
         let request = ShareCallRequest {

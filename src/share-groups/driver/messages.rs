@@ -2,7 +2,7 @@
 //! an acknowledgement waits for another broker, and a call of the mesh must not be held that long.
 
 use crate::batch_acquisition::Delivery;
-use crate::partition::Allowance;
+use crate::record_delivery_state::Allowance;
 use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::PartitionId;

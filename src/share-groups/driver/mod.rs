@@ -16,33 +16,40 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `fetch` | a fetch on the core of its connection: asks the cores of its partitions, and waits |
-//! | `acquire` | fetches and acknowledgements on the core of their partitions |
+//! | `fetch_across_cores` | a fetch on the core of its connection: asks the cores of its partitions, and waits |
+//! | `acquire` | fetches on the core of their partitions |
+//! | `acknowledge` | acknowledgements on the core of their partitions |
 //! | `messages` | what those cores send each other |
 //! | `release_undelivered_records` | begins the locks of records that were sent, and takes back those that were not |
 //! | `active_share_partition` | the state of a share-partition in use, and its waiting fetches |
 //! | `memory_limit` | the memory of the queues, and its limits |
-//! | `upkeep` | the task of a queue: loads and writes its state, and ends locks |
+//! | `state_persistence` | the task of a queue: loads and writes its state |
+//! | `lock_and_idle_timer` | ends locks, backoffs and idle queues |
+//! | `offset_reset` | where a new group begins |
 //! | `dead_letters` | writes dead letters |
 //! | `coordinator_and_leader_calls` | requests to the coordinator and to leaders, on this broker or another |
+//! | `session_limit_and_end` | the limit on sessions; the end of a session |
 
+mod acknowledge;
 mod acquire;
 mod active_share_partition;
 mod coordinator_and_leader_calls;
 mod dead_letters;
-mod fetch;
+mod fetch_across_cores;
+mod lock_and_idle_timer;
 mod memory_limit;
 mod messages;
+mod offset_reset;
 mod release_undelivered_records;
-mod upkeep;
+mod session_limit_and_end;
+mod state_persistence;
 
-pub(crate) use fetch::Wanted;
+pub(crate) use fetch_across_cores::Wanted;
 pub use messages::{Acquire, Settlement, ShareMessage, ShareReply, ShareTask};
 
 use crate::host::ShareHost;
 use crate::metrics::{SharePartitionReport, ShareReport};
-use crate::partition::Outcomes;
-use crate::session::SessionKey;
+use crate::record_delivery_state::Outcomes;
 use active_share_partition::Queue;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::features::SHARE_VERSION;
@@ -86,7 +93,7 @@ pub struct Shares<H: ShareHost> {
     /// This shard's requests to other shards.
     calls: RefCell<BTreeMap<u64, OneshotSender<ShareReply>>>,
     /// This shard's fetches that wait for records.
-    waiting: RefCell<BTreeMap<u64, Rc<fetch::Waiter>>>,
+    waiting: RefCell<BTreeMap<u64, Rc<fetch_across_cores::Waiter>>>,
     next_id: Cell<u64>,
     /// The sessions of the whole broker and their number, on [`COUNTING_SHARD`].
     sessions: RefCell<BTreeMap<Member, SessionIds>>,
@@ -275,52 +282,6 @@ impl<H: ShareHost> Shares<H> {
             ShareMessage::EndWait(id, group, partitions) => self.end_wait((from, id), &group, &partitions),
             ShareMessage::Settle(settlement) => self.settle_here(&settlement),
             ShareMessage::EndSession(key) => self.end_session_here(&key),
-        }
-    }
-
-    /// Counts a new session against `group.share.max.share.sessions`. Returns false if the limit is reached.
-    pub(crate) async fn admit(self: &Rc<Self>, key: &SessionKey, core: Option<ShardId>) -> bool {
-        matches!(
-            self.begin(COUNTING_SHARD, ShareTask::Admit(key.clone(), core)).await.await,
-            Some(ShareReply::Admit(true))
-        )
-    }
-
-    fn admit_here(&self, SessionKey { group, member, id }: SessionKey, core: Option<ShardId>) -> bool {
-        let (mut sessions, member) = (self.sessions.borrow_mut(), (group, member));
-        // A member's new session takes the place of its old one, whose connection may not have been closed yet.
-        if !sessions.get(&member).is_some_and(|ids| ids.contains_key(&core)) {
-            if self.session_count.get() as i64 >= self.host.config().integer("group.share.max.share.sessions") {
-                return false;
-            }
-            self.session_count.set(self.session_count.get() + 1);
-        }
-        sessions.entry(member).or_default().insert(core, id);
-        true
-    }
-
-    /// Ends a session, and releases its records on all shards.
-    pub fn end_session(&self, key: &SessionKey) {
-        for shard in 0..self.host.shards() {
-            self.post(ShardId(shard as u16), ShareMessage::EndSession(key.clone()));
-        }
-    }
-
-    fn end_session_here(&self, key: &SessionKey) {
-        let (mut sessions, member) = (self.sessions.borrow_mut(), (Arc::clone(&key.group), Arc::clone(&key.member)));
-        if let Some(ids) = sessions.get_mut(&member) {
-            let before = ids.len();
-            ids.retain(|_, id| *id != key.id);
-            self.session_count.set(self.session_count.get() - (before - ids.len()));
-            if ids.is_empty() {
-                sessions.remove(&member);
-            }
-        }
-        for queue in self.queues.borrow().values().filter_map(|groups| groups.get(&key.group)) {
-            if queue.remove_session(key) && self.update(queue, |state| state.release(&key.member)) == Some(true) {
-                queue.request_write();
-                self.wake_next(queue);
-            }
         }
     }
 

@@ -4,7 +4,7 @@
 
 use crate::driver::{Shares, Wanted, refusal};
 use crate::host::{Consumer, ShareHost};
-use crate::partition::Allowance;
+use crate::record_delivery_state::Allowance;
 use crate::session::{CLOSE, OPEN, SessionKey, ShareSession};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;

@@ -3,12 +3,12 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `flushed_batches` | which batches stay, and which are evicted |
-//! | `limit` | adapts the size to the machine's free memory |
+//! | `adaptive_size` | adapts the size to the machine's free memory |
 //! | `freed_memory` | frees batches in the background, and returns memory to the operating system |
 
+mod adaptive_size;
 pub(crate) mod flushed_batches;
 mod freed_memory;
-mod limit;
 
 use crate::cache::flushed_batches::FlushedBatches;
 use crate::common::Common;

@@ -2,20 +2,22 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `mod` | chooses the next partition and when to check it; sets aside partitions that cannot be cleaned |
+//! | `mod` | chooses the next partition and when to check it |
+//! | `uncleanable_partitions` | retries failed cleanings, and sets aside partitions that cannot be cleaned |
 //! | `clean` | cleans one partition: fills the offset map, copies the segments |
 //! | `files` | reads the batches of a segment, writes a cleaned segment |
-//! | `limits` | waits for the memory and the rate that all cleaners of the node share |
+//! | `memory_and_rate_limits` | waits for the memory and the rate that all cleaners of the node share |
 //! | `on_demand` | compaction on request |
-//! | `swap` | replaces old segments with the cleaned one |
+//! | `segment_replacement` | replaces old segments with the cleaned one |
 //!
 //! [`coreline_formats::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
 
 mod clean;
 mod files;
-mod limits;
+mod memory_and_rate_limits;
 mod on_demand;
-mod swap;
+mod segment_replacement;
+mod uncleanable_partitions;
 
 use crate::cache::BatchCache;
 use crate::cleaner_queue::CleanerQueue;
@@ -47,8 +49,6 @@ use std::time::Duration;
 
 /// The longest sleep before the cleaner compares due times with the wall clock again: the clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
-/// The shortest wait after a failed attempt, even if `log.cleaner.backoff.ms` is less.
-const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 
 /// Why a cleaning was given up.
 #[derive(Debug)]
@@ -302,47 +302,6 @@ impl<R: Runtime> Compactor<R> {
             IoErrorKind::StorageFull => self.clean_failed(&error),
             _ => self.clean_failed(&self.lifecycle.directory_failed(error)),
         })
-    }
-
-    fn clean_failed(&self, error: &coreline_io::IoError) -> CleanError {
-        match error.kind {
-            IoErrorKind::StorageFull => CleanError::Later(error.to_string()),
-            _ => CleanError::Uncleanable(error.to_string()),
-        }
-    }
-
-    fn give_up(&self, partition: &Rc<Partition>, error: CleanError) {
-        if matches!(error, CleanError::Uncleanable(_)) {
-            self.cleaner_queue.cancel_request(partition.id);
-        }
-        // Without a minimum wait, a backoff of 0 would make the cleaner retry in a tight loop. Other tasks, such as the
-        // index rebuild that it waits for, would not run.
-        let backoff = self.settings.borrow().backoff.max(RETRY_AFTER_MIN);
-        let later = self.rt.wall_ms().saturating_add(backoff.as_millis() as i64);
-        match error {
-            CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
-            CleanError::Later(why) => {
-                tracing::warn!(partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
-                if self.partitions.get_active(partition.id).is_some() {
-                    self.cleaner_queue.failing.failed(partition, why);
-                }
-                self.cleaner_queue.postpone(partition.id, later);
-            }
-            CleanError::Uncleanable(why) => {
-                let known = self.partitions.get_active(partition.id).filter(|p| p.spec.borrow().config.compacted);
-                if !self.lifecycle.is_open() || known.is_none() {
-                    return;
-                }
-                tracing::error!(
-                    partition = %partition.dir_name(),
-                    why,
-                    "failed to compact the partition; will not retry until a restart or a change of its configuration"
-                );
-                let next_step = "repair the cause, then run coreline log compact or restart the broker";
-                self.cleaner_queue.failing.given_up(partition, &why, next_step);
-                self.cleaner_queue.mark_uncleanable(partition.id, why);
-            }
-        }
     }
 
     /// Changes the cleaner's options. Rate and backoff apply at once, buffer sizes from the next cleaning on.

@@ -18,7 +18,7 @@
 //! records of which the first were deleted already.
 //!
 //! A refused replica tells no leader and no follower where its log ends, so nobody truncates because of it. It leaves
-//! the ISR and is fetched again (`replicas/damaged.rs`).
+//! the ISR and is fetched again (`replicas/corrupt_replica_replacement.rs`).
 
 use crate::file_names::LOG_START_FILE;
 use crate::partition::Partition;

@@ -13,8 +13,8 @@
 use crate::lifecycle::RETRY_AFTER;
 use crate::partition::{Log, Partition};
 use crate::reads::read::{check_epoch, with_ends};
+use crate::replicas::corruption_found_by_reads::UNREADABLE;
 use crate::replicas::follower_append::last_epoch;
-use crate::replicas::unreadable::UNREADABLE;
 use crate::replicas::{CheckRole, Diverged, Replicas, check_follows};
 use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};
 use coreline_cluster::replication::truncation::PlannedTruncation;

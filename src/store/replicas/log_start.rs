@@ -27,7 +27,7 @@ use std::rc::Rc;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OldFiles {
     Remove,
-    /// They are kept like those of a [corrupt replica](super::damaged).
+    /// They are kept like those of a [corrupt replica](super::corrupt_replica_replacement).
     SetAside,
 }
 

@@ -7,24 +7,24 @@
 //! | `follower_append` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
 //! | `set_aside` | keeps a copy of the records that a follower removes after an unclean election |
-//! | `rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
+//! | `mirror_rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
 //! | `log_start` | moves the start of a follower's log; logs that are reset |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
 //! | `removed_tombstones` | empties a follower that has missed tombstones or markers which its leader has removed |
-//! | `damaged` | sets corrupt files aside, so that a follower fetches everything again |
-//! | `unreadable` | finds corruption of logs in use, after a read has failed |
-//! | `uploaded` | lets a leader that has lost records continue after those in the object store |
+//! | `corrupt_replica_replacement` | sets corrupt files aside, so that a follower fetches everything again |
+//! | `corruption_found_by_reads` | finds corruption of logs in use, after a read has failed |
+//! | `skip_to_uploaded_end` | lets a leader that has lost records continue after those in the object store |
 
-mod damaged;
+mod corrupt_replica_replacement;
+mod corruption_found_by_reads;
 mod earlier_producers;
 mod follower_append;
 mod follower_truncation;
 mod log_start;
+mod mirror_rewind;
 mod removed_tombstones;
-mod rewind;
 mod set_aside;
-mod unreadable;
-mod uploaded;
+mod skip_to_uploaded_end;
 
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::segment_lists::SegmentLists;

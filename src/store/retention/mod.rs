@@ -21,6 +21,8 @@
 //! After a crash during a deletion, the log start offset has its old or its new value. The next pass deletes segments
 //! before it, and the next load removes renamed files.
 
+mod delete_records;
+mod next_check;
 mod producer_expiration;
 pub(crate) mod tiered;
 mod untimed_segments;
@@ -31,30 +33,27 @@ use crate::commit::Committer;
 use crate::common::Common;
 use crate::counters::Counters;
 use crate::failing_partitions::FailingPartitions;
-use crate::file_names::DELETED_FILE_SUFFIX;
 use crate::files::guard::WriteGuard;
 use crate::files::{PartitionFiles, PartitionPath};
 use crate::indexes::Indexes;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Phase, Segment};
-use crate::reads::read::with_ends;
 use crate::recovery::Loader;
 use crate::removals::Removals;
 use crate::retention::untimed_segments::{FileTimes, UntimedSegments, has_no_times};
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
-use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, StoreError, StoreOptions, not_leader, store_failed};
+use crate::types::{EndOffsets, PartitionSpec, Role, StoreError, StoreOptions};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::ids::Offset;
 use coreline_formats::log::batch;
 use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
-use coreline_formats::log::segment::{FileKind, parse_file_name};
-use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_formats::log::segment::FileKind;
+use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
 use coreline_jobs::Kind;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -113,31 +112,6 @@ impl<R: Runtime> Retention<R> {
             untimed: UntimedSegments::default(),
             failing: FailingPartitions::new(&common.options.jobs, Kind::Retention),
         })
-    }
-
-    /// Moves the log start offset for DeleteRecords. As in Kafka, an offset before the log start offset is not an
-    /// error.
-    pub(crate) async fn delete_records(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
-        let partition = self.loader.loaded(id).await?;
-        let PartitionSpec { config, role, .. } = partition.spec.borrow().clone();
-        if role == Role::Follower {
-            return Err(not_leader().into());
-        }
-        if config.compacted && !config.deletes {
-            let message = "records cannot be deleted from a topic whose cleanup.policy is only compact";
-            return Err(ReadError::new(ErrorCode::PolicyViolation, message));
-        }
-        let start = self.partitions.with_log(&partition, |log, _| {
-            let EndOffsets { log_start, high_watermark, .. } = log.ends();
-            let to = if to.0 == -1 { high_watermark.0 } else { to.0 };
-            if to < 0 || to > high_watermark.0 {
-                let message = format!("offset {to} is not in {log_start}..={high_watermark}");
-                return Err(with_ends(ReadError::new(ErrorCode::OffsetOutOfRange, message), log));
-            }
-            Ok(to)
-        })??;
-        self.begin_at(&partition, start).await.map_err(store_failed)?;
-        self.partitions.with_log(&partition, |log, _| log.ends().log_start)
     }
 
     /// Runs the retention task of this shard until the store has stopped.
@@ -329,62 +303,6 @@ impl<R: Runtime> Retention<R> {
             // A snapshot that cannot be removed does no harm.
             let _ = guard.remove(&self.files.segment_path(partition, offset, FileKind::Snapshot)).await;
         }
-    }
-
-    /// Returns the time (wall clock, milliseconds) before which nothing of a partition that is not loaded can be
-    /// deleted.
-    async fn next_due_ms(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<i64, StoreError> {
-        let (config, deletes) = {
-            let spec = partition.spec.borrow();
-            (spec.config.clone(), policy(&spec).deletes)
-        };
-        let due_ms = |newest_ms: i64| newest_ms.saturating_add(config.retention_ms).saturating_add(1);
-        if config.retention_bytes != 0
-            && let Some(first_ms) = self.states.known_first_timestamp(partition.id)
-        {
-            let may_expire = deletes && config.retention_ms >= 0;
-            return Ok(if may_expire { due_ms(first_ms) } else { i64::MAX });
-        }
-        let dir = self.files.dir(partition);
-        let entries = match self.files.list(&dir).await {
-            Ok(entries) => entries,
-            Err(error) if error.kind == IoErrorKind::NotFound => return Ok(i64::MAX),
-            Err(error) => return Err(io("list the partition")(error)),
-        };
-        let left = entries.iter().filter(|e| e.name.ends_with(DELETED_FILE_SUFFIX)).map(|e| dir.join(&e.name));
-        self.removals.schedule(left.collect(), Duration::ZERO);
-        let mut logs = BTreeMap::new();
-        for entry in &entries {
-            if let Some((base, FileKind::Log)) = parse_file_name(&entry.name) {
-                logs.insert(base, entry.len);
-            }
-        }
-        if let Some(second) = logs.keys().nth(1)
-            && self.files.read_log_start(&dir, &DirContents::default()).await?.is_some_and(|start| *second <= start)
-        {
-            // The node stopped before it deleted these segments.
-            return Ok(i64::MIN);
-        }
-        let Some((first, size)) = logs.first_key_value().filter(|_| deletes) else { return Ok(i64::MAX) };
-        let others: u64 = logs.values().sum::<u64>() - size;
-        if u64::try_from(config.retention_bytes).is_ok_and(|limit| others >= limit) {
-            return Ok(i64::MIN);
-        }
-        if config.retention_ms < 0 {
-            return Ok(i64::MAX);
-        }
-        // Only a sealed segment has a complete time index. For the active one, use the timestamp of its first batch.
-        let last = if logs.len() > 1 { self.last_timestamp(partition, *first).await } else { Ok(-1) };
-        let timestamp = match last.map_err(io("read the age of a segment"))? {
-            // Do the same if the time index is missing or empty.
-            none if none < 0 => self.first_timestamp_of(partition, *first).await,
-            last => Ok(last),
-        };
-        let newest_ms = match timestamp.map_err(io("read the age of a segment"))? {
-            none if none < 0 => self.files.file_time(partition, *first).await?.unwrap_or(i64::MAX),
-            timestamp => timestamp,
-        };
-        Ok(due_ms(newest_ms))
     }
 
     /// Returns the largest timestamp of a sealed segment: the last entry of its time index, which is not checked.

@@ -3,7 +3,7 @@
 use super::new_batch;
 use crate::fuzz::{decode_all, fuzz_seeds};
 use crate::manifest::{Entry, Manifest, Name};
-use crate::object::{Batches, ObjectBuilder, decode_index, select, split_object};
+use crate::object_format::{Batches, ObjectBuilder, decode_index, select, split_object};
 use crate::owner::{Incarnation, Owner};
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};

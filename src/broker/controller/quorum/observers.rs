@@ -1,4 +1,4 @@
-//! Answers the nodes that [ask for metadata](crate::controller::observe).
+//! Answers the nodes that [ask for metadata](crate::controller::observer_fetch).
 
 use super::Quorum;
 use crate::controller::node::FETCH_WAIT;

@@ -1,23 +1,19 @@
-//! Commands about registered brokers, and about voters.
+//! Fences brokers that are silent or do not serve clients, and unfences them after a heartbeat.
 
-use super::evaluation::Decision;
-use super::sweep::{BrokerChange, Sweep};
+use super::partition_sweep::{BrokerChange, Sweep};
+use super::stepwise_evaluation::Decision;
 use super::{CommandError, Context, Evaluated, Outcome};
 use crate::controller::balancing::Mode;
-use crate::controller::core_placement::place_all_again;
-use crate::controller::feature_updates::levels_of_new_cluster;
-use crate::controller::features::SupportedLevels;
 use crate::controller::image::ClusterImage;
 use crate::controller::records::MetadataRecord;
-use crate::controller::voters::Voter;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 
-fn refused(code: ErrorCode, message: String) -> Evaluated {
+pub(super) fn refused(code: ErrorCode, message: String) -> Evaluated {
     (Vec::new(), Outcome::Broker(Err(CommandError::new(code, message))))
 }
 
-fn not_registered(id: BrokerId) -> Decision {
+pub(super) fn not_registered(id: BrokerId) -> Decision {
     refused(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {id} is not currently registered")).into()
 }
 
@@ -56,64 +52,4 @@ pub(super) fn fence(image: &ClusterImage, brokers: &[(BrokerId, i64)], context: 
     }
     let records = silent.iter().map(|id| MetadataRecord::BrokerFenced { id: *id, fenced: true }).collect();
     Decision { sweep: Sweep::settle(image, BrokerChange::to(false, silent)), records, outcome: Outcome::Done }
-}
-
-/// Removes a broker that is gone for good. Partitions without another replica that may lead have no leader then, unless
-/// its directory comes back.
-pub(super) fn unregister(image: &ClusterImage, id: BrokerId, context: &Context<'_>) -> Decision {
-    let Some(broker) = image.brokers.get(&id) else { return not_registered(id) };
-    if !broker.fenced || (context.is_alive)(id) {
-        let message = format!(
-            "Broker ID {id} is running: stop it first. A broker that has crashed can be removed after \
-             broker.session.timeout.ms"
-        );
-        return refused(ErrorCode::InvalidRequest, message).into();
-    }
-    let records = vec![MetadataRecord::BrokerUnregistered { id, epoch: broker.epoch }];
-    Decision {
-        sweep: Sweep::settle(image, BrokerChange::to(false, vec![id])),
-        records,
-        outcome: Outcome::Broker(Ok(())),
-    }
-}
-
-/// Places the partitions of a broker again for a new number of shards. `epoch` is that of the process with these
-/// shards; `None` from older versions, and from a node that is a cluster of its own.
-pub(super) fn change_shards(
-    image: &ClusterImage,
-    broker: Option<BrokerId>,
-    epoch: Option<i64>,
-    shards: u16,
-) -> Evaluated {
-    let registered = broker.and_then(|id| image.brokers.get(&id)).map(|known| known.epoch);
-    // One that is decommissioned while it starts must go on, too: see `heartbeat`.
-    let is_decommissioned = broker.is_some_and(|id| image.balancing.mode(id) == Some(Mode::Decommissioned));
-    if epoch.is_some() && epoch != registered && !is_decommissioned {
-        let message = match registered {
-            Some(_) => "another process has the same node.id. Use a different node.id for one of them",
-            None => "it was unregistered. Restart it",
-        };
-        return refused(ErrorCode::StaleBrokerEpoch, message.to_owned());
-    }
-    (place_all_again(image, broker, shards), Outcome::Done)
-}
-
-/// Stores the address of a voter, and the levels that it supports. The caller makes sure that it still is one, which
-/// only Raft knows.
-pub(super) fn update_voter(image: &ClusterImage, voter: &Voter, levels: &SupportedLevels) -> Evaluated {
-    let mut records = Vec::new();
-    if image.voters.get(&voter.id) != Some(voter) {
-        let mut voters = image.voters.clone();
-        voters.insert(voter.id, voter.clone());
-        records.push(MetadataRecord::VotersChanged { voters: voters.into_values().collect() });
-    }
-    if image.controllers.get(&voter.id) != Some(levels) {
-        records.push(MetadataRecord::ControllerRegistered { id: voter.id, levels: levels.clone() });
-    }
-    if !image.controllers.contains_key(&voter.id) {
-        let mut after = image.clone();
-        records.iter().for_each(|record| after.apply(record));
-        records.extend(levels_of_new_cluster(&after));
-    }
-    (records, Outcome::Done)
 }

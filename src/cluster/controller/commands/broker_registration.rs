@@ -1,6 +1,6 @@
 //! Decides whether a broker may register, with which epoch, and what that means for its partitions.
 
-use super::sweep::{BrokerChange, Sweep};
+use super::partition_sweep::{BrokerChange, Sweep};
 use super::{CommandError, Context};
 use crate::controller::features::{SupportedLevels, UnsupportedLevel};
 use crate::controller::image::{ClusterImage, Member};

@@ -1,7 +1,7 @@
 //! New partitions.
 
+use super::delete_topics::unknown_topic;
 use super::new_replica_assignment::replicas_of_more;
-use super::topics::unknown_topic;
 use super::{CommandError, Evaluated, MorePartitions, Outcome, PARTITIONS_PER_COMMAND_MAX, TopicOutcome};
 use crate::controller::BrokerList;
 use crate::controller::core_placement::Placer;

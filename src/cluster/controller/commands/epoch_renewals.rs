@@ -1,7 +1,7 @@
 //! New leader epochs for a leader that has retracted batches from its followers. Nothing else of the partition changes.
 
-use super::isr::refuse_stale;
-use super::leader_elections::ChangedPartitions;
+use super::alter_partition::refuse_stale;
+use super::elect_leaders::ChangedPartitions;
 use super::{CommandError, Evaluated};
 use crate::controller::image::{ClusterImage, PartitionImage};
 use coreline_formats::error_code::ErrorCode;

@@ -1,6 +1,7 @@
 //! The commands that take a topic through the state `Rewinding`. `coreline_mirror::reversal` describes the steps.
 
-use super::mirrors::{Changes, new_leader_epochs};
+use super::mirror_lifecycle::Changes;
+use super::mirrored_topics::new_leader_epochs;
 use crate::controller::features::REPLICATION_VERSION;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{MirroredTopic, Rewind, SetAside, TopicState};

@@ -15,13 +15,13 @@
 //! ```
 //! Each change of the leader removes a candidate or raises the high watermark, so the exchange ends.
 
-use super::isr::refuse_stale;
-use super::leader_elections::ChangedPartitions;
+use super::alter_partition::refuse_stale;
+use super::elect_leaders::ChangedPartitions;
 use super::{CommandError, Context, Evaluated};
 use crate::controller::BrokerList;
 use crate::controller::elections::ElectionRules;
 use crate::controller::image::{ClusterImage, PartitionImage};
-use crate::controller::unclean_elections::is_protected;
+use crate::controller::unclean_election_history::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use serde::{Deserialize, Serialize};

@@ -24,14 +24,14 @@
 //! | `describe` | ConsumerGroupDescribe |
 //! | `classic_members` | members of the classic protocol in a consumer group |
 //! | `embedded_protocol` | the messages that these members exchange through the coordinator |
-//! | `migration` | upgrades from and downgrades to classic groups |
+//! | `protocol_migration` | upgrades from and downgrades to classic groups |
 
 mod classic_members;
 mod describe;
 mod embedded_protocol;
 mod heartbeat;
 mod member;
-mod migration;
+mod protocol_migration;
 mod reconciliation;
 mod regex_subscriptions;
 mod sessions;

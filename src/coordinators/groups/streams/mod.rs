@@ -9,6 +9,7 @@
 //! | `state` | the state of a group, and the records that change it |
 //! | `requests` | passes requests to their groups, creates groups, and refuses invalid requests |
 //! | `heartbeat` | members join, leave and expire |
+//! | `sessions` | session and revocation timeouts |
 //! | `topology` | the numbers of partitions and tasks, co-partitioning, and missing topics |
 //! | `target_assignment` | when a new target assignment is computed, and its steps |
 //! | `assignor` | which tasks each member is to get |
@@ -27,6 +28,7 @@ mod offsets;
 mod reconciliation;
 pub mod records;
 pub(super) mod requests;
+mod sessions;
 mod state;
 mod target_assignment;
 mod tasks;

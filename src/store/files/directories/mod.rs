@@ -1,18 +1,18 @@
 //! Directories that leave their place: the queue of directories to remove, deleted topics, and locks for renames.
 
+mod space_for_kept_files;
 mod stray;
 
 use crate::checkpoints::states::Invalidated;
 use crate::common::Common;
 use crate::disk_reserve::Reserve;
+use crate::files::PartitionFiles;
 use crate::files::shrinking::{shrink, step_bytes};
-use crate::files::{PartitionFiles, PartitionPath};
 use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::types::{ReadError, StoreError, StoreOptions, read_failed};
-use coreline_formats::error_code::ErrorCode;
+use crate::types::{StoreError, StoreOptions};
 use coreline_formats::ids::{PartitionId, TopicId};
-use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, parse_directory_aside};
+use coreline_formats::protocol::topic_name::{DELETED_SUFFIX, parse_directory_aside};
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
@@ -25,9 +25,6 @@ use std::rc::Rc;
 const DELETED_MAX: usize = 1 << 16;
 /// The largest number of concurrent directory renames. Only partitions with different indexes are renamed concurrently.
 const RENAMES_MAX: usize = 64;
-
-/// The largest number of directories with corrupt files that a node keeps.
-const KEPT_MAX: usize = 16;
 
 /// Returns true if a topic of this name has a partition with this index, and the partition is on this node.
 pub(crate) type IsKnown = Box<dyn Fn(&str, i32) -> bool>;
@@ -158,58 +155,6 @@ impl<R: Runtime> Directories<R> {
             self.rt.yield_if_due().await;
         }
         self.log_strays(entries).await;
-    }
-
-    /// Returns the total size of the files in `dir`; `None` if there are none.
-    pub(crate) async fn bytes_in(&self, dir: &PartitionPath) -> Option<u64> {
-        let files = self.files.list(dir).await.unwrap_or_default();
-        (!files.is_empty()).then(|| files.iter().map(|file| file.len).sum())
-    }
-
-    /// Fails unless there is space to keep the `bytes` in `dir` beside the log that takes their place.
-    pub(crate) async fn check_space_to_keep(&self, dir: &PartitionPath, bytes: u64) -> Result<(), ReadError> {
-        let free = self.rt.free_bytes(&self.options.data_dir).await.map_err(read_failed)?;
-        // A part stays free: on a full disk, all partitions would refuse writes.
-        if free / 5 * 4 < bytes {
-            let why = "not enough disk space to fetch the partition again while keeping the old files";
-            let message = format!("{why} in {}: free some space, or move them elsewhere", dir.display());
-            return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
-        }
-        Ok(())
-    }
-
-    /// Fails unless there is space for the corrupt files in `dir` beside the log that takes their place. Removes older
-    /// corrupt files that are not needed, if there are too many.
-    pub(crate) async fn make_room_for_damaged(
-        self: &Rc<Self>,
-        dir: &PartitionPath,
-        is_in_sync: impl Fn(&str, i32) -> bool,
-    ) -> Result<(), ReadError> {
-        let Some(bytes) = self.bytes_in(dir).await else { return Ok(()) };
-        self.check_space_to_keep(dir, bytes).await?;
-        let data_dir = &self.options.data_dir;
-        let entries = self.rt.list_dir(data_dir).await.map_err(read_failed)?;
-        let kept: Vec<(&str, (&str, i32))> =
-            entries.iter().filter_map(|e| Some((&*e.name, parse_directory_aside(&e.name, DAMAGED_SUFFIX)?))).collect();
-        if kept.len() < KEPT_MAX {
-            return Ok(());
-        }
-        let Some((name, _)) = kept.iter().find(|(_, (topic, index))| is_in_sync(topic, *index)) else {
-            return Err(ReadError::new(
-                ErrorCode::KafkaStorageError,
-                format!(
-                    "{} directories in {} contain corrupt files and have the suffix {DAMAGED_SUFFIX}: remove those that \
-                 you do not need",
-                    kept.len(),
-                    data_dir.display()
-                ),
-            ));
-        };
-        let renamed = format!("{}{DELETED_SUFFIX}", name.trim_end_matches(DAMAGED_SUFFIX));
-        let target = data_dir.join(renamed);
-        self.rt.rename(&data_dir.join(name), &target).await.map_err(read_failed)?;
-        self.remove_later(target);
-        Ok(())
     }
 
     /// Tells which partitions this node has, so that the directories of others can be logged.

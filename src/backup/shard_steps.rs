@@ -1,0 +1,138 @@
+//! The part of one shard in a backup.
+
+use crate::archive::Archive;
+use crate::host::Local;
+use crate::messages::{Call, Ends, Phase, Report, Step};
+use crate::transaction_hold::HOLD_MAX;
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::tiering::OBJECT_BYTES;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_io::sync::Notify;
+use coreline_io::{Monotonic, Runtime};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The longest time that a call to upload may take.
+pub(crate) const COPY_WITHIN: Duration = Duration::from_secs(300);
+
+/// The attempt that a shard takes part in.
+#[derive(Debug, Default)]
+pub(crate) struct Session {
+    pub(crate) attempt: u64,
+    last_call: Monotonic,
+    has_checked_store: bool,
+    /// The partitions that were measured here, each with the token that pauses its compaction.
+    pub(crate) measured: BTreeMap<PartitionId, Option<Rc<()>>>,
+}
+
+/// Serves the calls of the driver on one shard. It lives as long as the shard.
+pub struct Worker<R: Runtime> {
+    pub(crate) rt: R,
+    pub(crate) archive: Archive,
+    pub(crate) local: Rc<dyn Local>,
+    /// The size at which a chunk is complete.
+    pub(crate) chunk_bytes: u64,
+    pub(crate) session: RefCell<Session>,
+    pub(crate) held_until: Cell<Option<Monotonic>>,
+    pub(crate) released: Notify,
+}
+
+impl<R: Runtime> std::fmt::Debug for Worker<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Worker").field("held_until", &self.held_until).finish_non_exhaustive()
+    }
+}
+
+impl<R: Runtime> Worker<R> {
+    /// Creates the worker of a shard.
+    pub fn new(rt: R, archive: Archive, local: Rc<dyn Local>) -> Self {
+        let (session, held_until, released) = Default::default();
+        Self { rt, archive, local, chunk_bytes: OBJECT_BYTES as u64, session, held_until, released }
+    }
+
+    /// Ends attempts whose driver has disappeared, so that compaction continues. Runs until the future is dropped.
+    pub async fn expire_sessions(&self) {
+        loop {
+            self.rt.sleep(COPY_WITHIN).await;
+            if self.rt.now().since(self.session.borrow().last_call) > COPY_WITHIN {
+                self.session.take();
+                self.release();
+            }
+        }
+    }
+
+    /// Handles a call.
+    pub async fn serve(&self, call: &Call) -> Report {
+        let mut report = Report::default();
+        report.failure = self.step(call, &mut report).await.err().or(report.failure.take());
+        Report { metadata_index: self.local.image().index, ..report }
+    }
+
+    pub(crate) fn check_session(&self, attempt: u64) -> Result<(), String> {
+        let is_current = self.session.borrow().attempt == attempt;
+        if is_current { Ok(()) } else { Err("a broker has restarted, or another one has begun a backup".to_owned()) }
+    }
+
+    async fn step(&self, Call { attempt, step }: &Call, report: &mut Report) -> Result<(), String> {
+        if *step == Step::Begin {
+            self.session.replace(Session { attempt: *attempt, ..Session::default() });
+            self.release();
+        }
+        self.check_session(*attempt)?;
+        self.session.borrow_mut().last_call = self.rt.now();
+        match step {
+            Step::Begin => {
+                let image = self.local.image();
+                for (id, epoch) in self.local.led(&image) {
+                    self.ends(&image, id, epoch, report).await;
+                }
+            }
+            Step::Hold => self.held_until.set(Some(self.rt.now().plus(HOLD_MAX))),
+            Step::Drain => report.coordinators = self.drain().await?,
+            Step::Measure(phase) => self.measure(*attempt, *phase, report).await?,
+            Step::Confirm => report.coordinators = self.local.coordinators().await?.unwrap_or_default(),
+            Step::Release => self.release(),
+            Step::Copy(tasks) => {
+                if !self.session.borrow().has_checked_store {
+                    self.local.check_store().await?;
+                    self.session.borrow_mut().has_checked_store = true;
+                }
+                self.copy_all(*attempt, tasks, report).await;
+            }
+            Step::End => {
+                self.session.take();
+                self.release();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets of a log, or notes in the report why they are not known.
+    async fn ends(
+        &self,
+        image: &ClusterImage,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        report: &mut Report,
+    ) -> Option<Ends> {
+        self.rt.yield_if_due().await;
+        self.local.ends(id, epoch).await.map_err(|why| report.add_gap(id, &image.partition_name(id), why)).ok()
+    }
+
+    async fn measure(&self, attempt: u64, phase: Phase, report: &mut Report) -> Result<(), String> {
+        let image = self.local.image();
+        for (id, epoch) in self.local.led(&image) {
+            if image.topic_by_id(id.topic).and_then(|topic| Phase::of(&topic.name)) == Some(phase) {
+                // First, because compaction must not remove a record below the cut for one above it.
+                let token = self.local.pause_compaction(id);
+                let Some(ends) = self.ends(&image, id, epoch, report).await else { continue };
+                self.check_session(attempt)?;
+                self.session.borrow_mut().measured.insert(id, token);
+                report.ends.push((id, ends));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,39 @@
+//! Holds EndTxn requests back for a limited time while a cut is measured, and waits for the commits that are under way.
+
+use crate::messages::Quiet;
+use crate::shard_steps::Worker;
+use coreline_io::Runtime;
+use futures_util::future::select;
+use std::pin::pin;
+use std::time::Duration;
+
+/// The longest time that an EndTxn request waits for a backup.
+pub(crate) const HOLD_MAX: Duration = Duration::from_secs(2);
+const DRAIN_POLL: Duration = Duration::from_millis(1);
+
+impl<R: Runtime> Worker<R> {
+    /// Waits until an EndTxn request may continue.
+    pub async fn admit_commit(&self) {
+        if let Some(until) = self.held_until.get() {
+            select(pin!(self.released.notified()), pin!(self.rt.sleep(until.since(self.rt.now())))).await;
+        }
+    }
+
+    pub(crate) fn release(&self) {
+        self.held_until.set(None);
+        self.released.notify_all();
+    }
+
+    pub(crate) async fn drain(&self) -> Result<Vec<Quiet>, String> {
+        let deadline = self.rt.now().plus(HOLD_MAX / 2);
+        loop {
+            if let Some(coordinators) = self.local.coordinators().await? {
+                return Ok(coordinators);
+            }
+            if self.rt.now() >= deadline {
+                return Err("a transaction is slow to commit, or its coordinator is being loaded".to_owned());
+            }
+            self.rt.sleep(DRAIN_POLL).await;
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Commands about settings.
+
+use super::delete_topics::unknown_topic;
+use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef};
+use crate::controller::image::ClusterImage;
+use crate::controller::records::{ConfigResource, MetadataRecord};
+use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
+use coreline_config::{alter, tiering};
+use coreline_formats::error_code::ErrorCode;
+use std::collections::BTreeMap;
+
+/// Changes settings, resource by resource.
+pub(super) fn alter_configs(image: &ClusterImage, changes: &[ConfigChange], validate_only: bool) -> Evaluated {
+    let mut records = Vec::new();
+    let mut results = Vec::new();
+    for change in changes {
+        results.push(alter_resource(image, change).map(|changed| {
+            if !validate_only {
+                records.extend(changed);
+            }
+        }));
+    }
+    (records, Outcome::Configs(results))
+}
+
+/// Returns the records that change the settings of one resource.
+fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<MetadataRecord>, CommandError> {
+    let found = match &change.resource {
+        ResourceRef::Topic(name) => image
+            .topic(name)
+            .map(|t| (ConfigResource::Topic(t.id), Some(&t.configs)))
+            .ok_or_else(|| unknown_topic(name)),
+        ResourceRef::Broker(id) => Ok((ConfigResource::Broker(*id), image.broker_configs.get(id))),
+        ResourceRef::Group(id) => Ok((ConfigResource::Group(id.clone()), image.group_configs.get(id.as_str()))),
+        ResourceRef::ClientMetrics(name) => {
+            check_subscription(image, name)?;
+            Ok((ConfigResource::ClientMetrics(name.clone()), image.client_metrics_configs.get(name.as_str())))
+        }
+    };
+    let none = BTreeMap::new();
+    let own = found.as_ref().ok().and_then(|(_, own)| *own).unwrap_or(&none);
+    // An invalid value is reported even if the topic does not exist.
+    let mut values = alter(change.resource.scope(), own, &change.operations)?;
+    let (resource, _) = found?;
+    if let ResourceRef::Topic(name) = &change.resource {
+        let kept = own.iter().filter(|(key, _)| !change.replace && !values.iter().any(|(changed, _)| changed == *key));
+        let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+        check_tiering(image, name, own, &after)?;
+        // A broker may miss that tiering was off for a moment, but not that this number has grown.
+        let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
+        let generation = tiering::generation(own).saturating_add(is_disabled.into());
+        values.extend((generation > 0).then(|| (tiering::GENERATION.to_owned(), Some(generation.to_string()))));
+    }
+    let set = |(name, value)| MetadataRecord::ConfigChanged { resource: resource.clone(), name, value };
+    let mut records = Vec::new();
+    if change.replace {
+        let gone = own.keys().filter(|name| !values.iter().any(|(changed, _)| changed == *name));
+        records.extend(gone.map(|name| set((name.clone(), None))));
+    }
+    // Tools that copy the settings of topics send all of them every few minutes.
+    let changed = values.into_iter().filter(|(name, value)| own.get(name) != value.as_ref());
+    records.extend(changed.map(set));
+    Ok(records)
+}
+
+/// Checks that tiered storage may be enabled or disabled by a change of a topic's settings.
+pub(super) fn check_tiering(
+    image: &ClusterImage,
+    topic: &str,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), CommandError> {
+    let invalid = |message| CommandError::new(ErrorCode::InvalidConfig, message);
+    if tiering::is_enabled(after) {
+        // An older leader would delete records that are not uploaded.
+        image.features.require_release_4_4("Tiered topics")?;
+        if topic.starts_with("__") {
+            return Err(invalid(format!(
+                "{topic} cannot be tiered: names that begin with __ are for internal topics."
+            )));
+        }
+    }
+    tiering::validate_change(before, after).map_err(|error| invalid(error.to_string()))
+}
+
+/// Checks that the metadata can hold a subscription to client metrics with this name.
+fn check_subscription(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
+    image.features.require_release_4_4(SUBSCRIPTIONS)?;
+    if image.client_metrics_configs.len() >= SUBSCRIPTIONS_MAX && !image.client_metrics_configs.contains_key(name) {
+        let message =
+            format!("A cluster can have {SUBSCRIPTIONS_MAX} subscriptions to client metrics. Delete one first.");
+        return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(())
+}

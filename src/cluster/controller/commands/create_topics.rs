@@ -1,0 +1,108 @@
+//! Creates topics: checks their names and settings, and gives them ids.
+
+use super::create_partitions::{check_partition_limit, count_names, place_partitions};
+use super::new_replica_assignment::replicas_of_new_topic;
+use super::{CommandError, Context, Evaluated, NewTopic, Outcome, TopicOutcome};
+use crate::controller::core_placement::Placer;
+use crate::controller::image::{ClusterImage, PartitionImage};
+use crate::controller::records::{ConfigResource, MetadataRecord};
+use coreline_config as config;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionIndex, TopicId};
+use coreline_formats::protocol::topic_name;
+use uuid::Uuid;
+
+/// A new topic's id, its partitions, and the records that make it.
+type NewPartitions = (TopicId, Vec<PartitionImage>, Vec<MetadataRecord>);
+
+/// Creates topics, one by one: an invalid one does not fail the others.
+pub(super) fn create_topics(
+    image: &ClusterImage,
+    topics: &[NewTopic],
+    validate_only: bool,
+    context: &mut Context<'_>,
+) -> Evaluated {
+    let mut working = image.clone();
+    let (mut all, mut outcomes) = (Vec::new(), Vec::new());
+    let wanted = |topic: &NewTopic| match topic.partitions {
+        _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
+        -1 => i64::from(context.num_partitions),
+        n => i64::from(n.max(0)),
+    };
+    let limit = check_partition_limit(topics.iter().map(wanted));
+    let times = count_names(topics.iter().map(|t| t.name.as_str()));
+    for topic in topics {
+        let checked = if let Err(e) = &limit {
+            Err(e.clone())
+        } else if times[topic.name.as_str()] > 1 {
+            Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+        } else {
+            create_topic(&working, topic, context)
+        };
+        let mut outcome = TopicOutcome { name: Some(topic.name.clone()), id: TopicId::default(), result: Ok((-1, -1)) };
+        match checked {
+            Err(e) => outcome.result = Err(e),
+            Ok((id, partitions, records)) => {
+                let replicas = partitions.first().map_or(1, |p| p.replicas.len());
+                let replicas = i16::try_from(replicas).unwrap_or(i16::MAX);
+                outcome.result = Ok((i32::try_from(partitions.len()).unwrap_or(i32::MAX), replicas));
+                // As in Kafka, a topic that is only validated gets an id, too.
+                outcome.id = id;
+                if !validate_only {
+                    records.iter().for_each(|r| working.apply(r));
+                    all.extend(records);
+                }
+            }
+        }
+        outcomes.push(outcome);
+    }
+    (all, Outcome::Topics(outcomes))
+}
+
+pub(super) fn create_topic(
+    image: &ClusterImage,
+    topic: &NewTopic,
+    context: &mut Context<'_>,
+) -> Result<NewPartitions, CommandError> {
+    let refuse = |code, message: String| Err(CommandError::new(code, message));
+    topic_name::check(&topic.name)
+        .map_err(|e| CommandError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {e}")))?;
+    if topic_name::is_reserved(&topic.name) {
+        let message = format!("Creation of internal topic {} is prohibited.", topic.name);
+        return refuse(ErrorCode::InvalidRequest, message);
+    }
+    if image.topic(&topic.name).is_some() {
+        return refuse(ErrorCode::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name));
+    }
+    if let Some(other) = image.colliding_topic(&topic.name) {
+        let message = format!("Topic '{}' collides with existing topic: {other}", topic.name);
+        return refuse(ErrorCode::InvalidTopicException, message);
+    }
+    config::validate_topic(&topic.configs).map_err(|e| CommandError::new(ErrorCode::InvalidConfig, e.to_string()))?;
+    super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
+    let replicas = replicas_of_new_topic(image, topic, context)?;
+    let id = new_topic_id(image, context);
+    let partitions = place_partitions(image, &mut Placer::new(image), id, &[], replicas);
+    let mut records = vec![
+        MetadataRecord::TopicCreated { id, name: topic.name.clone() },
+        MetadataRecord::PartitionsCreated { topic: id, first: PartitionIndex(0), partitions: partitions.clone() },
+    ];
+    records.extend(topic.configs.iter().map(|(name, value)| MetadataRecord::ConfigChanged {
+        resource: ConfigResource::Topic(id),
+        name: name.clone(),
+        value: Some(value.clone()),
+    }));
+    Ok((id, partitions, records))
+}
+
+fn new_topic_id(image: &ClusterImage, context: &mut Context<'_>) -> TopicId {
+    loop {
+        let (high, low) = ((context.random)(), (context.random)());
+        let id = TopicId(uuid::Builder::from_random_bytes(Uuid::from_u64_pair(high, low).into_bytes()).into_uuid());
+        // As in Kafka: no id that starts with `-`, which command lines would take for an option, and no id twice.
+        let looks_like_option = id.0.as_bytes()[0] >> 2 == 62;
+        if !looks_like_option && image.topic_by_id(id).is_none() {
+            return id;
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Turns the ACLs and quotas of a mirror's source into metadata records, and tracks which mirror holds each copy.
+
+use crate::controller::image::ClusterImage;
+use crate::controller::mirrors::{Copied, MirrorChange, TopicState, left_behind, moved_from};
+use crate::controller::records::MetadataRecord;
+use crate::controller::security::SecurityChange;
+use coreline_security::Acl;
+use coreline_security::acl_binding::Operation;
+use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The ACLs and quotas of a source; `None` for those that were not read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceSecurity {
+    /// All ACLs.
+    pub acls: Option<BTreeSet<Acl>>,
+    /// All quotas.
+    pub quotas: Option<Vec<(QuotaEntity, QuotaKey, QuotaLimit)>>,
+    /// Those that the source has copied from this cluster, which still decides about them. They are not copied back.
+    #[serde(default)]
+    pub echoes: BTreeSet<Copied>,
+    /// Those that the source copied from this cluster before it was promoted, even if it has deleted them since.
+    #[serde(default)]
+    pub handed_over: BTreeSet<Copied>,
+}
+
+pub(super) fn ownership(holder: &str, copied: &Copied, is_owned: bool) -> MetadataRecord {
+    MetadataRecord::Mirror(MirrorChange::Copied(holder.to_owned(), Box::new(copied.clone()), is_owned))
+}
+
+/// Returns the ACLs and quotas here that follow the source of a link, each with the names that hold it so far. `listed` are
+/// those that the source has.
+///
+/// They are those that came from that cluster, by whichever link, unless applications have moved here with them. After a
+/// reversal, they are also those that went there from here.
+fn followed(
+    image: &ClusterImage,
+    name: &str,
+    source: &SourceSecurity,
+    listed: &BTreeSet<Copied>,
+) -> BTreeMap<Copied, Vec<String>> {
+    let (mirrors, mut followed) = (&image.mirrors, BTreeMap::<Copied, Vec<String>>::new());
+    let Some(cluster) = mirrors.links.get(name).map(|link| &link.source_cluster_id) else { return followed };
+    let has_moved = |link: &str| mirrors.topics_of(link).any(|(_, topic)| topic.state == TopicState::Promoted);
+    let links = mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *cluster).map(|(other, _)| other);
+    for holder in
+        links.filter(|other| *other == name || !has_moved(other)).chain([&left_behind(cluster), &moved_from(cluster)])
+    {
+        mirrors.copies_of(holder).for_each(|copied| followed.entry(copied.clone()).or_default().push(holder.clone()));
+    }
+    if mirrors.topics_of(name).any(|(_, topic)| !topic.rewinds.is_empty()) {
+        let is_adopted = |copied: &&Copied| match copied {
+            // The other cluster has no use for the ACLs of this one's brokers.
+            Copied::Acl(acl) => acl.operation != Operation::ClusterAction && image.security.acls.contains(acl),
+            Copied::Quota(entity, key) => image.security.quotas.of(entity).is_some_and(|all| all.contains_key(key)),
+        };
+        for copied in
+            source.handed_over.union(listed).filter(|copied| !source.echoes.contains(copied)).filter(is_adopted)
+        {
+            followed.entry(copied.clone()).or_default();
+        }
+    }
+    followed
+}
+
+/// Returns the records that give this cluster the ACLs and quotas of a source. A link never changes or removes what this
+/// cluster has created for itself.
+#[must_use]
+pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurity) -> Vec<MetadataRecord> {
+    let acls = source.acls.iter().flatten().map(|acl| (Copied::Acl(acl.clone()), None));
+    let quotas = source.quotas.iter().flatten();
+    let wanted: BTreeMap<Copied, Option<QuotaLimit>> =
+        acls.chain(quotas.map(|(entity, key, limit)| (Copied::Quota(entity.clone(), *key), Some(*limit)))).collect();
+    let followed = followed(image, name, source, &wanted.keys().cloned().collect());
+    let change = |copied: &Copied, exists: bool, limit: Option<QuotaLimit>| {
+        MetadataRecord::Security(match copied.clone() {
+            Copied::Acl(acl) => SecurityChange::Acl { acl, exists },
+            Copied::Quota(entity, key) => SecurityChange::Quota { entity, key, limit },
+        })
+    };
+    let mut records = Vec::new();
+    for (copied, limit) in wanted.iter().filter(|(copied, _)| !source.echoes.contains(copied)) {
+        let is_due = match copied {
+            Copied::Acl(acl) => !image.security.acls.contains(acl),
+            Copied::Quota(entity, key) => {
+                let here = image.security.quotas.of(entity).and_then(|all| all.get(key));
+                here.is_none() || here != limit.as_ref() && followed.contains_key(copied)
+            }
+        };
+        if is_due {
+            records.extend([change(copied, true, *limit), ownership(name, copied, true)]);
+        }
+    }
+    for (copied, holders) in &followed {
+        if !(if matches!(copied, Copied::Acl(_)) { source.acls.is_some() } else { source.quotas.is_some() }) {
+            continue;
+        }
+        let stays = wanted.contains_key(copied);
+        if !stays {
+            records.push(change(copied, false, None));
+        } else if !holders.iter().any(|holder| image.mirrors.links.contains_key(holder)) {
+            // What another link holds stays with it, because its application may move here first.
+            records.push(ownership(name, copied, true));
+        }
+        let released = holders.iter().filter(|holder| !stays || !image.mirrors.links.contains_key(*holder));
+        records.extend(released.map(|holder| ownership(holder, copied, false)));
+    }
+    records
+}

@@ -1,0 +1,152 @@
+//! Creates the topics that a mirror follows, and keeps their partitions, settings and leader epochs in step with the
+//! source.
+
+use super::create_partitions::add_partitions;
+use super::create_topics::create_topic;
+use super::mirror_lifecycle::{Changes, refuse};
+use super::{CommandError, Context, MorePartitions, NewTopic, PARTITIONS_PER_COMMAND_MAX};
+use crate::controller::core_placement::Placer;
+use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::mirrors::{Link, MirrorChange, MirroredTopic, TopicState};
+use crate::controller::records::{ConfigResource, MetadataRecord};
+use crate::controller::replica_placement::candidates;
+use coreline_config::tiering;
+use coreline_formats::ids::{LeaderEpoch, PartitionIndex};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// A source's leader epoch is outdone only up to here, so that a false one cannot use up the epochs.
+const SOURCE_EPOCH_MAX: i32 = 1 << 30;
+
+/// A topic as the source describes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceTopic {
+    /// Its name.
+    pub name: String,
+    /// Its id at the source.
+    pub id: Uuid,
+    /// Its number of partitions.
+    pub partitions: i32,
+    /// Its replication factor.
+    pub replicas: i16,
+    /// The settings that follow the source; `None` for those that have the default there.
+    pub configs: BTreeMap<String, Option<String>>,
+}
+
+/// Begins leader epochs above those of the source, because clients ignore metadata with a lower epoch than they have seen.
+/// The new epoch also makes each replica reload its settings, which sets or lifts the write protection.
+pub(super) fn new_leader_epochs(topic: &TopicImage, source: LeaderEpoch) -> MetadataRecord {
+    let renewed = (0..).zip(&topic.partitions).map(|(index, partition)| {
+        let leader_epoch = LeaderEpoch(partition.leader_epoch.0.max(source.0.min(SOURCE_EPOCH_MAX)).saturating_add(1));
+        let partition_epoch = partition.partition_epoch.wrapping_add(1);
+        (PartitionIndex(index), PartitionImage { leader_epoch, partition_epoch, ..partition.clone() })
+    });
+    MetadataRecord::PartitionsChanged { topic: topic.id, partitions: renewed.collect() }
+}
+
+/// Follows as many topics as one command may. Fails only if none can be followed, so that one cannot hold up the others.
+pub(super) fn follow_topics(
+    image: &ClusterImage,
+    (name, link): (&str, &Link),
+    topics: &[SourceTopic],
+    now_ms: i64,
+    context: &mut Context<'_>,
+    changes: &mut Changes,
+) -> Result<(), CommandError> {
+    let (mut working, mut budget, mut failure) = (image.clone(), PARTITIONS_PER_COMMAND_MAX, None);
+    for source in topics {
+        let local = working.topic(&source.name);
+        let added = (i64::from(source.partitions) - local.map_or(0, |local| local.partitions.len() as i64)).max(0);
+        let records = match local {
+            _ if added > budget => {
+                refuse(format!("at most {PARTITIONS_PER_COMMAND_MAX} partitions can be created at once"))
+            }
+            Some(local) => update_topic(&working, name, local, source),
+            None => new_topic(&working, (name, link), source, now_ms, context),
+        };
+        match records {
+            Ok(records) if records.is_empty() => {}
+            Ok(records) => {
+                let verb = if local.is_some() { "updated" } else { "created" };
+                changes.texts.push(format!("{name} {verb} topic {}", source.name));
+                budget -= added;
+                records.iter().for_each(|record| working.apply(record));
+                changes.records.extend(records);
+            }
+            Err(error) => {
+                failure = Some(CommandError::new(error.code, format!("topic {}: {}", source.name, error.message)))
+            }
+        }
+    }
+    failure.filter(|_| changes.records.is_empty()).map_or(Ok(()), Err)
+}
+
+/// The topic gets an id of its own: a topic can be deleted and mirrored again, and a replica that was offline meanwhile would
+/// take its old log for the new one if the id were the same.
+fn new_topic(
+    image: &ClusterImage,
+    (name, link): (&str, &Link),
+    source: &SourceTopic,
+    now_ms: i64,
+    context: &mut Context<'_>,
+) -> Result<Vec<MetadataRecord>, CommandError> {
+    let brokers = i16::try_from(candidates(image).len()).unwrap_or(i16::MAX);
+    let topic = NewTopic {
+        name: source.name.clone(),
+        partitions: source.partitions.max(0),
+        replication_factor: if link.replication_factor > 0 {
+            link.replication_factor
+        } else {
+            source.replicas.min(brokers).max(1)
+        },
+        assignments: Vec::new(),
+        configs: source.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),
+    };
+    let (id, _, mut records) = create_topic(image, &topic, context)?;
+    let mirrored = MirroredTopic {
+        link: name.to_owned(),
+        source_id: source.id,
+        since_ms: now_ms,
+        marks_copies: image.features.has_recorded_decisions(),
+        ..MirroredTopic::default()
+    };
+    records.push(MetadataRecord::Mirror(MirrorChange::Topic(id, Box::new(mirrored))));
+    Ok(records)
+}
+
+fn update_topic(
+    image: &ClusterImage,
+    name: &str,
+    local: &TopicImage,
+    source: &SourceTopic,
+) -> Result<Vec<MetadataRecord>, CommandError> {
+    let mirrored = image.mirrors.topic(local.id);
+    let Some(mirrored) =
+        mirrored.filter(|t| t.link == name && t.state == TopicState::Mirroring && t.source_id == source.id)
+    else {
+        return Ok(Vec::new());
+    };
+    let policy = source.configs.get("cleanup.policy").and_then(Option::as_deref);
+    if tiering::is_enabled(&local.configs) && policy.is_some_and(|policy| policy.contains("compact")) {
+        // With the old policy, retention would delete after the promotion what the source keeps for ever.
+        let why =
+            "it is compacted at the source and tiered here, which exclude each other; delete it here to copy it again";
+        let stopped = MirroredTopic { state: TopicState::Stopped(why.to_owned()), ..(**mirrored).clone() };
+        return Ok(vec![MetadataRecord::Mirror(MirrorChange::Topic(local.id, Box::new(stopped)))]);
+    }
+    let changed = source.configs.iter().filter(|(key, value)| local.configs.get(*key) != value.as_ref());
+    let resource = ConfigResource::Topic(local.id);
+    let mut records: Vec<MetadataRecord> = changed
+        .map(|(key, value)| MetadataRecord::ConfigChanged {
+            resource: resource.clone(),
+            name: key.clone(),
+            value: value.clone(),
+        })
+        .collect();
+    if usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()) {
+        let more = MorePartitions { name: source.name.clone(), count: source.partitions, assignments: None };
+        records.push(add_partitions(image, &more, &mut Placer::new(image))?);
+    }
+    Ok(records)
+}

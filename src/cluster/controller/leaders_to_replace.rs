@@ -1,0 +1,68 @@
+//! Finds working leaders that should hand over: to the preferred replica, because their broker is in maintenance, or
+//! because their disk is full.
+
+use super::broker_sessions::DiskState;
+use super::image::{ClusterImage, PartitionImage, TopicImage};
+use coreline_formats::ids::{BrokerId, PartitionId};
+
+/// Returns partitions whose first replica is in sync and has room on its disk, and does not lead: `max` at most.
+#[must_use]
+pub fn displaced(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
+    find(image, max, |partition| {
+        let Some(first) = partition.replicas.first() else { return false };
+        partition.leader != *first
+            && partition.isr.contains(first)
+            && image.is_active(*first)
+            && image.is_active(partition.leader)
+            && disk_of(*first) == DiskState::HasRoom
+            && !image.balancing.is_in_maintenance(*first)
+    })
+}
+
+/// Returns partitions that a broker in maintenance leads, although a healthy one that is not in maintenance could: `max` at
+/// most.
+pub fn led_in_maintenance(
+    image: &ClusterImage,
+    broker: BrokerId,
+    disk_of: &dyn Fn(BrokerId) -> DiskState,
+    max: usize,
+) -> Vec<PartitionId> {
+    let can_lead = |id: &BrokerId| {
+        image.is_active(*id) && !image.balancing.is_in_maintenance(*id) && disk_of(*id) == DiskState::HasRoom
+    };
+    find(image, max, |partition| image.leader_of(partition) == Some(broker) && partition.isr.iter().any(can_lead))
+}
+
+/// Returns partitions whose leader has a full disk, while another replica can lead: `max` at most.
+#[must_use]
+pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
+    if !image.brokers.keys().any(|id| image.is_active(*id) && disk_of(*id) == DiskState::Full) {
+        return Vec::new();
+    }
+    find(image, max, |partition| successor_with_room(image, partition, disk_of).is_some())
+}
+
+/// Returns who should lead a partition because the disk of its leader is full: the first in-sync replica with room. If the
+/// disks of all are full, the leader stays: another one could not do more, and each election takes up room for metadata.
+#[must_use]
+pub fn successor_with_room(
+    image: &ClusterImage,
+    partition: &PartitionImage,
+    disk_of: &dyn Fn(BrokerId) -> DiskState,
+) -> Option<BrokerId> {
+    if disk_of(partition.leader) != DiskState::Full {
+        return None;
+    }
+    let can_lead =
+        |id: &BrokerId| partition.isr.contains(id) && image.is_active(*id) && disk_of(*id) == DiskState::HasRoom;
+    partition.replicas.iter().copied().find(can_lead)
+}
+
+/// Returns the partitions that are `wanted`: `max` at most.
+fn find(image: &ClusterImage, max: usize, wanted: impl Fn(&PartitionImage) -> bool) -> Vec<PartitionId> {
+    let of_topic = |topic: &TopicImage| {
+        let found = topic.partitions.iter().enumerate().filter(|(_, partition)| wanted(partition));
+        found.map(|(index, _)| topic.partition_id(index)).collect::<Vec<_>>()
+    };
+    image.topics().flat_map(|topic| of_topic(topic)).take(max).collect()
+}

@@ -1,0 +1,60 @@
+//! The topics that a classic group is subscribed to, which decide whether its offsets may expire or be deleted.
+
+use super::{ClassicGroup, State};
+use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::wire::Reader;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl ClassicGroup {
+    /// Checks whether offsets may be deleted. In a group of consumers, offsets of topics without subscribed members may
+    /// be; in other groups, none while there are members.
+    pub fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
+        if self.is_empty() || self.has_consumers() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
+    }
+
+    /// True if a member may be subscribed to the topic.
+    #[must_use]
+    pub fn is_subscribed(&self, topic: &str) -> bool {
+        self.subscribed.as_ref().map_or(self.has_consumers(), |topics| topics.contains(topic))
+    }
+
+    /// The time before which the retention of no offset starts, in wall-clock milliseconds. `None` if no offset may expire
+    /// now.
+    #[must_use]
+    pub fn retention_start(&self) -> Option<i64> {
+        if self.protocol_type.is_none() {
+            return Some(0);
+        }
+        if self.is_empty() {
+            return Some(self.state_since_ms.unwrap_or(0));
+        }
+        (self.has_consumers() && self.subscribed.is_some() && self.state == State::Stable).then_some(0)
+    }
+
+    pub(super) fn compute_subscribed(&self) -> Option<BTreeSet<Arc<str>>> {
+        if !self.has_consumers() {
+            return None;
+        }
+        if self.members.is_empty() {
+            return Some(BTreeSet::new());
+        }
+        let protocol = self.protocol.as_deref()?;
+        let mut topics = BTreeSet::new();
+        for member in self.members.values() {
+            subscription_topics(&member.metadata(protocol), &mut topics)?;
+        }
+        Some(topics)
+    }
+}
+
+/// Reads the topics of a ConsumerProtocolSubscription. Later versions only append fields.
+fn subscription_topics(metadata: &Bytes, topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
+    let mut reader = Reader::new(metadata);
+    reader.i16("version").ok().filter(|version| *version >= 0)?;
+    for _ in 0..reader.array(false, "topics").ok()? {
+        topics.insert(Arc::from(reader.string(false, "topic").ok()?));
+    }
+    Some(())
+}

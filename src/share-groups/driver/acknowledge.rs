@@ -1,0 +1,75 @@
+//! Applies acknowledgements on the core that owns their partitions, and waits until they are durable.
+
+use super::acquire::out_of_memory;
+use super::active_share_partition::Queue;
+use super::messages::ShareReply;
+use super::{Shares, refusal};
+use crate::host::ShareHost;
+use crate::record_delivery_state::SharePartition;
+use crate::session::SessionKey;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement};
+use coreline_io::Clock;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long an acknowledgement waits for its write. Kafka's default for `share.coordinator.write.timeout.ms`.
+const DURABLE_WITHIN: Duration = Duration::from_secs(5);
+
+impl<H: ShareHost> Shares<H> {
+    /// Applies acknowledgements before it returns. The future waits until they are durable.
+    pub(super) fn acknowledge_here(
+        self: &Rc<Self>,
+        session: &SessionKey,
+        all: Vec<(PartitionId, Vec<Acknowledgement>)>,
+    ) -> impl Future<Output = ShareReply> + use<H> {
+        let applied: Vec<_> = all.into_iter().map(|(id, each)| (id, self.apply(session, id, &each))).collect();
+        let (shares, deadline) = (Rc::clone(self), self.host.runtime().now().plus(DURABLE_WITHIN));
+        async move {
+            let mut results = Vec::with_capacity(applied.len());
+            for (id, applied) in applied {
+                let confirm = async {
+                    let (queue, version) = applied?;
+                    let durable = shares.within(deadline.since(shares.host.runtime().now()), queue.is_durable(version));
+                    let message = "The group coordinator has not stored the acknowledgements in time. They may still take effect.";
+                    durable.await.unwrap_or_else(|| Err(CommandError::new(ErrorCode::RequestTimedOut, message)))
+                };
+                results.push((id, confirm.await));
+            }
+            ShareReply::Acknowledge(results)
+        }
+    }
+
+    /// Applies the acknowledgements of one partition. Returns the version that has them.
+    fn apply(
+        &self,
+        session: &SessionKey,
+        id: PartitionId,
+        all: &[Acknowledgement],
+    ) -> Result<(Rc<Queue>, i64), CommandError> {
+        let not_held = || refusal(ErrorCode::InvalidRecordState);
+        let Some(queue) = self.find(&session.group, id) else {
+            return Err(self.leader_epoch(&self.host.image(), id).err().unwrap_or_else(not_held));
+        };
+        let now_ms = self.now_ms();
+        let acknowledge = |state: &mut SharePartition| {
+            if state.settings.backoff_first_ms > 0 && all.iter().any(|each| each.kind == AcknowledgeType::Release) {
+                queue.arm(now_ms + state.settings.backoff_first_ms);
+            }
+            // Each acknowledgement can split a range into three.
+            if !self.memory.allows(&queue.account, state.ranges() + 2 * all.len()) {
+                let mut tried = state.clone();
+                tried.acknowledge(now_ms, &session.member, all)?;
+                if !self.memory.allows(&queue.account, tried.ranges()) {
+                    return Err(out_of_memory());
+                }
+            }
+            state.acknowledge(now_ms, &session.member, all)
+        };
+        self.update(&queue, acknowledge).ok_or_else(not_held)??;
+        self.wake_next(&queue);
+        let version = queue.request_write();
+        Ok((queue, version))
+    }
+}

@@ -1,0 +1,48 @@
+//! Ends locks and backoffs whose time is over, and share-partitions from which nobody fetches.
+
+use super::Shares;
+use super::active_share_partition::Queue;
+use crate::host::ShareHost;
+use crate::record_delivery_state::SharePartition;
+use std::time::Duration;
+
+/// A queue ends when nobody has fetched from it for this long and it has nothing left to do.
+const IDLE_MS: i64 = 120_000;
+/// The least time between two passes over the locks.
+const TICK_MS: i64 = 10;
+
+impl Queue {
+    /// Has the timer fire at `at_ms` or earlier.
+    pub(super) fn arm(&self, at_ms: i64) {
+        if at_ms < self.armed_ms.get() {
+            self.armed_ms.set(at_ms);
+            self.rearmed.notify_all();
+        }
+    }
+}
+
+impl<H: ShareHost> Shares<H> {
+    /// Ends locks and backoffs. Returns when the queue is idle.
+    pub(super) async fn run_timer(&self, queue: &Queue) {
+        loop {
+            let now_ms = self.now_ms();
+            if now_ms < queue.armed_ms.get() {
+                self.within(Duration::from_millis(now_ms.abs_diff(queue.armed_ms.get())), queue.rearmed.notified())
+                    .await;
+                continue;
+            }
+            let pass = |state: &mut SharePartition| (state.expire(now_ms), state.next_deadline(), state.dead());
+            let Some((has_expired, deadline, dead)) = self.update(queue, pass) else { return };
+            if has_expired {
+                queue.request_write();
+                self.wake_next(queue);
+            }
+            let is_busy =
+                deadline.is_some() || dead > 0 || queue.durable.get() < queue.version.get() || queue.rivals() > 0;
+            if !is_busy && now_ms - queue.used_ms.get() >= IDLE_MS {
+                return;
+            }
+            queue.armed_ms.set(deadline.unwrap_or(now_ms + IDLE_MS).max(now_ms + TICK_MS));
+        }
+    }
+}

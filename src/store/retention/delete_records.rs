@@ -1,0 +1,36 @@
+//! DeleteRecords: checks the offset, and moves the log start to it.
+
+use super::Retention;
+use crate::reads::read::with_ends;
+use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, store_failed};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+impl<R: Runtime> Retention<R> {
+    /// Moves the log start offset for DeleteRecords. As in Kafka, an offset before the log start offset is not an
+    /// error.
+    pub(crate) async fn delete_records(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        let PartitionSpec { config, role, .. } = partition.spec.borrow().clone();
+        if role == Role::Follower {
+            return Err(not_leader().into());
+        }
+        if config.compacted && !config.deletes {
+            let message = "records cannot be deleted from a topic whose cleanup.policy is only compact";
+            return Err(ReadError::new(ErrorCode::PolicyViolation, message));
+        }
+        let start = self.partitions.with_log(&partition, |log, _| {
+            let EndOffsets { log_start, high_watermark, .. } = log.ends();
+            let to = if to.0 == -1 { high_watermark.0 } else { to.0 };
+            if to < 0 || to > high_watermark.0 {
+                let message = format!("offset {to} is not in {log_start}..={high_watermark}");
+                return Err(with_ends(ReadError::new(ErrorCode::OffsetOutOfRange, message), log));
+            }
+            Ok(to)
+        })??;
+        self.begin_at(&partition, start).await.map_err(store_failed)?;
+        self.partitions.with_log(&partition, |log, _| log.ends().log_start)
+    }
+}

@@ -1,0 +1,58 @@
+//! One round of cleanup in the object store, and requests to discard the records of a partition.
+//!
+//! Only the incarnation that owns the store deletes, only objects with names that this program gives, and only by a decision
+//! that a manifest or the metadata record. The records of a topic that the cluster does not know are kept and reported.
+
+use crate::TierError;
+use crate::bucket::Bucket;
+use crate::shard::{Tiers, report};
+use coreline_formats::ids::PartitionId;
+use coreline_io::Runtime;
+use coreline_io::objects::{Condition, ObjectError};
+use std::collections::BTreeSet;
+
+pub(crate) const DISCARD: &str = "discard";
+
+impl Bucket {
+    /// Asks the cluster to delete the objects of a partition, if it has no tiered topic with that id.
+    ///
+    /// # Errors
+    /// The store cannot be written.
+    pub async fn discard(&self, id: PartitionId) -> Result<(), TierError> {
+        match self.store.put(&self.key(id, DISCARD), vec![DISCARD.into()], Condition::Absent).await {
+            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl<R: Runtime> Tiers<R> {
+    /// Makes one round of cleanup.
+    pub(crate) async fn clean_up(&self) {
+        self.forget_deleted_topics();
+        let (mut result, mut unknown) = (Ok(()), BTreeSet::new());
+        for led in self.all_led() {
+            result = result.and(self.sweep_if_due(&led).await);
+            self.rt.yield_if_due().await;
+        }
+        if self.logs.cleans_up() {
+            result = result.and(self.remove_untiered(&mut unknown).await);
+        }
+        if let (false, Err(error)) = (self.cleanup_fails.replace(result.is_err()), &result) {
+            tracing::warn!(target: "coreline_tiering::cleanup", "failed to look for or delete objects that are no longer needed; will retry: {error}");
+        }
+        report(&self.cleanup_job, result.as_ref().err());
+        // At first sight, this broker may only be late to learn of a new topic.
+        let before = self.unknown.replace(unknown.clone());
+        if let Some(first) = unknown.intersection(&before).next() {
+            let (count, topic) = (unknown.intersection(&before).count(), first.topic);
+            self.cleanup_job.blocked(
+                format_args!("the object store keeps partitions that the cluster does not know as tiered: {count}"),
+                format_args!(
+                    "`coreline tier status --json` names their topics. To delete one, run `coreline tier discard \
+                     server.properties --topic-id {topic}`"
+                ),
+            );
+        }
+    }
+}

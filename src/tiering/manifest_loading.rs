@@ -1,0 +1,152 @@
+//! Reads the manifest of a partition, and adapts it to the leader's log, without a write. Readers use the result at once, so
+//! they need no claim, and the writer claims it.
+//!
+//! | the manifest | the leader |
+//! | --- | --- |
+//! | is that of another incarnation | returns to the one that its own incarnation last had |
+//! | is missing, or older than the local log start | adds the objects that it does not name |
+//! | has more of the same records than the log | continues its log after them |
+//! | has other records than the log | sets those aside |
+
+use crate::TierError;
+use crate::host::Leadership;
+use crate::manifest::Manifest;
+use crate::owner::restore_of;
+use crate::ownership_check::Standing;
+use crate::shard::{Led, Tiers};
+use coreline_formats::ids::Offset;
+use coreline_formats::log::retention::LocalFacts;
+use coreline_io::Runtime;
+use coreline_io::objects::Version;
+use std::ops::Range;
+
+/// The uploaded part of a leader's log. Invariant: `manifest` covers `local`.
+pub(crate) struct View {
+    pub(crate) manifest: Manifest,
+    /// The version of the stored manifest.
+    pub(crate) version: Option<Version>,
+    pub(crate) local: LocalFacts,
+    /// What the store was after the manifest was read. A conditional write is thus either before a takeover, or fails.
+    pub(crate) standing: Standing,
+    /// The stored manifest, if it is that of another incarnation.
+    pub(crate) superseded: Option<Manifest>,
+    /// The stored manifest has a later leader.
+    pub(crate) is_fenced: bool,
+    /// The offset from which records were set aside.
+    pub(crate) diverged_at: Option<i64>,
+    /// Offsets that neither the store nor the leader has.
+    pub(crate) gap: Option<Range<i64>>,
+}
+
+/// Returns true if the records of a manifest belong to the present generation of the topic.
+///
+/// # Errors
+/// Tiered storage was disabled, and this broker does not know that yet.
+fn is_in_use(stored: &Manifest, leadership: &Leadership) -> Result<bool, TierError> {
+    let generation = leadership.term().generation;
+    let is_later = stored.closed_ms.is_some() || stored.generation > generation;
+    if is_later && stored.metadata_index > leadership.metadata_index {
+        return Err(TierError::NotLeader);
+    }
+    // Its generation is a later one only if the metadata were recovered from an older state.
+    Ok(stored.closed_ms.is_none() && stored.generation >= generation)
+}
+
+impl<R: Runtime> Tiers<R> {
+    /// See the [module](self). The caller holds the lock.
+    pub(crate) async fn view(&self, led: &Led) -> Result<View, TierError> {
+        let (stored, version) = self.bucket.manifest(led.id).await?.unzip();
+        let (standing, me) = (self.standing().await?, self.logs.identity().incarnation);
+        if standing == Standing::Elsewhere {
+            // Without the manifest, the log would silently begin at its local start.
+            return Err(standing.refusal(me, self.bucket.cluster_id()).expect("it is not the cluster's store"));
+        }
+        // Read after the manifest, so that the log has all that another shard has uploaded in this epoch.
+        let (mut local, leadership, epoch) = (self.local(led).await?, self.leadership(led)?, led.term.epoch);
+        let superseded = stored.clone().filter(|stored| restore_of(stored.metadata_index) != me.restore);
+        let known = led.manifest.borrow().as_ref().map_or(0, |known| known.sequence);
+        let sequence = stored.as_ref().map_or(0, |stored| stored.sequence).max(known);
+        // The objects from this sequence number on may be missing from the manifest.
+        let (mut unnamed_from, mut is_inherited) = (stored.as_ref().map_or(0, |stored| stored.sequence), false);
+        let stored = match &superseded {
+            None => stored,
+            Some(other) => Some(match self.bucket.saved_manifest(led.id, me.restore).await? {
+                Some((own, _)) => {
+                    unnamed_from = own.sequence;
+                    self.bucket.resume(led.id, own, other).await?
+                }
+                None => {
+                    (unnamed_from, is_inherited) = (0, true);
+                    other.clone().inherited_in(epoch)
+                }
+            }),
+        };
+        let mut view = View {
+            manifest: Manifest { leader_epoch: epoch, start: local.start, end: local.start, ..Manifest::default() },
+            local: LocalFacts::default(),
+            is_fenced: stored.as_ref().is_some_and(|stored| stored.leader_epoch > epoch),
+            diverged_at: None,
+            gap: None,
+            version,
+            standing,
+            superseded,
+        };
+        match stored {
+            Some(stored) if view.is_fenced => {
+                // A later leader has the same records before the local start, unless it was elected uncleanly.
+                let is_own = stored.epochs.epoch_of(Offset(local.start - 1)).is_none_or(|last| last <= epoch);
+                if !is_own || stored.end < local.start || !is_in_use(&stored, &leadership)? {
+                    return Err(TierError::NotLeader);
+                }
+                return Ok(View { manifest: stored, local, ..view });
+            }
+            Some(stored) if is_in_use(&stored, &leadership)? => {
+                view.manifest = stored;
+                let lacks_records = is_inherited && view.manifest.end < local.start;
+                if lacks_records || !view.manifest.covers(local.start) || local.end < view.manifest.end {
+                    let from = if is_inherited && !lacks_records { sequence } else { unnamed_from };
+                    self.rebuild(led, &mut view, from).await?;
+                    local = self.local(led).await?;
+                }
+            }
+            Some(_given_up) => {}
+            None => {
+                self.rebuild(led, &mut view, 0).await?;
+                local = self.local(led).await?;
+            }
+        }
+        let next = &mut view.manifest;
+        // If the store has gone back, a number must not be used again: a planned sweep would delete its object.
+        next.sequence = next.sequence.max(sequence);
+        if next.leader_epoch < epoch {
+            // The log of a mirror may have been cut on purpose, and so was that of a restored cluster.
+            let is_own = view.superseded.is_none() && !matches!(view.standing, Standing::Taken(_));
+            let may_be_restored = me.restore > 0 && view.version.is_none();
+            let may_skip = is_own && !may_be_restored && !leadership.config.is_mirrored;
+            if may_skip && next.continues(&local) && self.logs.skip(led.id, epoch, local.end..next.end).await? {
+                tracing::warn!(target: "coreline_tiering::view",
+                    partition = leadership.partition_name(led.id),
+                    "the leader has lost offsets {} to {}, which the object store has; the log continues after them",
+                    local.end,
+                    next.end - 1
+                );
+                local = self.local(led).await?;
+            }
+            view.diverged_at = next.adopt(&local);
+        }
+        view.gap = next.follow(&local);
+        assert!(next.covers(local.start), "{next:?} does not cover a log from {}", local.start);
+        Ok(View { local, ..view })
+    }
+
+    /// Reads the manifest again, and lets readers use it.
+    pub(crate) async fn reload(&self, led: &Led) -> Result<(), TierError> {
+        let _lock = led.lock.acquire(1).await;
+        let view = self.view(led).await?;
+        let is_claimed = view.version.is_some() && *led.version.borrow() == view.version;
+        if !is_claimed || led.manifest_for(view.local.start).is_none() {
+            led.publish(view.manifest, None);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! Rebuilds a manifest that is missing or too old from the objects in its folder.
+//!
+//! Each upload began at the end of the manifest of its time. So the objects are added in the order of their sequence numbers,
+//! and one that begins before the end shows that the log was cut there.
+//!
+//! ```text
+//! objects    #1: 0..100   #2: 100..200   #4: 150..180
+//! manifest   #1: 0..100   #2: 100..150   #4: 150..180     #2 is also set aside
+//! ```
+//! Only the manifest knew the log start offset, so records that were deleted come back if their objects still exist.
+
+use crate::TierError;
+use crate::encoding::Malformed;
+use crate::manifest::{Entry, Name, subfolder_of};
+use crate::manifest_loading::View;
+use crate::object_format::{ObjectBuilder, select, split_object};
+use crate::ownership_check::Standing;
+use crate::shard::{Led, Tiers};
+use bytes::Bytes;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_io::Runtime;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The entry and the leader epochs of an object; `None` if it is incomplete or corrupt.
+pub(crate) type Summary = Option<(Entry, LeaderEpochs)>;
+
+/// Each restore raises the leader epochs by this much.
+const EPOCHS_OF_A_RESTORE: i32 = 100_000;
+/// After this time, a rebuild lets the other partitions of the shard upload before it continues.
+const TURN: Duration = Duration::from_secs(5);
+
+/// Takes out the uploads of an incarnation that gave the store back: an earlier incarnation has uploaded after them.
+fn without_given_back(objects: Vec<(Entry, LeaderEpochs)>) -> (Vec<(Entry, LeaderEpochs)>, Vec<Entry>) {
+    let (mut kept, mut given_back, mut earliest) = (Vec::new(), Vec::new(), i32::MAX);
+    for (entry, epochs) in objects.into_iter().rev() {
+        let restore = epochs.latest().map_or(earliest, |epoch| epoch.0 / EPOCHS_OF_A_RESTORE);
+        if restore > earliest {
+            given_back.push(entry);
+        } else {
+            earliest = restore;
+            kept.push((entry, epochs));
+        }
+    }
+    kept.reverse();
+    (kept, given_back)
+}
+
+impl<R: Runtime> Tiers<R> {
+    /// Adds the objects from the sequence number `from` on to the manifest of a view.
+    pub(crate) async fn rebuild(&self, led: &Led, view: &mut View, from: u64) -> Result<(), TierError> {
+        let (mut objects, mut unreadable) = (Vec::new(), Vec::new());
+        let is_missing = view.version.is_none();
+        let manifest = &mut view.manifest;
+        let (turn_ends, known) = (self.rt.now().plus(TURN), led.summaries.borrow().len());
+        for subfolder in self.bucket.subfolders(led.id).await?.into_iter().filter(|n| *n >= subfolder_of(from)) {
+            for name in self.bucket.names(led.id, subfolder).await?.into_iter().filter(|name| name.sequence >= from) {
+                manifest.sequence = manifest.sequence.max(name.sequence);
+                if !name.is_page {
+                    let has_advanced = led.summaries.borrow().len() > known;
+                    if has_advanced && self.rt.now() >= turn_ends && !led.summaries.borrow().contains_key(&name) {
+                        return Err(TierError::Rebuilding);
+                    }
+                    match self.summary(led, name).await? {
+                        Some(summary) => objects.push(summary),
+                        None => unreadable.push(name),
+                    }
+                }
+            }
+        }
+        // Of the attempts at one upload, the longest has all that the manifest may have named.
+        objects.sort_unstable_by_key(|(entry, _)| (entry.name.sequence, entry.name.base, -entry.end));
+        objects.dedup_by_key(|(entry, _)| (entry.name.sequence, entry.name.base));
+        let bases: BTreeSet<i64> = objects.iter().map(|(entry, _)| entry.name.base).collect();
+        let (own, later): (Vec<_>, Vec<_>) =
+            objects.into_iter().partition(|(_, epochs)| epochs.latest() <= Some(led.term.epoch));
+        let has_later_restore = match view.standing {
+            Standing::Owned(Some(owner)) => owner.last_restore > owner.incarnation.restore,
+            _ => false,
+        };
+        if !later.is_empty() && !has_later_restore && view.superseded.is_none() {
+            return Err(TierError::NotLeader);
+        }
+        let (own, given_back) = without_given_back(own);
+        // What cannot be used is not deleted for that.
+        let newest_ms = self.rt.wall_ms();
+        let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };
+        manifest.set_aside.extend(unreadable.into_iter().filter(|name| !bases.contains(&name.base)).map(stub));
+        manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry).chain(given_back));
+        let Some((first, _)) = own.first() else { return Ok(()) };
+        let start = manifest.start;
+        if is_missing {
+            (manifest.start, manifest.end, manifest.leader_epoch) = (first.name.base, first.name.base, LeaderEpoch(-1));
+        }
+        for (entry, epochs) in &own {
+            if entry.name.base < manifest.end {
+                manifest.cut_at(entry.name.base);
+            }
+            for began in epochs.entries() {
+                manifest.epochs.note(began.epoch, began.start.max(Offset(entry.name.base)));
+                manifest.leader_epoch = manifest.leader_epoch.max(began.epoch);
+            }
+            manifest.entries.push(*entry);
+            manifest.end = entry.end;
+        }
+        if !is_missing {
+            manifest.begin_at(start.min(manifest.end));
+        }
+        let in_log: BTreeSet<_> = manifest.entries.iter().map(|entry| (entry.name, entry.end)).collect();
+        manifest.set_aside.retain(|entry| !in_log.contains(&(entry.name, entry.end)));
+        Ok(())
+    }
+
+    /// Downloads an object, unless an earlier attempt has.
+    async fn summary(&self, led: &Led, name: Name) -> Result<Summary, TierError> {
+        if let Some(known) = led.summaries.borrow().get(&name) {
+            return Ok(known.clone());
+        }
+        let summary = match self.bucket.store.get(&self.bucket.key(led.id, name), None).await? {
+            Some((bytes, _)) => self.summarise(name, &bytes).await.ok(),
+            None => None,
+        };
+        led.summaries.borrow_mut().insert(name, summary.clone());
+        Ok(summary)
+    }
+
+    async fn summarise(&self, name: Name, object: &Bytes) -> Result<(Entry, LeaderEpochs), Malformed> {
+        let ((blocks, index_at), mut builder) = (split_object(name, object)?, ObjectBuilder::default());
+        for (block, checksum) in blocks {
+            if crc32c::crc32c(&block) != checksum {
+                return Err("a checksum does not match");
+            }
+            let batches = select(&block, (i64::MIN, i64::MAX), usize::MAX, true)?;
+            builder.add(&batches, i64::MAX).map_err(|_| "it has an invalid batch")?;
+            self.rt.yield_if_due().await;
+        }
+        let epochs = builder.epochs.clone();
+        let (entry, _) =
+            builder.finish(name, self.rt.wall_ms()).filter(|(entry, _)| entry.end > name.base).ok_or("it is empty")?;
+        Ok((Entry { index_at: index_at as u64, index_len: (object.len() - index_at) as u32, ..entry }, epochs))
+    }
+}

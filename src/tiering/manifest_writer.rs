@@ -1,0 +1,155 @@
+//! What a leader does for a tiered partition in each pass, and how it claims and writes the manifest.
+//!
+//! After any failure of a manifest write, the leader does not know whether it took effect. It reads the manifest and writes it
+//! again, after which a write that is still under way cannot succeed.
+//!
+//! Stores bill each write. So while backups upload a partition, retention shares their write of the manifest, and the passes leave
+//! the partition alone unless it has at least an object's worth of work.
+
+use crate::TierError;
+use crate::host::Leadership;
+use crate::manifest::{Entry, Manifest};
+use crate::manifest_loading::View;
+use crate::owner::restore_of;
+use crate::ownership_check::Standing;
+use crate::retention::local_policy;
+use crate::shard::{Led, Orphans, Tiers};
+use crate::upload::lag;
+use coreline_formats::log::retention::LocalFacts;
+use coreline_io::Runtime;
+use coreline_io::objects::{Condition, Version};
+use std::rc::Rc;
+
+/// The released target of these log messages.
+const LOGGER: &str = "coreline_tiering::writer";
+
+/// For so many intervals after a backup has uploaded records, the next one is expected.
+const BACKUP_WITHIN_INTERVALS: u32 = 10;
+
+impl<R: Runtime> Tiers<R> {
+    pub(crate) fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
+        self.logs.leadership(led.id).filter(|now| now.term() == led.term).ok_or(TierError::NotLeader)
+    }
+
+    pub(crate) async fn local(&self, led: &Led) -> Result<LocalFacts, TierError> {
+        self.logs.facts(led.id, led.term.epoch, local_policy(&self.leadership(led)?)).await
+    }
+
+    /// Does what is due for a partition. Returns true if it has more to upload.
+    pub(crate) async fn work_on(&self, led: &Led) -> Result<bool, TierError> {
+        if self.may_wait_for_backup(led).await? {
+            return Ok(false);
+        }
+        led.sweep_expired();
+        let uploaded = self.upload_some(led, 0, || led.job.advanced()).await;
+        // Retention must also work if an upload cannot: the bucket may be full, or a local batch corrupt.
+        if led.version.borrow().is_some() {
+            self.apply_retention(led).await?;
+        }
+        uploaded
+    }
+
+    /// Returns true if a backup is expected soon, and little is due for upload or for local deletion.
+    async fn may_wait_for_backup(&self, led: &Led) -> Result<bool, TierError> {
+        let within = self.options.interval.saturating_mul(BACKUP_WITHIN_INTERVALS);
+        if led.backed_up.get().is_none_or(|at| self.rt.now().since(at) >= within) {
+            return Ok(false);
+        }
+        let local = self.local(led).await?;
+        let Some(manifest) = self.claimed(led, &local) else { return Ok(false) };
+        let due: u64 = local.segments.iter().filter(|(base, _)| *base < local.due).map(|(_, size)| size).sum();
+        Ok(due.max(lag(&local, manifest.end).1) < self.options.object_bytes as u64)
+    }
+
+    /// Returns the manifest if this leader has claimed it, and it still fits the local log.
+    fn claimed(&self, led: &Led, local: &LocalFacts) -> Option<Rc<Manifest>> {
+        led.manifest_for(local.start).filter(|_| led.version.borrow().is_some() && self.proof.holds.get())
+    }
+
+    /// Returns the manifest, claimed by this leader, and the local log. The caller holds the lock.
+    pub(crate) async fn current(&self, led: &Led) -> Result<(Manifest, LocalFacts), TierError> {
+        let local = self.local(led).await?;
+        if let Some(manifest) = self.claimed(led, &local) {
+            return Ok(((*manifest).clone(), local));
+        }
+        led.version.take();
+        led.lag.set(lag(&local, led.manifest.borrow().as_ref().map_or(0, |manifest| manifest.end)));
+        let view = self.view(led).await?;
+        led.publish(view.manifest.clone(), None);
+        self.claim(led, view).await
+    }
+
+    /// Writes a view as the manifest of this leader.
+    async fn claim(&self, led: &Led, view: View) -> Result<(Manifest, LocalFacts), TierError> {
+        let View { manifest: mut next, version, local, standing, superseded, is_fenced, diverged_at, gap } = view;
+        let (owner, me) = (self.prove(standing).await?, self.logs.identity().incarnation);
+        if is_fenced {
+            return Err(TierError::NotLeader);
+        }
+        if let Some(other) = &superseded {
+            // A restore by release b1b18319 writes no owner.
+            if restore_of(other.metadata_index) > owner.map_or(me.restore, |owner| owner.last_restore) {
+                return Err(Standing::Taken(None).refusal(me, self.bucket.cluster_id()).expect("a refusal"));
+            }
+            self.bucket.save_manifest(led.id, other).await?;
+        }
+        let leadership = self.leadership(led)?;
+        (next.leader_epoch, next.generation) = (led.term.epoch, led.term.generation);
+        next.topic = leadership.topic.to_string();
+        led.may_have(Orphans::Anywhere);
+        self.make_pages(led, &mut next).await?;
+        self.commit(led, &mut next, version).await?;
+        let partition = leadership.partition_name(led.id);
+        if let objects @ 1.. = led.summaries.take().len() {
+            tracing::warn!(target: LOGGER, partition, objects, "the manifest was missing or outdated, and is rebuilt from the objects");
+        }
+        if let Some(offset) = diverged_at {
+            tracing::warn!(target: LOGGER,
+                partition,
+                offset,
+                "the leader's log differs from the uploaded records, as after an unclean election; those from this offset \
+                 on are set aside in the object store, where `coreline tier set-aside` reads them"
+            );
+        }
+        if let Some(gap) = gap.filter(|_| next.has_records()) {
+            let (first, last) = (gap.start, gap.end - 1);
+            tracing::error!(target: LOGGER, partition, first, last, "neither the object store nor the leader has these offsets");
+        }
+        Ok((next, local))
+    }
+
+    /// Moves entries of one level to pages, wherever there are enough of them.
+    pub(crate) async fn make_pages(&self, led: &Led, next: &mut Manifest) -> Result<(), TierError> {
+        for level in 0..u8::MAX {
+            let end = next.entries.iter().rposition(|entry| entry.level == level).map_or(0, |last| last + 1);
+            let first = next.entries[..end].iter().rposition(|entry| entry.level != level).map_or(0, |at| at + 1);
+            let mut pages = Vec::new();
+            for entries in next.entries[first..end].chunks_exact(self.options.page_entries) {
+                let (page, bytes) = Entry::page_of(entries, next.sequence, self.rt.next_u64());
+                self.bucket.store.put(&self.bucket.key(led.id, page.name), vec![bytes], Condition::Unique).await?;
+                pages.push(page);
+            }
+            if pages.is_empty() {
+                break;
+            }
+            next.entries.splice(first..first + pages.len() * self.options.page_entries, pages);
+        }
+        Ok(())
+    }
+
+    /// Replaces the manifest that has the version `before`. The caller holds the lock.
+    async fn commit(&self, led: &Led, next: &mut Manifest, before: Option<Version>) -> Result<(), TierError> {
+        assert_eq!(next.leader_epoch, led.term.epoch, "only a manifest that this leader claims is written");
+        next.metadata_index = next.metadata_index.max(self.leadership(led)?.metadata_index);
+        let version = self.bucket.put_manifest(led.id, next, before).await?;
+        led.publish(next.clone(), Some(version));
+        Ok(())
+    }
+
+    /// Replaces the manifest that [`Self::current`] has returned.
+    pub(crate) async fn update(&self, led: &Led, next: &mut Manifest) -> Result<(), TierError> {
+        // Taken, because it is unknown from here on if the write fails or its future is dropped.
+        let before = led.version.take().ok_or(TierError::NotLeader)?;
+        self.commit(led, next, Some(before)).await
+    }
+}
