@@ -52,6 +52,12 @@ impl ShardId {
         (0..count).map(Self::from_index)
     }
 
+    /// Returns the last of `count` shards.
+    #[must_use]
+    pub fn last(count: usize) -> Self {
+        Self::from_index(count - 1)
+    }
+
     /// Returns the shard at `index`. Panics above 65,535.
     #[must_use]
     pub fn from_index(index: usize) -> Self {

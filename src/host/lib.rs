@@ -99,7 +99,7 @@ pub trait Host: 'static {
 
     /// Returns the shard for work that is done once for the node. It is not the first one, which runs the controller.
     fn last_shard(&self) -> ShardId {
-        ShardId::all(self.shards()).last().expect("a node has a core")
+        ShardId::last(self.shards())
     }
 
     /// Returns the brokers that serve clients.

@@ -1,7 +1,7 @@
 //! One round of cleanup in the object store, and requests to discard the records of a partition.
 //!
 //! Only the incarnation that owns the store deletes, only objects with names that this program gives, and only by a decision
-//! that a manifest or the metadata record. The records of a topic that the cluster does not know are kept and reported.
+//! that a manifest or the metadata record.
 
 use crate::TierError;
 use crate::bucket::Bucket;

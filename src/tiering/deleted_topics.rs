@@ -1,4 +1,5 @@
 //! Removes the objects of topics that were deleted or are no longer tiered.
+//! The records of a topic that the cluster does not know are kept and reported.
 
 use crate::TierError;
 use crate::cleanup_round::DISCARD;

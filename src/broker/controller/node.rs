@@ -13,8 +13,8 @@ use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
-use coreline_io::{Runtime, TaskGroup};
-use futures_util::future::{Either, select};
+use coreline_io::{Runtime, TaskGroup, within};
+use futures_util::future::select;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
@@ -189,9 +189,6 @@ impl<R: Runtime> Node<R> {
         if self.config.quorum.is_alone() {
             return Some(future.await);
         }
-        match select(pin!(future), pin!(self.runtime.sleep(limit))).await {
-            Either::Left((done, _)) => Some(done),
-            Either::Right(_) => None,
-        }
+        within(&self.runtime, limit, future).await
     }
 }

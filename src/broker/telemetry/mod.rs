@@ -37,7 +37,7 @@ pub(crate) struct Telemetry<R: Runtime> {
 
 impl<R: Runtime> Telemetry<R> {
     pub(crate) fn new(shard: &Rc<Shard<R>>) -> Self {
-        let owner = ShardId::all(shard.shards).last().expect("a node has a core");
+        let owner = ShardId::last(shard.shards);
         let collector = RefCell::new(Collector::new(shard.config.integer("telemetry.max.bytes") as usize));
         let forwarder = if shard.id == owner { Forwarder::start(shard) } else { None };
         Self { shard: Rc::clone(shard), owner, collector, forwarder }

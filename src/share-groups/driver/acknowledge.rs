@@ -10,7 +10,7 @@ use crate::session::SessionKey;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement};
-use coreline_io::Clock;
+use coreline_io::{Clock, within};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ impl<H: ShareHost> Shares<H> {
             for (id, applied) in applied {
                 let confirm = async {
                     let (queue, version) = applied?;
-                    let durable = shares.within(deadline.since(shares.host.runtime().now()), queue.is_durable(version));
+                    let runtime = shares.host.runtime();
+                    let durable = within(runtime, deadline.since(runtime.now()), queue.is_durable(version));
                     let message = "The group coordinator has not stored the acknowledgements in time. They may still take effect.";
                     durable.await.unwrap_or_else(|| Err(CommandError::new(ErrorCode::RequestTimedOut, message)))
                 };

@@ -24,7 +24,7 @@ use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, D
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
-use coreline_io::{Clock, Tasks};
+use coreline_io::{Clock, Tasks, within};
 use coreline_jobs::Kind;
 use coreline_store::{Isolation, ReadError, ReadRequest};
 use std::rc::Rc;
@@ -74,7 +74,7 @@ impl<H: ShareHost> Shares<H> {
         loop {
             if !queue.is_any_dead() {
                 if std::mem::take(&mut has_dropped)
-                    && self.within(DROP_REPORTED_FOR, queue.has_dead_records()).await.is_some()
+                    && within(self.host.runtime(), DROP_REPORTED_FOR, queue.has_dead_records()).await.is_some()
                 {
                     continue;
                 }

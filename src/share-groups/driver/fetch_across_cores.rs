@@ -12,8 +12,8 @@ use crate::session::SessionKey;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::Acknowledgement;
-use coreline_io::Clock;
 use coreline_io::sync::Notify;
+use coreline_io::{Clock, within};
 use coreline_shards::ShardId;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
@@ -188,7 +188,8 @@ impl<H: ShareHost> Shares<H> {
             if waiter.woken_by.borrow().is_empty() && !waiter.is_over.get() {
                 let left = deadline.since(runtime.now());
                 let news = select(client_gone.as_mut(), waiter.notify.notified());
-                let news = self.within(if polls { left.min(MIN_BYTES_INTERVAL) } else { left }, news).await;
+                let news =
+                    within(self.host.runtime(), if polls { left.min(MIN_BYTES_INTERVAL) } else { left }, news).await;
                 if matches!(news, Some(Either::Left(_))) {
                     return results;
                 }

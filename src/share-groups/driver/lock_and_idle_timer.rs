@@ -4,6 +4,7 @@ use super::Shares;
 use super::active_share_partition::Queue;
 use crate::host::ShareHost;
 use crate::record_delivery_state::SharePartition;
+use coreline_io::within;
 use std::time::Duration;
 
 /// A queue ends when nobody has fetched from it for this long and it has nothing left to do.
@@ -27,8 +28,8 @@ impl<H: ShareHost> Shares<H> {
         loop {
             let now_ms = self.now_ms();
             if now_ms < queue.armed_ms.get() {
-                self.within(Duration::from_millis(now_ms.abs_diff(queue.armed_ms.get())), queue.rearmed.notified())
-                    .await;
+                let left = Duration::from_millis(now_ms.abs_diff(queue.armed_ms.get()));
+                within(self.host.runtime(), left, queue.rearmed.notified()).await;
                 continue;
             }
             let pass = |state: &mut SharePartition| (state.expire(now_ms), state.next_deadline(), state.dead());

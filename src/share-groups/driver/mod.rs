@@ -60,7 +60,7 @@ use coreline_io::sync::{OneshotSender, oneshot};
 use coreline_io::{Clock, TaskGroup, Tasks};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
-use futures_util::future::{Either, select};
+use futures_util::future::Either;
 use memory_limit::Memory;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -307,14 +307,6 @@ impl<H: ShareHost> Shares<H> {
             outcomes: self.outcomes.get(),
             dead_letters: self.dead_letters.get(),
             partitions,
-        }
-    }
-
-    /// Waits for `work`, but not longer than `time`.
-    async fn within<T>(&self, time: std::time::Duration, work: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(work), pin!(self.host.runtime().sleep(time))).await {
-            Either::Left((done, _)) => Some(done),
-            Either::Right(_) => None,
         }
     }
 }
