@@ -25,6 +25,8 @@ mod console_groups;
 mod directories;
 #[path = "start/features.rs"]
 mod features;
+#[path = "start/harness.rs"]
+mod harness;
 #[path = "start/health.rs"]
 mod health;
 #[path = "start/http.rs"]
@@ -62,172 +64,16 @@ mod steering;
 #[path = "start/tune.rs"]
 mod tune;
 
+use harness::{Node, PATIENCE, SMALL_JOURNAL, coreline, directory, refused, start_command, start_from};
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Instant;
 use tempfile::TempDir;
-
-/// A process that takes longer hangs.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Keeps the tests' journals small.
-const SMALL_JOURNAL: &str = "coreline.journal.bytes=16777216";
-
-fn coreline() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_coreline"))
-}
-
-fn directory() -> TempDir {
-    let root = std::env::var_os("CORELINE_TEST_DIR").map_or_else(|| env!("CARGO_TARGET_TMPDIR").into(), PathBuf::from);
-    std::fs::create_dir_all(&root).expect("a directory for all tests");
-    tempfile::Builder::new().prefix("start-").tempdir_in(root).expect("a directory for the test")
-}
-
-/// Creates the command `coreline start` with the data directory `dir/data` and a free port.
-fn start_command(dir: &Path, overrides: &[&str]) -> Command {
-    let mut command = coreline();
-    let data = format!("log.dirs={}", dir.join("data").display());
-    command.args(["start", "--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", &data]);
-    command.args(["--override", SMALL_JOURNAL]);
-    for one in overrides {
-        command.args(["--override", one]);
-    }
-    command.stdin(Stdio::null());
-    command
-}
-
-/// A running node. Dropping it kills the process.
-struct Node {
-    pid: u32,
-    ready: String,
-    address: String,
-    lines: Receiver<String>,
-    exit: Receiver<ExitStatus>,
-    ended: bool,
-    log: PathBuf,
-}
-
-impl Node {
-    fn start(dir: &Path, overrides: &[&str]) -> Self {
-        Self::spawn(dir, start_command(dir, overrides))
-    }
-
-    /// Runs a command that starts a node, with its log in `dir`, and waits until the node is ready.
-    fn spawn(dir: &Path, mut command: Command) -> Self {
-        let log = dir.join("stderr");
-        let stderr = std::fs::File::create(&log).expect("a file for the log");
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(stderr);
-        Self::wait(command.spawn().expect("the binary runs"), log)
-    }
-
-    fn wait(mut child: Child, log: PathBuf) -> Self {
-        let stdout = child.stdout.take().expect("piped");
-        let (line, lines) = channel();
-        std::thread::spawn(move || {
-            BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|l| line.send(l)).ok();
-        });
-        let pid = child.id();
-        let (exited, exit) = channel();
-        std::thread::spawn(move || exited.send(child.wait().expect("our child")).ok());
-        let mut node = Self { pid, ready: String::new(), address: String::new(), lines, exit, ended: false, log };
-        let Ok(ready) = node.lines.recv_timeout(PATIENCE) else { panic!("no ready line\n{}", node.log()) };
-        let address = ready.split_once(" ready on ").and_then(|(_, rest)| rest.split(' ').next());
-        node.address = address.unwrap_or_else(|| panic!("not a ready line: {ready}")).to_owned();
-        node.ready = ready;
-        node
-    }
-
-    fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
-    }
-
-    fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args(["-s", name, &self.pid.to_string()]).status().expect("kill runs");
-        assert!(sent.success(), "kill -s {name}");
-    }
-
-    /// Sends a signal and waits until the process ends. Returns the exit code; `None` if the signal killed it.
-    fn end(mut self, signal: &str) -> Option<i32> {
-        self.signal(signal);
-        let Ok(status) = self.exit.recv_timeout(PATIENCE) else { panic!("the process does not end\n{}", self.log()) };
-        self.ended = true;
-        assert_eq!(self.lines.try_iter().collect::<Vec<_>>(), Vec::<String>::new(), "output after the ready line");
-        status.code()
-    }
-
-    fn stop(self) {
-        let log = self.log.clone();
-        let code = self.end("TERM");
-        assert_eq!(code, Some(0), "{}", std::fs::read_to_string(log).unwrap_or_default());
-    }
-
-    fn kill(self) {
-        assert_eq!(self.end("KILL"), None);
-    }
-
-    /// Runs a coreline command against the node.
-    fn run(&self, arguments: &[&str], input: &str) -> Output {
-        let mut command = coreline();
-        command.args(arguments).args(["--bootstrap-server", &self.address]);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary runs");
-        // Fails if the command ends before it has read everything.
-        let _ = child.stdin.take().expect("piped").write_all(input.as_bytes());
-        child.wait_with_output().expect("the command ends")
-    }
-
-    fn ok(&self, arguments: &[&str], input: &str) -> String {
-        let output = self.run(arguments, input);
-        assert!(output.status.success(), "{arguments:?}: {}\n{}", text(&output.stderr), self.log());
-        text(&output.stdout)
-    }
-
-    /// Runs a command that must fail with exit code 1. Returns its error message.
-    fn fails(&self, arguments: &[&str], input: &str) -> String {
-        let output = self.run(arguments, input);
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {}", text(&output.stdout));
-        text(&output.stderr)
-    }
-
-    fn json(&self, arguments: &[&str]) -> Value {
-        let out = self.ok(arguments, "");
-        serde_json::from_str(&out).unwrap_or_else(|e| panic!("{e}: {out}"))
-    }
-
-    /// Returns all values of a topic, sorted, because partitions are read in any order.
-    fn values(&self, topic: &str) -> Vec<String> {
-        let out = self.ok(&["consume", topic, "--exit"], "");
-        let mut values: Vec<String> = out.lines().map(str::to_owned).collect();
-        values.sort();
-        values
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if !self.ended {
-            self.signal("KILL");
-            let _ = self.exit.recv_timeout(PATIENCE);
-        }
-    }
-}
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// Runs a start that must fail. Returns the exit code and the error message.
-fn refused(mut command: Command) -> (Option<i32>, String) {
-    let output = command.output().expect("the binary runs");
-    assert_eq!(text(&output.stdout), "", "a ready line of a start that failed");
-    (output.status.code(), text(&output.stderr))
 }
 
 fn lines(range: std::ops::Range<u32>) -> String {
@@ -429,8 +275,7 @@ fn a_node_ends_when_its_file_system_becomes_read_only_and_loses_nothing() {
     disk.becomes_read_only();
     let output = node.run(&["produce", "t", "--timeout", "1"], "never\n");
     assert!(!output.status.success(), "a record was acknowledged that cannot be durable");
-    let status = node.exit.recv_timeout(PATIENCE).expect("the node ends by itself");
-    node.ended = true;
+    let status = node.wait();
     assert!((20..=23).contains(&status.code().unwrap_or(-1)), "{status}\n{}", node.log());
     drop(node);
     disk.repair();
@@ -662,11 +507,7 @@ fn overrides_take_precedence_over_the_configuration_file() {
         data.display()
     );
     std::fs::write(&file, settings).expect("written");
-    let start = || {
-        let mut command = coreline();
-        command.arg("start").arg("--config").arg(&file).stdin(Stdio::null());
-        command
-    };
+    let start = || start_from(&file);
     let mut command = start();
     command.args(["--override", "coreline.cores=1"]);
     let node = Node::spawn(dir.path(), command);

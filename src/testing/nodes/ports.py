@@ -2,7 +2,7 @@
 
 Nodes must know each other's ports before any is open, so the kernel cannot choose them. A process reserves a port by binding an
 abstract Unix socket that is named after it. The kernel grants a name to one process of a network namespace, and frees it when
-that process ends. `src/testing/start/cluster.rs` uses the same names.
+that process ends. `src/testing/start/harness.rs` uses the same names.
 
     ports.py PID COUNT [DISTANCE]    prints the result of `reserve_ports`, and keeps the reservation while the process PID exists
 """

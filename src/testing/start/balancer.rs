@@ -1,7 +1,7 @@
 //! The commands of the balancer, on three real nodes. `scripts/tests/balance` runs them under load.
 
-use super::cluster::{Cluster, NODES, eventually};
 use super::features::tool;
+use super::harness::{Cluster, NODES, eventually};
 use super::{Node, directory, expected, lines};
 use serde_json::{Value, json};
 
@@ -13,8 +13,7 @@ fn column(state: &Value, field: &str) -> Value {
 #[test]
 fn brokers_are_balanced_rebooted_and_decommissioned() {
     let cluster = Cluster::configure();
-    let id = cluster.storage(&["random-uuid"]);
-    NODES.iter().for_each(|node| cluster.format(*node, id.trim()));
+    cluster.format_new(&NODES);
     let [first, second, third] = cluster.start_all();
     let run = |name: &str, arguments: &[&str]| {
         tool(&cluster.home(1), name, &[arguments, &["--bootstrap-server", &first.address]].concat())

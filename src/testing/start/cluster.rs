@@ -3,139 +3,18 @@
 
 use super::commands::spawn;
 use super::features::tool;
+use super::harness::{Cluster, NODES, eventually};
 use super::released::{KEEP, facts, releases, unpack};
-use super::{Node, PATIENCE, SMALL_JOURNAL, coreline, directory, expected, lines, refused, start_command, text};
+use super::{Node, PATIENCE, expected, lines, refused, start_command, text};
 use coreline_connection::Client;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
-use tempfile::TempDir;
-
-pub(super) const NODES: [i32; 3] = [1, 2, 3];
-
-/// Returns a port that no other test gets while this process runs.
-pub(super) fn free_port() -> u16 {
-    free_ports(&[0])
-}
-
-/// Reserves the ports at these offsets from the one that it returns, as `src/testing/nodes/ports.py` does and explains.
-pub(super) fn free_ports(offsets: &[u16]) -> u16 {
-    const FIRST: u32 = 12_000;
-    const COUNT: u32 = 8_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let reserve = |port: u16| {
-        let name = SocketAddr::from_abstract_name(format!("coreline-test-port-{port}")).ok()?;
-        UnixDatagram::bind_addr(&name).ok().filter(|_| TcpListener::bind(("127.0.0.1", port)).is_ok())
-    };
-    // Test runs that begin one after the other try different ports.
-    let begin = std::process::id() % COUNT * 101;
-    let tried = (0..COUNT).map(|_| FIRST + (begin + NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT);
-    let mut ports = tried.map(|port| u16::try_from(port).expect("the range is below 65536"));
-    let names = |first: &u16| offsets.iter().map(|offset| reserve(first + offset)).collect::<Option<Vec<_>>>();
-    ports.find(|first| names(first).map(Vec::leak).is_some()).expect("free ports")
-}
-
-/// The files of three nodes whose settings name all three as controllers. The nodes themselves end with their [`Node`].
-pub(super) struct Cluster {
-    dir: TempDir,
-}
-
-impl Cluster {
-    /// Writes a configuration file for each node.
-    pub(super) fn configure() -> Self {
-        let cluster = Self { dir: directory() };
-        let ports = NODES.map(|id| (id, free_port(), free_port()));
-        let voters = ports.map(|(id, _, controller)| format!("{id}@127.0.0.1:{controller}")).join(",");
-        for (id, clients, controller) in ports {
-            let home = cluster.home(id);
-            fs::create_dir(&home).expect("a directory for the node");
-            let settings = format!(
-                "process.roles=broker,controller\n\
-                 node.id={id}\n\
-                 controller.quorum.voters={voters}\n\
-                 controller.listener.names=CONTROLLER\n\
-                 listeners=PLAINTEXT://127.0.0.1:{clients},CONTROLLER://127.0.0.1:{controller}\n\
-                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-                 log.dirs={}\n\
-                 coreline.cores=1\n\
-                 {SMALL_JOURNAL}\n",
-                home.join("data").display()
-            );
-            fs::write(home.join("server.properties"), settings).expect("written");
-        }
-        cluster
-    }
-
-    /// Returns the directory of a node. Its data directory is `data` there, as for [`Node::start`].
-    pub(super) fn home(&self, id: i32) -> PathBuf {
-        self.dir.path().join(format!("node-{id}"))
-    }
-
-    /// Returns the address of a node's controller listener.
-    fn controller(&self, id: i32) -> String {
-        let settings = fs::read_to_string(self.home(id).join("server.properties")).expect("readable");
-        let (_, listener) = settings.split_once("CONTROLLER://").expect("a controller listener");
-        listener.lines().next().unwrap_or_default().to_owned()
-    }
-
-    pub(super) fn storage(&self, arguments: &[&str]) -> String {
-        let (code, said) = tool(self.dir.path(), "kafka-storage", arguments);
-        assert_eq!(code, Some(0), "{arguments:?}: {said}");
-        said
-    }
-
-    pub(super) fn format(&self, id: i32, cluster_id: &str) {
-        let file = self.home(id).join("server.properties");
-        self.storage(&["format", "-t", cluster_id, "-c", file.to_str().expect("text")]);
-    }
-
-    fn command(&self, id: i32) -> Command {
-        let mut command = coreline();
-        command.arg("start").arg("--config").arg(self.home(id).join("server.properties"));
-        command
-    }
-
-    pub(super) fn start(&self, id: i32) -> Node {
-        Node::spawn(&self.home(id), self.command(id))
-    }
-
-    /// Starts all nodes at once, because none gets ready alone. Returns when clients of each are told of all three.
-    pub(super) fn start_all(&self) -> [Node; 3] {
-        let nodes = std::thread::scope(|scope| {
-            let starting = NODES.map(|id| scope.spawn(move || self.start(id)));
-            starting.map(|node| node.join().expect("the node gets ready"))
-        });
-        for node in &nodes {
-            eventually("a node does not name all three", || {
-                let found = client(node)?.metadata(None).ok()?;
-                (found.nodes.len() == NODES.len()).then_some(())
-            });
-        }
-        nodes
-    }
-}
-
-/// Repeats a question until it has an answer.
-pub(super) fn eventually<T>(problem: &str, ask: impl Fn() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(begun.elapsed() < PATIENCE, "{problem}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
+use std::io::Write;
+use std::path::Path;
+use std::process::{Child, Command};
 
 fn client(node: &Node) -> Option<Client> {
     Client::connect(&node.address, PATIENCE).ok()
@@ -237,8 +116,7 @@ fn remove_broker(cluster: &Cluster, through: &Node, id: i32, partition: usize) {
 #[test]
 fn three_nodes_are_one_cluster_that_survives_the_loss_of_its_leader() {
     let cluster = Cluster::configure();
-    let id = cluster.storage(&["random-uuid"]);
-    NODES.iter().for_each(|node| cluster.format(*node, id.trim()));
+    cluster.format_new(&NODES);
     let mut nodes = Vec::from(cluster.start_all());
     nodes[0].ok(&["topic", "create", "t", "--partitions", "3"], "");
     let placed = leaders(&nodes[0], "t");
@@ -327,12 +205,12 @@ fn a_single_node_with_records_becomes_the_first_of_three() {
 fn controllers_get_votes_by_command() {
     let cluster = Cluster::configure();
     let id = cluster.storage(&["random-uuid"]);
-    let file = |node: i32| cluster.home(node).join("server.properties").to_str().expect("text").to_owned();
+    let file = |node: i32| cluster.file(node).to_str().expect("text").to_owned();
     for node in NODES {
-        let settings = fs::read_to_string(file(node)).expect("readable");
-        let settings = settings.replace("controller.quorum.voters=", "controller.quorum.bootstrap.servers=");
-        let settings = NODES.iter().fold(settings, |settings, voter| settings.replace(&format!("{voter}@"), ""));
-        fs::write(file(node), settings).expect("written");
+        cluster.edit(node, |settings| {
+            let settings = settings.replace("controller.quorum.voters=", "controller.quorum.bootstrap.servers=");
+            NODES.iter().fold(settings, |settings, voter| settings.replace(&format!("{voter}@"), ""))
+        });
         let flag = if node == 1 { "--standalone" } else { "--no-initial-controllers" };
         cluster.storage(&["format", "-t", id.trim(), "-c", &file(node), flag]);
     }
@@ -355,9 +233,7 @@ fn what_a_release_stored_becomes_the_first_of_three_nodes() {
     for release in releases() {
         let cluster = Cluster::configure();
         for id in NODES {
-            let file = cluster.home(id).join("server.properties");
-            let settings = fs::read_to_string(&file).expect("readable");
-            fs::write(&file, format!("{settings}{}\n", KEEP[1..].join("\n"))).expect("written");
+            cluster.edit(id, |settings| format!("{settings}{}\n", KEEP[1..].join("\n")));
         }
         unpack(&release, &cluster.home(1));
         let properties = fs::read_to_string(cluster.home(1).join("data/meta.properties")).expect("readable");
@@ -401,15 +277,10 @@ fn a_new_node_joins_by_one_address_unless_its_id_has_been_in_use() {
         command
     };
     // Without a cluster, a broker waits until it is stopped.
-    let mut waiting = joining(4, &cluster.controller(1)).stderr(Stdio::piped()).spawn().expect("the binary runs");
-    let mut log = BufReader::new(waiting.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    assert!(log.any(|line| line.contains("waiting to join the cluster")));
-    Command::new("kill").arg(waiting.id().to_string()).status().expect("kill runs");
-    assert_eq!(waiting.wait().expect("it ends").code(), Some(0));
+    Node::stuck(&cluster.home(4), joining(4, &cluster.controller(1)), "waiting to join the cluster").stop();
     assert!(!cluster.home(4).join("data/meta.properties").exists());
 
-    let id = cluster.storage(&["random-uuid"]).trim().to_owned();
-    NODES.iter().for_each(|node| cluster.format(*node, &id));
+    let id = cluster.format_new(&NODES);
     let [first, _second, third] = cluster.start_all();
     let said = not_formatted(joining(4, &first.address), &cluster.home(4));
     assert!(said.contains("is a client listener"), "{said}");

@@ -1,6 +1,6 @@
 //! `scripts/cluster`, with which users try a cluster on one machine.
 
-use super::cluster::{eventually, free_ports};
+use super::harness::{eventually, free_ports};
 use super::{directory, text};
 use std::path::Path;
 use std::process::Command;

@@ -220,12 +220,9 @@ fn links_have_the_names_of_kafkas_tools() {
     let settings = dir.path().join("server.properties");
     std::fs::write(&settings, "listeners=PLAINTEXT://127.0.0.1:0\nnum.partitions=3\n").expect("written");
     let data = format!("log.dirs={}", dir.path().join("data").display());
-    let log = dir.path().join("stderr");
     let mut start = tool(dir.path(), "kafka-server-start.sh");
     start.arg(&settings).args(["--override", &data, "--override", super::SMALL_JOURNAL]);
-    let stderr = std::fs::File::create(&log).expect("a file for the log");
-    let child = start.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(stderr).spawn().expect("the link runs");
-    let node = Node::wait(child, log);
+    let node = Node::spawn(dir.path(), start);
     let run = |name: &str, arguments: &[&str]| {
         let output = tool(dir.path(), name).args(arguments).args(["--bootstrap-server", &node.address]).output();
         let output = output.expect("the link runs");

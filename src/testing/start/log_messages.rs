@@ -4,16 +4,13 @@ use super::{Node, directory, start_command};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Stdio;
 
 #[test]
 fn changes_are_logged_with_their_client_also_as_json() {
     let dir = directory();
-    let log = dir.path().join("stderr");
-    let stderr = std::fs::File::create(&log).expect("a file for the log");
     let mut command = start_command(dir.path(), &["coreline.cores=2"]);
-    command.env("CORELINE_LOG_FORMAT", "json").stdout(Stdio::piped()).stderr(stderr);
-    let node = Node::wait(command.spawn().expect("the binary runs"), log);
+    command.env("CORELINE_LOG_FORMAT", "json");
+    let node = Node::spawn(dir.path(), command);
     node.ok(&["topic", "create", "orders", "--partitions", "3"], "");
     node.ok(&["topic", "alter", "orders", "--partitions", "4", "--config", "flush.ms=5000"], "");
     node.ok(&["topic", "delete", "orders"], "");

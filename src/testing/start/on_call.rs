@@ -1,10 +1,10 @@
 //! `coreline top`, `self-test`, `debug-bundle` and `log-level` with real nodes. What they need of permissions, and the
 //! secrets that a bundle must not have, are in `security/on_call.rs`.
 
-use super::cluster::{Cluster, eventually, free_port};
 use super::features::tool;
+use super::harness::{Cluster, NODES, eventually};
 use super::metrics::{endpoint, scrape, sum};
-use super::{Node, SMALL_JOURNAL, coreline, directory, http, metrics, text};
+use super::{Node, coreline, directory, http, metrics, text};
 use coreline::protocol::self_test::{SelfTestRequest, Step};
 use coreline_connection::Client;
 use serde_json::{Value, json};
@@ -171,8 +171,7 @@ pub(super) fn bundle(dir: &Path, run: impl FnOnce(&[&str]) -> String) -> (Value,
 #[test]
 fn the_tools_cover_all_brokers_of_a_cluster_and_name_the_one_that_is_down() {
     let cluster = Cluster::configure();
-    let id = cluster.storage(&["random-uuid"]);
-    (1..=3).for_each(|node| cluster.format(node, id.trim()));
+    let id = cluster.format_new(&NODES);
     let [first, second, third] = cluster.start_all();
 
     // Brokers that share a machine may well be outliers.
@@ -195,7 +194,7 @@ fn the_tools_cover_all_brokers_of_a_cluster_and_name_the_one_that_is_down() {
     assert!(said["complete"] == false && said["missing"].to_string().contains("node 3: cannot connect"), "{said}");
     for (name, expected) in [
         ("manifest.json", "node 3: cannot connect"),
-        ("status.json", id.trim()),
+        ("status.json", id.as_str()),
         ("top.json", "\"busy\""),
         ("topics.json", "\"retention.ms\": \"12345678\""),
         ("node-1/log-levels.properties", "\ncoreline.store=INFO\n"),
@@ -221,24 +220,10 @@ fn the_tools_cover_all_brokers_of_a_cluster_and_name_the_one_that_is_down() {
 
 #[test]
 fn a_bundle_has_the_dedicated_controller_whose_levels_can_be_changed_too() {
-    let (dir, controller) = (directory(), format!("127.0.0.1:{}", free_port()));
-    let start = |id: i32, role: &str, listener: &str| {
-        let home = dir.path().join(role);
-        let (file, data) = (home.join("server.properties"), home.join("data"));
-        let settings = format!(
-            "node.id={id}\nprocess.roles={role}\nlisteners={listener}\ncontroller.listener.names=CONTROLLER\n\
-             controller.quorum.voters=9@{controller}\nlog.dirs={}\ncoreline.cores=1\n{SMALL_JOURNAL}\n",
-            data.display()
-        );
-        fs::create_dir(&home).and_then(|()| fs::write(&file, settings)).expect("written");
-        let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file.to_str().expect("text")];
-        assert_eq!(tool(dir.path(), "kafka-storage", &format).0, Some(0));
-        let mut command = coreline();
-        command.args(["start", "--config"]).arg(file);
-        Node::spawn(&home, command)
-    };
-    let voter = start(9, "controller", &format!("CONTROLLER://{controller}"));
-    let broker = start(1, "broker", "PLAINTEXT://127.0.0.1:0");
+    let cluster = Cluster::with_roles(&[1], &[9]);
+    cluster.format_new(&[1, 9]);
+    let (dir, controller) = (&cluster.dir, cluster.controller(9));
+    let (voter, broker) = (cluster.start(9), cluster.start(1));
     let alter =
         ["--bootstrap-controller", &controller, "--broker-logger", "9", "--alter", "--add-config", "coreline.io=ERROR"];
     assert_eq!(

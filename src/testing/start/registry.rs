@@ -1,6 +1,6 @@
 //! The schema registry of real nodes: by its REST interface, by the command line, and for consumers.
 
-use super::cluster::{Cluster, NODES, eventually};
+use super::harness::{Cluster, NODES, eventually};
 use super::http::{self, ANY_PORT};
 use super::metrics::ask;
 use super::{Node, PATIENCE, coreline, directory, text};
@@ -257,13 +257,8 @@ fn a_registry_moves_in_by_copying_its_topic() {
 fn all_nodes_register_schemas_and_know_those_of_the_others() {
     const EACH: i64 = 4;
     let cluster = Cluster::configure();
-    let id = cluster.storage(&["random-uuid"]);
-    for node in NODES {
-        cluster.format(node, id.trim());
-        let file = cluster.home(node).join("server.properties");
-        let settings = fs::read_to_string(&file).expect("readable");
-        fs::write(&file, format!("{settings}{ANY_PORT}\n")).expect("written");
-    }
+    NODES.iter().for_each(|node| cluster.edit(*node, |settings| format!("{settings}{ANY_PORT}\n")));
+    cluster.format_new(&NODES);
     let nodes = cluster.start_all();
     // All at once, and each schema at two nodes.
     let register_some = |address, at: i64| {

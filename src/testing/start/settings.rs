@@ -1,8 +1,8 @@
 //! Settings of a real node: configuration files of Kafka, several listeners, and `coreline config`.
 
-use crate::cluster::eventually;
 use crate::features::tool;
-use crate::{Node, SMALL_JOURNAL, coreline, directory, expected, lines, refused, start_command, text};
+use crate::harness::eventually;
+use crate::{Node, SMALL_JOURNAL, coreline, directory, expected, lines, refused, start_command, start_from, text};
 use coreline_connection::Client;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,11 +55,7 @@ fn a_controller_alone_gets_ready_without_clients() {
         dir.path().join("data").display()
     );
     std::fs::write(&file, settings).expect("written");
-    let start = || {
-        let mut command = coreline();
-        command.arg("start").arg("--config").arg(&file);
-        command
-    };
+    let start = || start_from(&file);
     let (code, said) = refused(start());
     assert!(code == Some(10) && said.contains("coreline storage format"), "{code:?} {said}");
     let name = file.to_str().expect("text");

@@ -1,7 +1,7 @@
 //! Ordinary set-ups and ordinary mistakes: the node works, or says what is wrong and what to do.
 
-use super::cluster::{Cluster, NODES, eventually, free_port};
 use super::features::tool;
+use super::harness::{Cluster, NODES, eventually, free_port};
 use super::http::send;
 use super::metrics::ask;
 use super::{Node, SMALL_JOURNAL, coreline, directory, lines, refused, text};
@@ -99,9 +99,7 @@ fn a_browser_cannot_use_a_foreign_name_on_any_address() {
 fn formatted(more: &str) -> Cluster {
     let cluster = Cluster::configure();
     for id in NODES {
-        let file = cluster.home(id).join("server.properties");
-        let settings = fs::read_to_string(&file).expect("readable");
-        fs::write(file, format!("{settings}{}\n{more}\n", super::http::ANY_PORT)).expect("written");
+        cluster.edit(id, |settings| format!("{settings}{}\n{more}\n", super::http::ANY_PORT));
         cluster.format(id, CLUSTER_ID);
     }
     cluster

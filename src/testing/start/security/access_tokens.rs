@@ -2,7 +2,7 @@
 
 use super::wire::{self, Wire};
 use super::{AUTHORIZER, Client, start};
-use crate::cluster::eventually;
+use crate::harness::eventually;
 use crate::metrics::{ANY_PORT, ask, endpoint};
 use crate::{directory, refused, start_command};
 use base64::Engine as _;

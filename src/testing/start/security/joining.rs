@@ -2,9 +2,8 @@
 
 use super::wire::{Wire, new_topic, request, text};
 use super::{AUTHORIZER, Client, PLAIN_MODULE, password};
-use crate::cluster::{eventually, free_port};
-use crate::features::tool;
-use crate::{Node, SMALL_JOURNAL, coreline, directory};
+use crate::Node;
+use crate::harness::{Cluster, eventually};
 use coreline::controller::Command as Change;
 use coreline::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
 use coreline::error_code::ErrorCode;
@@ -13,98 +12,36 @@ use coreline::protocol::node_call::NodeCallRequest;
 use coreline::protocol::replica_fetch::ReplicaFetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 
-/// The files of a controller that is a broker, too, and of a broker that joins it.
-struct Cluster {
-    controller: u16,
-    dir: PathBuf,
-    id: String,
+/// Writes the files of a controller that is a broker, too, and of a broker that joins it. All listeners require a login.
+fn secured() -> Cluster {
+    let cluster = Cluster::with_roles(&[1, 2], &[1]);
+    for node in [1, 2] {
+        cluster.edit(node, |settings| {
+            format!(
+                "{}security.inter.broker.protocol=SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
+                 sasl.mechanism.inter.broker.protocol=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n\
+                 {AUTHORIZER}\nsuper.users=User:node;User:admin\nconnection.failed.authentication.delay.ms=0\n",
+                settings.replace("PLAINTEXT", "SASL_PLAINTEXT")
+            )
+        });
+        log_in_as(&cluster, node, "node", &password("node"));
+    }
+    cluster
 }
 
-impl Cluster {
-    fn new(dir: &Path) -> Self {
-        let (code, id) = tool(dir, "kafka-storage", &["random-uuid"]);
-        assert_eq!(code, Some(0), "{id}");
-        Self { controller: free_port(), dir: dir.to_owned(), id: id.trim().to_owned() }
-    }
-
-    fn home(&self, node: u16) -> PathBuf {
-        self.dir.join(format!("node-{node}"))
-    }
-
-    /// Writes the settings of a node that logs in to others as this user. Returns their file.
-    fn configure(&self, node: u16, (user, password_of_user): (&str, &str)) -> PathBuf {
-        let (home, controller) = (self.home(node), self.controller);
-        let (roles, own) = match node {
-            1 => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{controller}")),
-            _ => ("broker", String::new()),
-        };
-        let users = ["node", "admin", "alice"].map(|user| format!("user_{user}=\"{}\"", password(user))).join(" ");
-        let login = format!("{PLAIN_MODULE} username=\"{user}\" password=\"{password_of_user}\" {users};");
-        let settings = format!(
-            "process.roles={roles}\nnode.id={node}\nlog.dirs={}\n\
-             listeners=SASL_PLAINTEXT://127.0.0.1:{}{own}\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
-             listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
-             security.inter.broker.protocol=SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
-             sasl.mechanism.inter.broker.protocol=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n\
-             listener.name.sasl_plaintext.plain.sasl.jaas.config={login}\n\
-             listener.name.controller.plain.sasl.jaas.config={login}\n{AUTHORIZER}\nsuper.users=User:node;User:admin\n\
-             connection.failed.authentication.delay.ms=0\ncoreline.cores=1\n{SMALL_JOURNAL}\n",
-            home.join("data").display(),
-            free_port()
-        );
-        fs::create_dir_all(&home).expect("a directory for the node");
-        let file = home.join("server.properties");
-        fs::write(&file, settings).expect("written");
-        file
-    }
-
-    fn format(&self, file: &Path) {
-        let file = file.to_str().expect("text");
-        let (code, said) = tool(&self.dir, "kafka-storage", &["format", "-t", &self.id, "-c", file]);
-        assert_eq!(code, Some(0), "{said}");
-    }
-}
-
-fn start(file: &Path) -> Command {
-    let mut command = coreline();
-    command.arg("start").arg("--config").arg(file).stdin(Stdio::null());
-    command
-}
-
-/// A node that does not get ready. Dropping it ends the process.
-struct Waiting {
-    child: Child,
-    log: PathBuf,
-}
-
-impl Waiting {
-    fn start(file: &Path) -> Self {
-        let log = file.with_file_name("refused");
-        let (stderr, stdout) =
-            (fs::File::create(&log).expect("a file"), fs::File::create(file.with_file_name("ready")));
-        let child = start(file).stdout(stdout.expect("a file")).stderr(stderr).spawn().expect("the binary runs");
-        Self { child, log }
-    }
-
-    /// Waits until the log of the node says why it cannot join.
-    fn says(&self, why: &str) {
-        let said = || fs::read_to_string(&self.log).is_ok_and(|log| log.contains(why));
-        eventually(&format!("the log of the refused node has no {why:?}"), || said().then_some(()));
-        let ready = fs::read(self.log.with_file_name("ready")).expect("its output");
-        assert!(ready.is_empty(), "it is ready: {}", String::from_utf8_lossy(&ready));
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Sets the user as which a node logs in to others.
+fn log_in_as(cluster: &Cluster, node: i32, user: &str, password_of_user: &str) {
+    let users = ["node", "admin", "alice"].map(|user| format!("user_{user}=\"{}\"", password(user))).join(" ");
+    let login = format!("{PLAIN_MODULE} username=\"{user}\" password=\"{password_of_user}\" {users};");
+    cluster.edit(node, |settings| {
+        let others: Vec<&str> = settings.lines().filter(|line| !line.contains(".jaas.config=")).collect();
+        format!(
+            "{}\nlistener.name.sasl_plaintext.plain.sasl.jaas.config={login}\n\
+             listener.name.controller.plain.sasl.jaas.config={login}\n",
+            others.join("\n")
+        )
+    });
 }
 
 fn brokers(admin: &Client, node: &Node) -> usize {
@@ -118,21 +55,20 @@ fn brokers(admin: &Client, node: &Node) -> usize {
 /// question for ClusterAction in `ControllerService::handle_node_call`.
 #[test]
 fn a_node_joins_only_with_the_right_login_and_the_right_to_take_part() {
-    let dir = directory();
-    let cluster = Cluster::new(dir.path());
-    let first = cluster.configure(1, ("node", &password("node")));
-    cluster.format(&first);
-    let node = Node::spawn(&cluster.home(1), start(&first));
-    let admin = Client::of(dir.path(), "admin");
+    let cluster = secured();
+    cluster.format_new(&[1, 2]);
+    let node = cluster.start(1);
+    let admin = Client::of(cluster.dir.path(), "admin");
 
-    let second = cluster.configure(2, ("node", "guessed"));
-    cluster.format(&second);
-    Waiting::start(&second).says("sasl.jaas.config");
+    log_in_as(&cluster, 2, "node", "guessed");
+    drop(Node::stuck(&cluster.home(2), cluster.command(2), "sasl.jaas.config"));
     // A user that may log in, and not do what brokers do.
-    Waiting::start(&cluster.configure(2, ("alice", &password("alice")))).says("is not authorized to join the cluster");
+    log_in_as(&cluster, 2, "alice", &password("alice"));
+    drop(Node::stuck(&cluster.home(2), cluster.command(2), "is not authorized to join the cluster"));
     assert_eq!(brokers(&admin, &node), 1, "{}", node.log());
 
-    let joined = Node::spawn(&cluster.home(2), start(&cluster.configure(2, ("node", &password("node")))));
+    log_in_as(&cluster, 2, "node", &password("node"));
+    let joined = cluster.start(2);
     eventually("the second broker is not listed", || (brokers(&admin, &node) == 2).then_some(()));
     admin.ok(&joined, &["topic", "create", "t"]);
     joined.stop();
@@ -143,18 +79,16 @@ fn a_node_joins_only_with_the_right_login_and_the_right_to_take_part() {
 /// `handlers/forward.rs`: their bodies name a broker or a user, which proves nothing.
 #[test]
 fn a_client_cannot_pass_for_a_broker() {
-    let dir = directory();
-    let cluster = Cluster::new(dir.path());
-    let file = cluster.configure(1, ("node", &password("node")));
-    cluster.format(&file);
-    let node = Node::spawn(&cluster.home(1), start(&file));
+    let cluster = secured();
+    let cluster_id = cluster.format_new(&[1]);
+    let node = cluster.start(1);
     let submit = NodeRequest::Submit {
-        cluster_id: cluster.id.clone(),
+        cluster_id,
         command: Change::CreateTopics { topics: vec![coreline::controller::NewTopic::default()], validate_only: false },
         ticket: Ticket { id: 1, term: 1 },
     };
     let call = NodeCallRequest { message: node_messages::encode(&submit, &[]) };
-    let controller = format!("127.0.0.1:{}", cluster.controller);
+    let controller = cluster.controller(1);
     assert_eq!(Wire::open(&controller).ask(0, &call), None, "without a login");
     let answer = Wire::of(&controller, "alice", &password("alice")).ask(0, &call).expect("she has logged in");
     let (answer, _) = node_messages::decode::<NodeResponse>(answer.message).expect("a message");
@@ -174,7 +108,7 @@ fn a_client_cannot_pass_for_a_broker() {
     assert_eq!((answer.error_code, answer.response.len()), (refused, 0), "{answer:?}");
     // Calls of nodes are for the listener of controllers only, whoever sends them.
     assert_eq!(Wire::of(&node.address, "node", &password("node")).ask(0, &call), None);
-    let admin = Client::of(dir.path(), "admin");
+    let admin = Client::of(cluster.dir.path(), "admin");
     assert_eq!(admin.ok(&node, &["topic", "list"]), "");
     let mut admin = Wire::of(&node.address, "admin", &password("admin"));
     assert!(admin.ask(7, &new_topic("t")).is_some_and(|made| made.topics[0].error_code == 0));

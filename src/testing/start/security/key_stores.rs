@@ -2,8 +2,8 @@
 //! `src/security/key_store/testdata/make.sh`.
 
 use super::{AUTHORIZER, Client, start};
-use crate::cluster::{Cluster, NODES, eventually, free_port};
 use crate::directory;
+use crate::harness::{Cluster, NODES, eventually, free_port};
 use std::fs;
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/key_store/testdata");
@@ -21,18 +21,18 @@ fn with_jks() -> String {
 #[test]
 fn three_nodes_replicate_with_version_1_certificates_in_jks_files() {
     let cluster = Cluster::configure();
-    let id = cluster.storage(&["random-uuid"]);
     // Controllers are reached by their addresses, which the certificate does not have.
     let stores = format!("{}ssl.endpoint.identification.algorithm=\n", with_jks());
     for node in NODES {
-        let file = cluster.home(node).join("server.properties");
-        let settings = fs::read_to_string(&file).expect("readable");
-        let settings = settings.replace("CONTROLLER:PLAINTEXT", "CONTROLLER:SSL,NODES:SSL");
-        let settings = settings.replace(",CONTROLLER://", &format!(",NODES://127.0.0.1:{},CONTROLLER://", free_port()));
-        let more = "inter.broker.listener.name=NODES\nssl.client.auth=required\nmin.insync.replicas=3";
-        fs::write(&file, format!("{settings}{stores}{more}\n")).expect("written");
-        cluster.format(node, id.trim());
+        cluster.edit(node, |settings| {
+            let settings = settings.replace("CONTROLLER:PLAINTEXT", "CONTROLLER:SSL,NODES:SSL");
+            let settings =
+                settings.replace(",CONTROLLER://", &format!(",NODES://127.0.0.1:{},CONTROLLER://", free_port()));
+            let more = "inter.broker.listener.name=NODES\nssl.client.auth=required\nmin.insync.replicas=3";
+            format!("{settings}{stores}{more}\n")
+        });
     }
+    cluster.format_new(&NODES);
     let nodes = cluster.start_all();
     let create = ["topic", "create", "t", "--if-not-exists", "--partitions", "1", "--replication-factor", "3"];
     eventually("no topic with three replicas", || nodes[0].run(&create, "").status.success().then_some(()));

@@ -1,7 +1,7 @@
 //! The examples of `src/docs/security.md` work as they stand there. Only host names, ports and directories differ.
 
-use crate::cluster::{eventually, free_port};
-use crate::{Node, SMALL_JOURNAL, coreline, directory, text};
+use crate::harness::{eventually, free_port};
+use crate::{Node, SMALL_JOURNAL, directory, start_from, text};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -35,8 +35,8 @@ fn shell_ok(dir: &Path, lines: &str) -> String {
 }
 
 fn start(dir: &Path, file: &str) -> Node {
-    let mut command = coreline();
-    command.args(["start", "--config", file, "--override", "coreline.cores=1", "--override", SMALL_JOURNAL]);
+    let mut command = start_from(Path::new(file));
+    command.args(["--override", "coreline.cores=1", "--override", SMALL_JOURNAL]);
     command.current_dir(dir);
     Node::spawn(dir, command)
 }

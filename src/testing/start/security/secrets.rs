@@ -150,8 +150,8 @@ fn errors_about_settings_tell_no_secret() {
     ] {
         let data = format!("log.dirs={}", dir.path().join("data").display());
         assert!(!check(&settings).contains(key), "{settings}");
-        let mut start = coreline();
-        start.args(["start", "--override", &data, "--config"]).arg(&file);
+        let mut start = crate::start_from(&file);
+        start.args(["--override", &data]);
         let (code, said) = refused(start);
         assert_eq!(code, Some(2), "{said}");
         assert!(!said.contains(MARK) && !said.contains(key), "a secret is told:\n{said}");

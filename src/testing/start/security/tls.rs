@@ -3,8 +3,8 @@
 use super::certificates::{authority, connect_tls, issue, over, replace, settings_of_node, valid};
 use super::wire::{Wire, new_topic, request};
 use super::{AUTHORIZER, start};
-use crate::cluster::eventually;
 use crate::directory;
+use crate::harness::eventually;
 use coreline::error_code::ErrorCode;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use std::cell::RefCell;
