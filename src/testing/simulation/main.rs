@@ -165,13 +165,14 @@ fn the_same_seed_gives_the_same_run() {
     let run = |number| seed(number, false).expect("passes");
     // When the nodes of the last two seeds stop, several group members wait for another shard, or several fetches for
     // records. Their answers must come in the same order each time.
-    for (number, again) in [(1, 1), (7, 1), (2000, 3), (970_916_000, 3)] {
+    let runs = [(1, 1), (7, 1), (2000, 3), (970_916_000, 3)].map(|(number, again)| {
         let first = run(number);
         for _ in 0..again {
             assert_eq!(first, run(number), "seed {number}");
         }
-    }
-    assert_ne!(run(1), run(7));
+        first
+    });
+    assert_ne!(runs[0], runs[1]);
 }
 
 #[test]

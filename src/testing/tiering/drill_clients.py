@@ -82,7 +82,8 @@ class Transactional(Application):
             if commits:
                 retried(lambda: self.producer.commit_transaction(60))
                 return True
-            self.producer.flush(60)
+            # The abort drops what is left. Records that cannot be delivered after the disaster must not hold up the drill.
+            self.producer.flush(5)
         except KafkaException as error:
             is_unknown = error.args[0].fatal() and error.args[0].code() == KafkaError.INVALID_PRODUCER_ID_MAPPING
             # librdkafka 2.16 may never send offsets again once the group's coordinator has been missing from the metadata.
