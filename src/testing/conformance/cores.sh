@@ -3,12 +3,12 @@
 # differences that src/docs/cores.md describes:
 #   cores.sh DATA_DIRECTORY PORT CORE_PORT CORES
 # The script starts the broker itself.
-# Environment: KAFKA (path of scripts/kafka), CORELINE_BIN, WORK (a directory with a venv that has confluent-kafka).
+# Environment: KAFKA (path of scripts/kafka), CORELINE_BIN, NODES, WORK (a directory with a venv that has confluent-kafka).
 set -uo pipefail
-data=$1 b=127.0.0.1:$2 core_port=$3 cores=$4
+export CORELINE_HOME=$1 CLUSTER=1 PROTOCOL=PLAINTEXT
+b=127.0.0.1:$2 core_port=$3 cores=$4
 here=$(cd "$(dirname "$0")" && pwd)
-out=$WORK/cores.broker
-failed=0 passed=0 pid=
+failed=0 passed=0
 
 fail() { printf 'FAIL %s\n' "$1"; printf '  %s\n' "${@:2}"; failed=$((failed + 1)); }
 same() { # same WHAT WANTED GOT
@@ -19,21 +19,8 @@ has() { # has WHAT TEXT GOT
 }
 k() { local tool=$1; shift; "$KAFKA" tool "$tool" --bootstrap-server "$b" "$@" 2>&1 | sed "/KIP-848) is production-ready/d"; }
 
-start() { # start [OVERRIDE…]
-  : > "$out"
-  "$CORELINE_BIN" start --override "listeners=PLAINTEXT://$b" --override "log.dirs=$data" --override node.id=1 \
-    --override group.initial.rebalance.delay.ms=0 --override "coreline.cores=$cores" "$@" > "$out" 2>> "$out.log" &
-  pid=$!
-  for _ in $(seq 600); do
-    [ ! -s "$out" ] || return 0
-    kill -0 "$pid" 2> /dev/null || break
-    sleep 0.05
-  done
-  tail -5 "$out.log"
-  exit 1
-}
-stop() { kill -TERM "$pid"; wait "$pid" || fail "the broker did not stop cleanly" "$(tail -3 "$out.log")"; pid=; }
-trap '[ -z "$pid" ] || kill "$pid" 2> /dev/null' EXIT
+stop() { local said; said=$("$NODES" stop 2>&1) || fail "the broker did not stop cleanly" "$said"; }
+trap '"$NODES" kill 1' EXIT
 
 ids=() brokers=
 for ((core = 0; core < cores; core++)); do
@@ -42,7 +29,7 @@ for ((core = 0; core < cores; core++)); do
 done
 last=${ids[-1]} each=$(printf '%s\n' "${ids[@]}") partitions=$((6 * cores))
 
-start --override "coreline.core.port=$core_port"
+"$NODES" start "${b#*:}" group.initial.rebalance.delay.ms=0 "coreline.cores=$cores" "coreline.core.port=$core_port" || exit 1
 
 # Each core appears as a broker that leads its own partitions and is their only replica.
 same "brokers" "${brokers%$'\n'}" "$(k broker-api-versions | grep -o '^127.*)' | sort -t: -k3n)"
@@ -92,7 +79,7 @@ same "delete" "" "$(k topics --delete --topic cores-a)"
 stop
 
 # Cores are brokers only for clients: without the setting, the same data belongs to one broker.
-start
+"$NODES" take-over <(grep -v '^coreline.core.port=' "$("$NODES" home 1)/server.properties") || exit 1
 same "without" "127.0.0.1:${b#*:} (id: 1 rack: null isFenced: false)" "$(k broker-api-versions | grep -o '^127.*)')"
 same "consumed without" "$(seq 1000)" "$(k console-consumer --topic cores --from-beginning --isolation-level read_committed --max-messages 1000 --timeout-ms 60000 | grep -v Processed | sort -n)"
 same "lag without" 0 "$(k consumer-groups --describe --group cores-java | grep -E '^cores-java ' | tr -s ' ' | cut -d' ' -f6 | awk '{s += $1} END {print s + 0}')"

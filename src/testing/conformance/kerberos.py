@@ -6,7 +6,7 @@ service. Then three nodes of Coreline log in at each other, and a fourth mirrors
 Ends with an error if the brokers let in others, or call them otherwise,
 or if Coreline starts with another keytab than its settings name.
 Uses eight ports from PORT on. Files are below DIRECTORY, also logs and keys.
-Environment: KAFKA (path of scripts/kafka) and what that needs; CORELINE_BIN, built with the feature gssapi.
+Environment: KAFKA (path of scripts/kafka) and what that needs; NODES; CORELINE_BIN, built with the feature gssapi.
 """
 import difflib
 import os
@@ -22,9 +22,8 @@ from pathlib import Path
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-HERE = Path(__file__).resolve().parent
 DIRECTORY, PORT = Path(sys.argv[1]).resolve(), int(sys.argv[2])
-KAFKA, CORELINE = [os.environ["KAFKA"]], [str(HERE / "coreline.sh")]
+KAFKA, CORELINE = [os.environ["KAFKA"]], [os.environ["NODES"]]
 PLAIN, CONTROLLER, SECURE, KERBEROS = PORT, PORT + 1, PORT + 2, PORT + 7
 REALM = "HERE.TEST"
 # The module's options for both sides; brokers know themselves as kafka/localhost.

@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # Starts Kafka with two listeners for clients, and then Coreline with the same server.properties on the same ports:
 # listeners.sh DATA_DIRECTORY PORT. It also uses the two ports after PORT.
-# Fails if the clients of a listener are not told the same by both. Environment: CORELINE_BIN, and that of scripts/kafka.
+# Fails if the clients of a listener are not told the same by both. Environment: CORELINE_BIN, NODES, and that of scripts/kafka.
 set -euo pipefail
 outside=$2 inside=$(($2 + 2)) # the port between them is that of Kafka's controller
-coreline=$(dirname "$0")/coreline.sh
 export CORELINE_HOME=$1
 
 told() {
@@ -21,10 +20,10 @@ trap '"$KAFKA" stop || true' EXIT
 theirs=$(told)
 "$KAFKA" stop
 
-trap '"$coreline" stop || true' EXIT
-"$coreline" take-over "$("$KAFKA" home 1)/server.properties"
+trap '"$NODES" stop || true' EXIT
+"$NODES" take-over "$("$KAFKA" home 1)/server.properties"
 ours=$(told)
-"$coreline" stop
+"$NODES" stop
 trap - EXIT
 
 diff -u --label "clients of Kafka are told" --label "clients of Coreline are told" <(echo "$theirs") <(echo "$ours")

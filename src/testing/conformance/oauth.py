@@ -2,7 +2,7 @@
 
 Starts a node with a listener for OAUTHBEARER, and is the identity provider itself: DIRECTORY gets its keys. Prints what clients are
 told, which must be the same on every broker: one that knows nothing but the protocol, librdkafka, and Kafka's and Coreline's tools.
-NODES is the script that runs the node, scripts/kafka or coreline.sh. Environment: KAFKA (path of scripts/kafka), CORELINE_BIN.
+NODES is the script that runs the node, scripts/kafka or nodes/control.py. Environment: KAFKA (path of scripts/kafka), CORELINE_BIN.
 """
 import base64
 import json

@@ -2,7 +2,7 @@
 # Runs the clients of schema registries against a broker and against `coreline registry` beside it, then against two of the latter
 # beside Kafka: registry.sh DATA_DIRECTORY PORT. It also uses the three ports after PORT. There is no other registry to compare
 # with: registry.py says what it expects.
-# Environment: CORELINE_BIN, PYTHON (with confluent-kafka and its serializers), and that of scripts/kafka.
+# Environment: CORELINE_BIN, NODES, PYTHON (with confluent-kafka and its serializers), and that of scripts/kafka.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 export CORELINE_HOME=$1 CLUSTER=1 PROTOCOL=PLAINTEXT
@@ -31,16 +31,16 @@ end_registries() { # fails if one does not end well
 
 cleanup() {
   [ ${#registries[@]} = 0 ] || kill "${registries[@]}" 2> /dev/null || true
-  "$here/coreline.sh" stop || true
+  "$NODES" stop || true
   "$KAFKA" stop || true
 }
 trap cleanup EXIT
 
-"$here/coreline.sh" start "$2" "coreline.http.listener=$first" group.initial.rebalance.delay.ms=0
+"$NODES" start "$2" "coreline.http.listener=$first" group.initial.rebalance.delay.ms=0
 begin_registry "$second"
 "$PYTHON" -B "$here/registry.py" "$broker" "http://$first" "http://$second"
 end_registries
-"$here/coreline.sh" stop
+"$NODES" stop
 
 "$KAFKA" start "$2" group.initial.rebalance.delay.ms=0
 begin_registry "$first"

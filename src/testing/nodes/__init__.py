@@ -1,6 +1,7 @@
 """Real nodes and clusters for tests and benchmarks. It needs only the standard library and setpriv of util-linux.
 
-CORELINE_BIN names the binary. `shell.sh` gives scripts the same binary and the same ports, and puts this package on PYTHONPATH.
+CORELINE_BIN names the binary. `shell.sh` gives scripts the same binary, the same ports and the commands of `control.py`, and puts this
+package on PYTHONPATH.
 """
 
 from .cluster import Cluster

@@ -29,9 +29,10 @@ class Cluster:
         brokers: Sequence[int] = (1, 2, 3),
         controllers: Sequence[int] = (1, 2, 3),
         name: str = "node",
+        protocol: str = "PLAINTEXT",
         endpoint: Callable[[int], tuple[str, int]] | None = None,
     ) -> None:
-        self.home, self.brokers, self.ids = home, brokers, sorted({*brokers, *controllers})
+        self.home, self._name, self.brokers, self.ids = home, name, brokers, sorted({*brokers, *controllers})
         self.cluster_id = "Q29yZWxpbmUtY2x1c3Rlcg"
         self.format_flags: Sequence[str] = ()
         self.nodes: dict[int, Node] = {}
@@ -40,12 +41,15 @@ class Cluster:
         self.servers = ",".join(map(self.address, brokers))
         voters = ",".join(f"{n}@{self.address(n, 1)}" for n in controllers)
         for n in self.ids:
-            roles = [("broker", f"PLAINTEXT://{self.address(n)}")] * (n in brokers) + [("controller", f"CONTROLLER://{self.address(n, 1)}")] * (
+            roles = [("broker", f"{protocol}://{self.address(n)}")] * (n in brokers) + [("controller", f"CONTROLLER://{self.address(n, 1)}")] * (
                 n in controllers
             )
             quorum = {"process.roles": ",".join(role for role, _ in roles), "controller.listener.names": "CONTROLLER", "controller.quorum.voters": voters}
             own = {"node.id": n, "listeners": ",".join(listener for _, listener in roles), **(quorum if controllers else {})}
-            self.nodes[n] = Node(home, f"{name}{n}", own, *settings)
+            self.nodes[n] = self.create_node(n, own, *settings)
+
+    def create_node(self, n: int, *settings: Settings) -> Node:
+        return Node(self.home, f"{self._name}{n}", *settings)
 
     def __getitem__(self, n: int) -> Node:
         return self.nodes[n]

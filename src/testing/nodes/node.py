@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, Signals
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from .commands import BINARY, PATIENCE_S, Failure, run, until
 
@@ -18,13 +18,23 @@ SMALL_MEMORY = {name: 64 << 20 for name in ("coreline.journal.bytes", "coreline.
 END_S = 60
 
 
+class Process(Protocol):
+    """What a node needs of `subprocess.Popen`."""
+
+    @property
+    def pid(self) -> int: ...
+    def poll(self) -> int | None: ...
+    def send_signal(self, what: int, /) -> None: ...
+    def wait(self, seconds: float, /) -> int | None: ...
+
+
 class Node:
     """Has `NAME.properties`, `NAME.log` and by default the data directory `NAME` in `home`, and listens on any free port.
 
     The process ends with the thread that has spawned it, so that not even a killed test leaves a node behind.
     """
 
-    def __init__(self, home: Path, name: str, *settings: Settings, binary: str = BINARY) -> None:
+    def __init__(self, home: Path, name: str, *settings: Settings, binary: str = BINARY, is_new: bool = True) -> None:
         self.name, self.binary = name, binary
         self.data = home.absolute() / name
         self.config, self.log = self.data.with_suffix(".properties"), self.data.with_suffix(".log")
@@ -33,12 +43,13 @@ class Node:
         self.arguments: Sequence[object] = ("--config", self.config)
         self.environment: dict[str, str] = {}
         # None once the test has seen it end.
-        self.process: subprocess.Popen[bytes] | None = None
+        self.process: Process | None = None
         # As the last ready line has named them.
         self.address = self.http_address = ""
         self._log_start = 0
-        self.config.write_text("")
-        self.configure({"listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": self.data}, *settings)
+        if is_new:
+            self.config.write_text("")
+            self.configure({"listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": self.data}, *settings)
 
     def configure(self, *settings: Settings) -> None:
         """Changes the node's file. Of two values for one name, the later one counts."""
@@ -54,10 +65,8 @@ class Node:
         with self.log.open("ab") as log:
             self._log_start = log.tell()
             # A session of its own: an interrupt of the test is not for the node.
-            self.process = subprocess.Popen(
-                command, env=os.environ | self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-            )
-        self.pid = self.process.pid
+            process = subprocess.Popen(command, env=os.environ | self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+        self.process, self.pid = process, process.pid
 
     def await_ready(self, seconds: float = PATIENCE_S, pause: float = 0.01) -> None:
         """Waits for the ready line. Other nodes may not know of this one yet: see `Cluster.start`."""

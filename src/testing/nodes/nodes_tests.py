@@ -1,14 +1,17 @@
 """Tests the harness itself. A shell script stands in for the binary."""
 
+import os
 import socket
 import subprocess
 import sys
 import tempfile
 import unittest
 from pathlib import Path
+from signal import SIGKILL
 from unittest.mock import patch
 
-from nodes import Cluster, Failure, Node, ports, reserve_ports, run, try_reserve, until
+from nodes import Cluster, Failure, Node, attempt, must, ports, reserve_ports, run, try_reserve, until
+from nodes.detached import DetachedNode
 
 READY = 'echo "coreline 1 ready on 127.0.0.1:1 cores=1 http=127.0.0.1:2"; exec sleep 600'
 
@@ -60,3 +63,43 @@ class Nodes(unittest.TestCase):
                 node.launcher = ["sh", "-c", READY]
             cluster.start(1, 2, 3)
         self.assertEqual([call.args[-1] for call in asked.call_args_list], [cluster.address(n) for n in (1, 1, 2, 2)])
+
+
+class Control(unittest.TestCase):
+    def setUp(self):
+        home = tempfile.TemporaryDirectory()
+        self.addCleanup(home.cleanup)
+        self.binary, self.config = Path(home.name, "coreline"), Path(home.name, "nodes/node-1/server.properties")
+        self.binary.touch(0o755)
+        self.script = subprocess.Popen(["sleep", "600"])
+        self.addCleanup(self.script.wait)
+        self.addCleanup(self.script.kill)
+        self.env = {"PATH": os.environ["PATH"], "CORELINE_BIN": str(self.binary), "CORELINE_HOME": f"{home.name}/nodes", "NODES_OWNER": str(self.script.pid)}
+
+    def control(self, *words):
+        return attempt(Path(__file__).with_name("control.py"), *words, env=self.env)
+
+    def start(self, program):
+        self.binary.write_text(f"#!/bin/sh\n{program}\n")
+        return self.control("start", 1, "a=1")
+
+    def test_stop_reports_the_exit_code_unless_the_node_was_killed_on_purpose(self):
+        must(self.start(READY))
+        settings = self.config.read_text()
+        must(self.control("pause", 1))
+        self.assertIn("exit code -15", self.control("stop").stderr)
+        must(self.control("run", 1))
+        self.assertIn("already running", self.control("run", 1).stderr)
+        must(self.control("kill", 1))
+        must(self.control("stop"))
+        self.assertEqual(self.config.read_text(), settings)
+
+    def test_a_failed_start_is_reported_with_the_log(self):
+        self.assertRegex(self.start("echo the reason; exit 3").stderr, "(?s)exit code is 3.*the reason")
+
+    def test_a_node_ends_with_its_script(self):
+        must(self.start(READY))
+        self.script.kill()
+        node = DetachedNode(self.config.parent)
+        self.assertEqual(node.wait(), -SIGKILL)
+        self.assertFalse(Path(f"/proc/{node.pid}").exists())

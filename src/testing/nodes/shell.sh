@@ -1,6 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 # For the scripts that run real nodes. They set `top` to the root of the repository, and source this file.
 export PYTHONPATH=$top/src/testing
+# The program that starts and stops nodes in CORELINE_HOME. They end at the latest with this script.
+export NODES=$top/src/testing/nodes/control.py NODES_OWNER=$$
 
 find_binary() { # exports CORELINE_BIN; by default it is a release build
   if [ -z "${CORELINE_BIN:-}" ]; then
