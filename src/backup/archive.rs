@@ -5,6 +5,7 @@
 //! backup/<attempt>-<random>    an index or a chunk; immutable
 //! ```
 
+use crate::error::BackupError;
 use crate::format::{Backup, Chunk, HEAD, Head, INDEX, Name, seal, unseal};
 use bytes::Bytes;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
@@ -28,10 +29,6 @@ fn key(name: impl Display) -> String {
     format!("{FOLDER}/{name}")
 }
 
-fn failed(error: ObjectError) -> String {
-    format!("object store: {error}")
-}
-
 fn corrupt(name: impl Display, why: &str) -> String {
     format!("{} in the object store is corrupt: {why}", key(name))
 }
@@ -52,8 +49,8 @@ impl Archive {
     ///
     /// # Errors
     /// It cannot be read, or is corrupt.
-    pub async fn head(&self) -> Result<Option<(Head, Version)>, String> {
-        let Some((bytes, version)) = self.0.get(&key("head"), None).await.map_err(failed)? else { return Ok(None) };
+    pub async fn head(&self) -> Result<Option<(Head, Version)>, BackupError> {
+        let Some((bytes, version)) = self.0.get(&key("head"), None).await? else { return Ok(None) };
         Ok(Some((unseal(HEAD, &bytes).map_err(|why| corrupt("head", why))?, version)))
     }
 
@@ -61,16 +58,16 @@ impl Archive {
     ///
     /// # Errors
     /// The write may or may not have happened.
-    pub async fn put_head(&self, head: &Head, before: Option<Version>) -> Result<Option<Version>, String> {
+    pub async fn put_head(&self, head: &Head, before: Option<Version>) -> Result<Option<Version>, BackupError> {
         let condition = before.map_or(Condition::Absent, Condition::Matches);
         match self.0.put(&key("head"), vec![seal(HEAD, head)], condition).await {
             Err(ObjectError::Conflict) => Ok(None),
-            written => written.map(Some).map_err(failed),
+            written => Ok(Some(written?)),
         }
     }
 
-    async fn get(&self, name: Name) -> Result<Result<Bytes, String>, String> {
-        let found = self.0.get(&key(name), None).await.map_err(failed)?;
+    async fn get(&self, name: Name) -> Result<Result<Bytes, String>, BackupError> {
+        let found = self.0.get(&key(name), None).await?;
         Ok(found.map(|(bytes, _)| bytes).ok_or_else(|| Self::missing(name)))
     }
 
@@ -78,7 +75,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`Archive`].
-    pub async fn backup(&self, index: Name) -> Result<Result<Backup, String>, String> {
+    pub async fn backup(&self, index: Name) -> Result<Result<Backup, String>, BackupError> {
         Ok(self.get(index).await?.and_then(|bytes| unseal(INDEX, &bytes).map_err(|why| corrupt(index, why))))
     }
 
@@ -86,7 +83,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`Archive`].
-    pub async fn chunk(&self, chunk: &Chunk) -> Result<Result<Bytes, String>, String> {
+    pub async fn chunk(&self, chunk: &Chunk) -> Result<Result<Bytes, String>, BackupError> {
         Ok(self.get(chunk.name).await?.and_then(|bytes| {
             let is_intact = bytes.len() as u64 == chunk.bytes && crc32c::crc32c(&bytes) == chunk.checksum;
             if is_intact { Ok(bytes) } else { Err(corrupt(chunk.name, "its checksum does not match")) }
@@ -97,15 +94,15 @@ impl Archive {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub async fn names(&self) -> Result<BTreeSet<Name>, String> {
-        Ok(self.0.list(FOLDER).await.map_err(failed)?.iter().filter_map(|name| Name::parse(name)).collect())
+    pub async fn names(&self) -> Result<BTreeSet<Name>, BackupError> {
+        Ok(self.0.list(FOLDER).await?.iter().filter_map(|name| Name::parse(name)).collect())
     }
 
-    pub(crate) async fn put(&self, name: Name, parts: Vec<Bytes>) -> Result<(), String> {
-        self.0.put(&key(name), parts, Condition::Unique).await.map(drop).map_err(failed)
+    pub(crate) async fn put(&self, name: Name, parts: Vec<Bytes>) -> Result<(), BackupError> {
+        Ok(self.0.put(&key(name), parts, Condition::Unique).await.map(drop)?)
     }
 
-    pub(crate) async fn delete(&self, name: Name) -> Result<(), String> {
-        self.0.delete(&key(name)).await.map_err(failed)
+    pub(crate) async fn delete(&self, name: Name) -> Result<(), BackupError> {
+        Ok(self.0.delete(&key(name)).await?)
     }
 }

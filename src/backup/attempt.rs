@@ -4,6 +4,7 @@
 
 use crate::consistent_cut::{self, Cut, Mode, Participants};
 use crate::driver::Driver;
+use crate::error::BackupError;
 use crate::format::{Additions, Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, partitions, seal};
 use crate::messages::{Call, Step, Task};
 use crate::shard_steps::COPY_WITHIN;
@@ -67,7 +68,7 @@ impl Known {
 
 impl<R: Runtime> Driver<R> {
     /// Makes one attempt.
-    pub(crate) async fn back_up(&self, mode: Mode) -> Result<Outcome, String> {
+    pub(crate) async fn back_up(&self, mode: Mode) -> Result<Outcome, BackupError> {
         let (head, version) = self.claim().await?;
         self.note_progress();
         let attempt = head.attempt;
@@ -84,7 +85,7 @@ impl<R: Runtime> Driver<R> {
         self.check_objects(&names, &mut cut.gaps).await;
         let (backup, shortfall) = self.assemble(&cut);
         if let Some(why) = shortfall.as_ref().filter(|_| mode == Mode::Strict) {
-            return Err(why.clone());
+            return Err(why.clone().into());
         }
         assert_eq!(shortfall.is_some(), backup.is_partial(), "a partial backup must say so");
         self.rt.yield_if_due().await;
@@ -96,7 +97,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Writes the number of a new attempt to the head, after which no earlier attempt can succeed.
-    async fn claim(&self) -> Result<(Head, Version), String> {
+    async fn claim(&self) -> Result<(Head, Version), BackupError> {
         let (head, version) = self.archive.head().await?.unzip();
         // After the read: if another cluster takes the store over from here on, the conditional write fails.
         self.cluster.check_store().await?;
@@ -105,7 +106,8 @@ impl<R: Runtime> Driver<R> {
         if head.metadata_index > image.index && !is_superseded {
             return Err("the backup belongs to newer metadata than this broker has. If another cluster was restored \
                         from it, stop this one"
-                .to_owned());
+                .to_owned()
+                .into());
         }
         let indexes = [head.latest, head.additions.partial].map(|backup| backup.map(|backup| backup.index));
         if indexes != [self.known.borrow().complete, self.known.borrow().partial] {
@@ -131,11 +133,11 @@ impl<R: Runtime> Driver<R> {
             deleted: deleted.into_iter().collect(),
             ..head
         };
-        let version = self.archive.put_head(&head, version).await?.ok_or(REPLACED)?;
+        let version = self.archive.put_head(&head, version).await?.ok_or_else(|| REPLACED.to_owned())?;
         Ok((head, version))
     }
 
-    async fn load(&self, [complete, partial]: [Option<Name>; 2], is_restored: bool) -> Result<Known, String> {
+    async fn load(&self, [complete, partial]: [Option<Name>; 2], is_restored: bool) -> Result<Known, BackupError> {
         let mut known = Known::default();
         for index in complete.into_iter().chain(partial) {
             match self.archive.backup(index).await? {
@@ -253,7 +255,7 @@ impl<R: Runtime> Driver<R> {
         latest: Latest,
         backup: Backup,
         metadata_index: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BackupError> {
         assert_eq!(latest.index.attempt, head.attempt, "only the last attempt may publish a backup");
         if backup.is_partial() {
             head.additions.partial = Some(latest);
@@ -270,7 +272,7 @@ impl<R: Runtime> Driver<R> {
         let deleted: BTreeSet<_> = topics.filter(|id| image.topic_by_id(*id).is_none()).chain(head.deleted).collect();
         head.deleted = deleted.into_iter().collect();
         (head.written_ms, head.metadata_index) = (self.rt.wall_ms(), head.metadata_index.max(metadata_index));
-        self.archive.put_head(&head, Some(version)).await?.ok_or(REPLACED)?;
+        self.archive.put_head(&head, Some(version)).await?.ok_or_else(|| REPLACED.to_owned())?;
         if !backup.is_partial() {
             self.latest_ms.set(Some(latest.time_ms));
         }

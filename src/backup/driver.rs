@@ -12,10 +12,12 @@
 use crate::archive::Archive;
 use crate::attempt::{Known, Outcome};
 use crate::consistent_cut::Mode;
+use crate::error::BackupError;
 use crate::format::Name;
 use crate::messages::{Call, Report};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
+use coreline_io::objects::ObjectError;
 use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::Job;
 use coreline_pacing::backoff::Backoff;
@@ -32,6 +34,7 @@ const POLL: Duration = Duration::from_millis(200);
 const BRIEF_FAILURES: u32 = 3;
 const NO_BACKUP: &str = "no complete backup is known";
 const REMOVE_CAUSE: &str = "check the named partitions and brokers, and that all brokers reach the same object store";
+const CHECK_ACCESS: &str = "check the credentials of this broker, and the permissions of the bucket";
 
 /// The cluster, as the driver sees it.
 pub trait Cluster {
@@ -120,7 +123,7 @@ impl<R: Runtime> Driver<R> {
             self.note_progress();
             let is_lasting = self.failures.get() >= BRIEF_FAILURES;
             let is_lenient = is_lasting && began >= partial_due && image.features.has_recorded_decisions();
-            let why = match self.back_up(if is_lenient { Mode::Lenient } else { Mode::Strict }).await {
+            let error = match self.back_up(if is_lenient { Mode::Lenient } else { Mode::Strict }).await {
                 Ok(Outcome::Complete) => {
                     due = began.plus(interval);
                     self.failures.set(0);
@@ -132,15 +135,15 @@ impl<R: Runtime> Driver<R> {
                 }
                 Ok(Outcome::Partial(why)) => {
                     partial_due = began.plus(interval);
-                    why
+                    BackupError::Other(why)
                 }
-                Err(why) => why,
+                Err(error) => error,
             };
-            self.note_failure(&why);
+            self.note_failure(&error);
             // Strict and lenient attempts describe the same cause in different words.
-            if is_lasting && logged.as_ref() != Some(&why) && (is_lenient || began >= partial_due) {
-                tracing::warn!("failed to take a backup; will retry: {why}");
-                logged = Some(why);
+            if is_lasting && logged.as_ref() != Some(&error) && (is_lenient || began >= partial_due) {
+                tracing::warn!("failed to take a backup; will retry: {error}");
+                logged = Some(error);
             }
             if self.failures.get() == 0 {
                 backoff.reset();
@@ -162,11 +165,14 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    fn note_failure(&self, why: &str) {
+    fn note_failure(&self, why: &BackupError) {
+        let is_refused = matches!(why, BackupError::Store(ObjectError::Refused(_)));
+        let next_step = if is_refused { CHECK_ACCESS } else { REMOVE_CAUSE };
         match (self.latest_ms.get(), self.known.borrow().partial) {
-            (None, _) => self.job.blocked(format!("{NO_BACKUP}: {why}"), REMOVE_CAUSE),
-            (_, Some(_)) => self.job.blocked(format!("the newest backup is partial: {why}"), REMOVE_CAUSE),
-            (_, None) => self.job.waits_for(why, REMOVE_CAUSE),
+            (None, _) => self.job.blocked(format!("{NO_BACKUP}: {why}"), next_step),
+            (_, Some(_)) => self.job.blocked(format!("the newest backup is partial: {why}"), next_step),
+            (_, None) if is_refused => self.job.blocked(why, next_step),
+            (_, None) => self.job.waits_for(why, next_step),
         }
     }
 }

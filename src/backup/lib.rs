@@ -2,7 +2,7 @@
 //!
 //! A backup consists of the cluster metadata and a *cut*: an end offset for each partition. The records below the cut are in
 //! *chunks*, or in the objects of tiered storage. One broker, the *driver*, takes the backups, and each leader uploads its own
-//! partitions. Errors are messages for the operator: a failed backup is repeated, whatever the reason.
+//! partitions. A failed backup is repeated, whatever the reason.
 //!
 //! | module | purpose |
 //! | --- | --- |
@@ -24,6 +24,7 @@ mod committed_offset_clamping;
 mod consistent_cut;
 pub mod defaults;
 mod driver;
+mod error;
 mod format;
 mod fuzz;
 mod host;
@@ -41,6 +42,7 @@ mod tests;
 pub use archive::Archive;
 pub use committed_offset_clamping::Limits;
 pub use driver::{Cluster, Driver, Schedule};
+pub use error::BackupError;
 pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, Name, Tiered};
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{Local, LogFacts};

@@ -1,6 +1,7 @@
 //! Deletes the chunks and indexes that no backup needs any more, after a delay.
 
 use crate::driver::Driver;
+use crate::error::BackupError;
 use crate::format::Name;
 use coreline_io::Runtime;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -11,7 +12,7 @@ const DELETIONS_AT_ONCE: usize = 8;
 impl<R: Runtime> Driver<R> {
     /// Deletes those of `names` that neither the backups in the head nor a later one can name, once they have been unused for the
     /// delay. Until then, a copy of the bucket that is under way gets all objects of the backup that it has begun with.
-    pub(crate) async fn clean_up(&self, attempt: u64, mut names: BTreeSet<Name>) -> Result<(), String> {
+    pub(crate) async fn clean_up(&self, attempt: u64, mut names: BTreeSet<Name>) -> Result<(), BackupError> {
         let known = self.known.take();
         for chain in known.published.values().chain(known.chains.values()) {
             for chunk in &chain.chunks {

@@ -4,14 +4,17 @@ use super::model::{INTERVAL, World, id};
 use crate::attempt::Outcome;
 use crate::consistent_cut::Mode;
 use crate::{Archive, Backup, Head, Latest};
+use bytes::Bytes;
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{MetadataRecord, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
-use coreline_io::objects::SimObjects;
+use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, SimObjects, Version};
 use coreline_io::sim::{SimOptions, SimWorld};
 use coreline_io::{Clock, TaskGroup, Tasks};
+use std::future::ready;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -118,7 +121,12 @@ fn chunks_that_a_broker_writes_to_another_store_do_not_make_a_backup() {
         Rc::get_mut(&mut astray).expect("new").archive = elsewhere;
         world.workers.borrow_mut()[2] = astray;
         world.produce();
-        assert!(driver.back_up(Mode::Strict).await.is_err_and(|why| why.starts_with("table-0 cannot be copied")));
+        assert!(
+            driver
+                .back_up(Mode::Strict)
+                .await
+                .is_err_and(|why| why.to_string().starts_with("table-0 cannot be copied"))
+        );
         assert!(matches!(driver.back_up(Mode::Lenient).await, Ok(Outcome::Partial(_))));
         let head = world.head().await;
         assert_eq!((head.latest, ends(&world.whole(good).await)), (good, [10, 10, 10]));
@@ -184,4 +192,40 @@ fn a_partial_backup_takes_nothing_from_an_incarnation_that_has_lost_the_store() 
         assert_eq!(driver.latest_ms.get(), None);
         world.whole(head.latest).await;
     });
+}
+
+/// A store that fails each read. An attempt begins with one.
+struct Failing(ObjectError);
+
+impl ObjectStore for Failing {
+    fn get(&self, _: &str, _: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
+        Box::pin(ready(Err(self.0.clone())))
+    }
+
+    fn put(&self, _: &str, _: Vec<Bytes>, _: Condition) -> Response<Version> {
+        unreachable!("the head was not read")
+    }
+
+    fn list(&self, _: &str) -> Response<Vec<String>> {
+        unreachable!("the head was not read")
+    }
+
+    fn delete(&self, _: &str) -> Response<()> {
+        unreachable!("the head was not read")
+    }
+}
+
+#[test]
+fn a_refusal_of_the_store_is_reported_at_once_and_an_outage_is_not() {
+    let (refusal, outage) = (ObjectError::Refused("403".to_owned()), ObjectError::Unavailable("503".to_owned()));
+    for (error, problem) in [(refusal, "object store: 403"), (outage, "")] {
+        simulate(async |world| {
+            let mut driver = world.driver(0);
+            assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
+            driver.archive = Archive::new(Rc::new(Failing(error)));
+            drop(world.rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
+            world.rt.sleep(5 * SECOND).await;
+            assert_eq!(world.problem(), problem);
+        });
+    }
 }
