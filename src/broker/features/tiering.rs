@@ -3,7 +3,7 @@
 use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::shard::Shard;
-use coreline_backup::Archive;
+use coreline_backup::{Archive, BackupError};
 use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, TopicImage};
 use coreline_cluster::singleton_tasks::runner;
@@ -229,7 +229,10 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
     fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>> {
         Box::pin(async move {
             let archive = Archive::new(self.shard()?.store.tiers().ok_or(TierError::NotLeader)?.store());
-            let failed = |why| TierError::Store(ObjectError::Unavailable(why));
+            let failed = |error| match error {
+                BackupError::Store(error) => TierError::Store(error),
+                BackupError::Other(why) => TierError::Store(ObjectError::Unavailable(why)),
+            };
             let Some((head, _)) = archive.head().await.map_err(failed)? else { return Ok(BackupFacts::default()) };
             let mut topics = BTreeSet::new();
             // A backup without a readable index proves nothing, and cannot be restored either.

@@ -50,7 +50,7 @@ async fn run<R: Runtime>(
     }
     let duration = Duration::from_millis(duration_ms.unsigned_abs().into());
     // Always the same core, which can then refuse a second test. Not the first one, which runs the controller.
-    let tester = ShardId::all(shard.shards).last().expect("a node has a core");
+    let tester = ShardId::last(shard.shards);
     let measurement = if tester == shard.id {
         tests.measure(shard, step, target, duration).await?
     } else {
