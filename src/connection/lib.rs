@@ -11,11 +11,10 @@
 //! | `socket`, `login` | an encrypted or plain connection; a login by SASL |
 //! | `route` | another way to brokers than the network |
 //! | `metadata` | brokers, topics and leaders |
-//! | `produce` | records, batches and Produce requests |
-//! | `fetch` | Fetch and ListOffsets requests; the batches that a consumer sees |
+//! | `produce` | Produce requests |
+//! | `fetch` | Fetch and ListOffsets requests |
 //! | `coordinator` | find a coordinator, and commit offsets |
 //! | `member`, `assignment` | a member of a group; subscriptions and the range assignor |
-//! | `retriable_errors` | tells outages from permanent refusals, by their error codes |
 //! | `frames` | encode requests and decode responses |
 //! | `error` | why a call failed |
 
@@ -29,7 +28,6 @@ mod login;
 mod member;
 mod metadata;
 mod produce;
-mod retriable_errors;
 mod route;
 mod security;
 mod socket;
@@ -40,19 +38,18 @@ pub use coordinator::{
     Commit, CoordinatorKind, commit_errors, commit_request, coordinator_of, coordinator_request, group_id,
 };
 pub use coreline_formats::log::batch::Compression;
+pub use coreline_formats::log::fetched_batches::{FetchedBatch, FetchedBatches};
+pub use coreline_formats::log::new_records::{NewRecord, ProducerSequence, encode_batch, partition_of_key};
+pub use coreline_formats::protocol::retriable_errors::Cause;
 pub use error::{ClientError, ClientResult};
 pub use fetch::{
-    FETCH_VERSION, FetchLimits, FetchedBatch, FetchedBatches, LIST_OFFSETS_VERSION, OffsetSpec, Positions,
-    fetch_request, fetched, list_offsets_request, listed_offsets,
+    FETCH_VERSION, FetchLimits, LIST_OFFSETS_VERSION, OffsetSpec, Positions, fetch_request, fetched,
+    list_offsets_request, listed_offsets,
 };
 pub use frames::{decode_response, encode_request, read_frame};
 pub use member::{Member, Membership};
 pub use metadata::{Cluster, Node, Topic, host_port, topic_name};
-pub use produce::{
-    NewRecord, PRODUCE_VERSION, ProduceOptions, ProduceRefusal, ProducerSequence, StoredBatch, encode_batch,
-    partition_of_key, produce_request, produced,
-};
-pub use retriable_errors::Cause;
+pub use produce::{PRODUCE_VERSION, ProduceOptions, ProduceRefusal, StoredBatch, produce_request, produced};
 pub use route::{Route, RoutedSocket};
 pub use security::{Login, NextToken, Security, Tls};
 pub use socket::{Socket, TlsSocket};

@@ -1,7 +1,7 @@
 //! The errors of the REST API. Their codes are those of Confluent REST Proxy: an HTTP status, optionally followed by 2 digits.
 
-use coreline_connection::Cause;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::retriable_errors::Cause;
 use std::time::Duration;
 
 /// The values of `error_code`.

@@ -3,12 +3,12 @@
 
 use crate::json::{compact, write_integer, write_string};
 use crate::record::{Format, write_base64};
-use coreline_connection::FetchedBatch;
 use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, check_crc, for_each_record, varint};
+use coreline_formats::log::fetched_batches::FetchedBatch;
 use coreline_formats::log::schema_ids::id_headers;
 use std::borrow::Cow;
 
-pub use coreline_connection::FetchedBatches;
+pub use coreline_formats::log::fetched_batches::FetchedBatches;
 
 /// The largest batch that is read, after decompression.
 const BATCH_BYTES_MAX: usize = 16 << 20;

@@ -11,7 +11,8 @@
 use crate::error::{ApiError, code};
 use crate::record::{Draft, Entry};
 use bytes::Bytes;
-use coreline_connection::{Compression, NewRecord, encode_batch, partition_of_key};
+use coreline_formats::log::batch::Compression;
+use coreline_formats::log::new_records::{NewRecord, encode_batch, partition_of_key};
 use std::collections::BTreeMap;
 
 /// The size of a Produce request, unless one record is larger. It fits the default `max.message.bytes`, and does not hold a

@@ -5,7 +5,7 @@ use crate::json::Raw;
 use base64_simd::Engine as _;
 use base64_simd::engine::general_purpose::PAD_INDIFFERENT;
 use bytes::Bytes;
-use coreline_connection::NewRecord;
+use coreline_formats::log::new_records::NewRecord;
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 

@@ -24,8 +24,7 @@ const IGNORED_TOP_LEVEL: &[&str] = &["target", "data", "proptest-regressions"];
 
 const LINES_MAX: usize = 1000;
 
-/// The crates below `src` without I/O, clock and randomness. They depend on no other crate of the workspace, except that the
-/// REST proxy's messages use the record format of `connection`.
+/// The crates below `src` without I/O, clock and randomness. They depend on no other crate of the workspace.
 const WITHOUT_IO: &[&str] =
     &["cluster", "config", "coordinators", "formats", "monitoring", "pacing", "registry", "rest", "security"];
 
@@ -476,7 +475,7 @@ fn crates_without_io_depend_on_none_with_io() {
         let (_, rest) = manifest.split_once("[dependencies]\n").expect("the manifest has dependencies");
         let lines = rest.lines().take_while(|line| !line.starts_with('['));
         for other in lines.filter_map(|line| line.strip_prefix("coreline-")?.split(['.', ' ']).next()) {
-            if !WITHOUT_IO.contains(&other) && (*name, other) != ("rest", "connection") {
+            if !WITHOUT_IO.contains(&other) {
                 problems.push(format!("src/{name} has no I/O, and must not depend on coreline-{other}"));
             }
         }

@@ -37,6 +37,7 @@ pub mod produce;
 pub mod refusal;
 pub mod replica_fetch;
 pub mod replica_loads;
+pub mod retriable_errors;
 pub mod schema;
 pub mod self_test;
 pub mod share;

@@ -1,6 +1,6 @@
 //! What an error code in a response means for a client: an outage that ends by itself, or a permanent refusal.
 
-use coreline_formats::error_code::ErrorCode;
+use crate::error_code::ErrorCode;
 
 /// The kind of problem behind an error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
