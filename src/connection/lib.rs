@@ -14,11 +14,10 @@
 //! | `produce` | Produce requests |
 //! | `fetch` | Fetch and ListOffsets requests |
 //! | `coordinator` | find a coordinator, and commit offsets |
-//! | `member`, `assignment` | a member of a group; subscriptions and the range assignor |
+//! | `member` | a member of a group |
 //! | `frames` | encode requests and decode responses |
 //! | `error` | why a call failed |
 
-mod assignment;
 mod connection;
 mod coordinator;
 mod error;
@@ -32,7 +31,6 @@ mod route;
 mod security;
 mod socket;
 
-pub use assignment::{Assignment, classic_assignment, subscription};
 pub use connection::{Client, ConnectOptions};
 pub use coordinator::{
     Commit, CoordinatorKind, commit_errors, commit_request, coordinator_of, coordinator_request, group_id,
@@ -40,6 +38,7 @@ pub use coordinator::{
 pub use coreline_formats::log::batch::Compression;
 pub use coreline_formats::log::fetched_batches::{FetchedBatch, FetchedBatches};
 pub use coreline_formats::log::new_records::{NewRecord, ProducerSequence, encode_batch, partition_of_key};
+pub use coreline_formats::protocol::consumer_protocol::subscription;
 pub use coreline_formats::protocol::retriable_errors::Cause;
 pub use error::{ClientError, ClientResult};
 pub use fetch::{
@@ -47,7 +46,7 @@ pub use fetch::{
     list_offsets_request, listed_offsets,
 };
 pub use frames::{decode_response, encode_request, read_frame};
-pub use member::{Member, Membership};
+pub use member::{Assignment, Member, Membership, classic_assignment};
 pub use metadata::{Cluster, Node, Topic, host_port, topic_name};
 pub use produce::{PRODUCE_VERSION, ProduceOptions, ProduceRefusal, StoredBatch, produce_request, produced};
 pub use route::{Route, RoutedSocket};

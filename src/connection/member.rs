@@ -6,10 +6,12 @@
 //! consumer, share:   consumer_heartbeat or share_heartbeat ─▶ advanced;  after Rejoin, the next heartbeat joins again
 //! ```
 
-use super::assignment::{encoded, range, subscribed};
 use super::{Commit, commit_request, group_id, topic_name};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::consumer_protocol::{
+    assigned_partitions, encode_assignment, range_of, subscription_topics,
+};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -19,7 +21,8 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use uuid::Uuid;
 
 const PROTOCOL: &str = "range";
@@ -27,6 +30,20 @@ const PROTOCOL_TYPE: &str = "consumer";
 /// The member epochs with which a member joins and leaves (KIP-848).
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
+
+/// Partitions by topic.
+pub type Assignment = BTreeMap<String, Vec<i32>>;
+
+/// Decodes the assignment of a member of a classic group; empty if the bytes, which any client may have written, are not a
+/// ConsumerProtocolAssignment.
+#[must_use]
+pub fn classic_assignment(bytes: &[u8]) -> Assignment {
+    assigned_partitions(bytes)
+        .into_iter()
+        .flatten()
+        .map(|(topic, partitions)| (topic.to_string(), partitions))
+        .collect()
+}
 
 /// The state of a member after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,22 +125,35 @@ impl Member {
     }
 
     /// Creates the request for the member's assignment. The leader of the group assigns the partitions of all members in it,
-    /// and asks `partitions_of` once for each subscribed topic.
+    /// as Kafka's range assignor does, and asks `partitions_of` once for each subscribed topic.
     pub fn sync<E>(
         &self,
         joined: &JoinGroupResponse,
         mut partitions_of: impl FnMut(&str) -> Result<i32, E>,
     ) -> Result<SyncGroupRequest, E> {
-        let members = joined.members.iter().filter(|_| joined.leader == self.id);
-        let members: BTreeMap<_, _> = members.map(|m| (m.member_id.to_string(), subscribed(&m.metadata))).collect();
-        let mut counts = BTreeMap::new();
-        for topic in members.values().flatten() {
-            if !counts.contains_key(topic) {
-                counts.insert(topic.clone(), partitions_of(topic)?);
+        let (mut assigned, mut subscribers) = (BTreeMap::new(), BTreeMap::<Arc<str>, BTreeSet<&str>>::new());
+        for member in joined.members.iter().filter(|_| joined.leader == self.id) {
+            let (id, mut topics) = (member.member_id.as_str(), BTreeSet::new());
+            assigned.insert(id, Vec::new());
+            // A member whose subscription cannot be read gets no partitions.
+            if subscription_topics(&member.metadata, &mut topics).is_some() {
+                for topic in topics {
+                    subscribers.entry(topic).or_default().insert(id);
+                }
             }
         }
-        let assignments = range(&members, &counts).into_iter().map(|(id, assignment)| {
-            SyncGroupRequestAssignment::default().with_member_id(id.into()).with_assignment(encoded(&assignment))
+        for (topic, ids) in subscribers {
+            let (partitions, count) = (partitions_of(&topic)?, i32::try_from(ids.len()).unwrap_or(i32::MAX));
+            for (place, id) in (0..partitions).zip(ids) {
+                assigned
+                    .entry(id)
+                    .or_default()
+                    .push((topic.clone(), Vec::from_iter(range_of(partitions, count, place))));
+            }
+        }
+        let assignments = assigned.into_iter().map(|(id, ranges)| {
+            let assignment = SyncGroupRequestAssignment::default().with_member_id(id.to_owned().into());
+            assignment.with_assignment(encode_assignment(&ranges, 0))
         });
         Ok(SyncGroupRequest::default()
             .with_group_id(self.group.clone())
@@ -223,8 +253,12 @@ impl Member {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{classic_assignment, subscription};
+    use crate::subscription;
+    use bytes::{BufMut, BytesMut};
+    use kafka_protocol::messages::ConsumerProtocolAssignment;
+    use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
     use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
+    use kafka_protocol::protocol::Encodable;
 
     #[test]
     fn a_classic_member_gets_its_id_assigns_as_the_leader_and_forgets_an_unknown_id() {
@@ -249,6 +283,39 @@ mod tests {
         );
         assert_eq!((member.answered(ErrorCode::UnknownMemberId.code()), member.id()), (Ok(Membership::Rejoin), ""));
         assert_eq!(member.answered(999), Err(999));
+    }
+
+    #[test]
+    fn the_leader_assigns_ranges_like_kafka() {
+        let of = |topics: &[&str]| subscription(&topics.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>(), None);
+        let invalid = [&b""[..], b"\0", b"\0\x01\x7f\xff\xff\xff", b"\0\0\0\0\0\x02\0\x01t\0\x09abc"].map(Bytes::from);
+        let all = [of(&["t", "u"]), of(&["t", "gone"]), of(&["u"]), of(&[])].into_iter().chain(invalid);
+        let members = ('a'..).zip(all).map(|(id, metadata)| {
+            JoinGroupResponseMember::default().with_member_id(id.to_string().into()).with_metadata(metadata)
+        });
+        let joined = JoinGroupResponse::default().with_leader("a".into()).with_members(members.collect());
+        let counts = BTreeMap::from([("t", 5), ("u", 1), ("gone", 0)]);
+        let request =
+            Member::new("g", "a".to_owned()).sync(&joined, |topic| Ok::<_, ()>(counts[topic])).expect("known");
+        let show = |one: &SyncGroupRequestAssignment| format!("{:?}", classic_assignment(&one.assignment));
+        let found: Vec<String> = request.assignments.iter().map(show).collect();
+        assert_eq!(found[..2], [r#"{"t": [0, 1, 2], "u": [0]}"#, r#"{"t": [3, 4]}"#]);
+        assert_eq!(found[2..], ["{}"; 6]);
+    }
+
+    #[test]
+    fn a_consumer_protocol_assignment_is_decoded() {
+        let topic = Assigned::default().with_topic(topic_name("a")).with_partitions(vec![0, 2]);
+        let mut bytes = BytesMut::new();
+        bytes.put_i16(1);
+        ConsumerProtocolAssignment::default()
+            .with_assigned_partitions(vec![topic])
+            .encode(&mut bytes, 1)
+            .expect("encodes");
+        assert_eq!(classic_assignment(&bytes), BTreeMap::from([("a".to_owned(), vec![0, 2])]));
+        for other in [&b""[..], b"\0", b"\0\x01\x7f\xff\xff\xff", b"connect"] {
+            assert_eq!(classic_assignment(other), BTreeMap::new());
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub mod balance;
 pub mod client_frame;
 pub mod codec;
 pub mod compact_topic;
+pub mod consumer_protocol;
 pub mod current_leader;
 pub mod describe_client_metrics;
 pub mod describe_connections;

@@ -6,6 +6,7 @@ use super::classes::{Class, classes};
 use super::{Assignment, Member};
 use crate::groups::Topic;
 use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::consumer_protocol::range_of;
 use std::collections::BTreeMap;
 
 pub(super) fn assign(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
@@ -30,11 +31,4 @@ pub(super) fn assign(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) 
         }
     }
     ranges.into_iter().map(Assignment::from_parts).collect()
-}
-
-/// The range of the subscriber number `place`. The first `partitions % subscribers` subscribers get one partition more.
-fn range_of(partitions: i32, subscribers: i32, place: i32) -> std::ops::Range<i32> {
-    let (quota, extra) = (partitions / subscribers, partitions % subscribers);
-    let start = place * quota + place.min(extra);
-    start..start + quota + i32::from(place < extra)
 }

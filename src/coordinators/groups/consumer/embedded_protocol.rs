@@ -1,72 +1,20 @@
-//! Encoding of ConsumerProtocolSubscription and ConsumerProtocolAssignment, the messages that members of the classic
-//! protocol exchange through the coordinator. Later versions only append fields.
+//! Converts the assignments that members of the classic protocol exchange through the coordinator, which have topic names,
+//! from and to those of the group, which have topic ids.
 
 use super::super::assignor::Assignment;
 use super::super::coordinator::Topics;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::wire::{DecodeError, Reader, put_length, put_string};
+use coreline_formats::protocol::consumer_protocol;
 use std::sync::Arc;
 
-/// The highest known version of both messages, and the highest that the coordinator writes.
-const VERSION_MAX: i16 = 3;
-
-/// Partitions by topic name.
-pub(super) type PartitionsByName = Vec<(Arc<str>, Vec<i32>)>;
-
-/// The subscription of a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Subscription {
-    pub(super) version: i16,
-    pub(super) topics: Vec<Arc<str>>,
-    /// Partitions that the member owns. Members without cooperative rebalancing revoke all partitions before they join.
-    pub(super) owned: PartitionsByName,
-    pub(super) rack: Option<Arc<str>>,
-}
-
-impl Subscription {
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let r = &mut Reader::new(bytes);
-        let version = version(r)?;
-        let count = r.array(false, "topics")?;
-        let topics = (0..count).map(|_| r.string(false, "topic").map(Arc::from)).collect::<Result<_, _>>()?;
-        r.nullable_bytes(false, "user data")?;
-        let owned = if version >= 1 { partitions(r)? } else { Vec::new() };
-        if version >= 2 {
-            r.i32("generation")?;
-        }
-        let rack = if version >= 3 { r.nullable_string(false, "rack")?.map(Arc::from) } else { None };
-        Ok(Self { version, topics, owned, rack })
-    }
-}
-
-/// Decodes an assignment by a leader. Returns its partitions, and whether it has user data, which only the assignor
-/// understands.
-pub(super) fn decode_assignment(bytes: &[u8]) -> Result<(PartitionsByName, bool), DecodeError> {
-    let r = &mut Reader::new(bytes);
-    version(r)?;
-    let partitions = partitions(r)?;
-    let user_data = r.nullable_bytes(false, "user data")?;
-    Ok((partitions, user_data.is_some_and(|range| !range.is_empty())))
-}
+pub(super) use consumer_protocol::{Subscription, decode_assignment};
 
 /// Encodes an assignment for a member that uses this version.
 pub(super) fn encode_assignment(assignment: &Assignment, version: i16, topics: &dyn Topics) -> Bytes {
     let named: Vec<(Arc<str>, &[i32])> =
         assignment.topics().filter_map(|(id, partitions)| Some((topics.by_id(id)?.name, partitions))).collect();
-    let mut buf = BytesMut::new();
-    buf.put_i16(version.min(VERSION_MAX));
-    put_length(&mut buf, false, named.len());
-    for (name, partitions) in named {
-        put_string(&mut buf, false, &name);
-        put_length(&mut buf, false, partitions.len());
-        for partition in partitions {
-            buf.put_i32(*partition);
-        }
-    }
-    // No user data.
-    buf.put_i32(-1);
-    buf.freeze()
+    consumer_protocol::encode_assignment(&named, version)
 }
 
 /// Converts topic names to ids. Deleted topics are left out.
@@ -75,24 +23,11 @@ pub(super) fn to_assignment(partitions: &[(Arc<str>, Vec<i32>)], topics: &dyn To
     Assignment::from_parts(partitions.iter().filter_map(known).collect::<Vec<(TopicId, Vec<i32>)>>())
 }
 
-fn version(r: &mut Reader<'_>) -> Result<i16, DecodeError> {
-    r.i16("version").map(|version| version.max(0))
-}
-
-fn partitions(r: &mut Reader<'_>) -> Result<PartitionsByName, DecodeError> {
-    let count = r.array(false, "topics")?;
-    let mut all = Vec::new();
-    for _ in 0..count {
-        let topic = Arc::from(r.string(false, "topic")?);
-        all.push((topic, r.i32s(false, "partitions")?));
-    }
-    Ok(all)
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::super::test_bed::TestTopics;
     use super::*;
+    use bytes::{BufMut, BytesMut};
     use coreline_formats::protocol::codec::text;
     use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
     use kafka_protocol::messages::consumer_protocol_subscription::TopicPartition as Owned;
