@@ -1,10 +1,11 @@
 //! A connection to one broker.
 
 use super::error::{ClientError, ClientResult};
-use super::frames::{CLIENT_ID, decode_response, encode_request};
+use super::frames::{CLIENT_ID, decode_response};
 use super::route::Route;
 use super::security::Security;
 use super::socket::Socket;
+use coreline_formats::protocol::client_frame::encode_request;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, TransactionalId};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::HashMap;
@@ -154,8 +155,8 @@ impl Client {
         let api = api_of::<Q>();
         self.log_in_if_due()?;
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let frame = encode_request(request, version, self.correlation_id, &self.options.client_id)
-            .map_err(|what| ClientError::Encode { api, what })?;
+        let frame = encode_request(&self.options.client_id.clone().into(), self.correlation_id, version, request)
+            .map_err(|what| ClientError::Encode { api, what: what.to_string() })?;
         let mut socket = &self.socket;
         socket.write_all(&frame).map_err(|cause| self.io_error(api, cause))
     }

@@ -1,8 +1,8 @@
 //! Frames of Kafka's protocol: a size of four bytes, a header, a body.
 
-use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use bytes::Bytes;
+use kafka_protocol::messages::ResponseHeader;
+use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use std::io::{self, Read};
 
 /// The maximum size of a response. Longer responses are refused, so that a wrong size does not allocate all memory.
@@ -16,30 +16,6 @@ const HTTP: [u8; 4] = *b"HTTP";
 
 /// The client id in requests whose sender does not choose another.
 pub(crate) const CLIENT_ID: &str = "coreline";
-
-/// Encodes a request with its header and size.
-///
-/// # Errors
-/// Returns the encoder's message if the request has a field that does not exist in this version.
-pub fn encode_request<Q: Request>(
-    request: &Q,
-    version: i16,
-    correlation_id: i32,
-    client_id: &str,
-) -> Result<BytesMut, String> {
-    let header = RequestHeader::default()
-        .with_request_api_key(Q::KEY)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(StrBytes::from_string(client_id.to_owned())));
-    let mut frame = BytesMut::with_capacity(256);
-    frame.extend_from_slice(&[0; 4]);
-    header.encode(&mut frame, Q::header_version(version)).map_err(|e| e.to_string())?;
-    request.encode(&mut frame, version).map_err(|e| e.to_string())?;
-    let size = u32::try_from(frame.len() - 4).map_err(|e| e.to_string())?;
-    frame[..4].copy_from_slice(&size.to_be_bytes());
-    Ok(frame)
-}
 
 /// Reads one frame and returns it without its size.
 ///
@@ -86,6 +62,7 @@ pub fn decode_response<P: Decodable + HeaderVersion>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_formats::protocol::client_frame::encode_request;
     use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
     #[test]
@@ -98,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_frame_begins_with_its_size() {
-        let request = encode_request(&ApiVersionsRequest::default(), 0, 1, CLIENT_ID).expect("encodes");
+        let request = encode_request(&CLIENT_ID.into(), 1, 0, &ApiVersionsRequest::default()).expect("encodes");
         assert_eq!(read_frame(&mut &request[..]).expect("whole"), request[4..]);
         let error = read_frame(&mut &[0x7f, 0, 0, 0][..]).expect_err("too long");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);

@@ -15,7 +15,7 @@
 //! | `fetch` | Fetch and ListOffsets requests |
 //! | `coordinator` | find a coordinator, and commit offsets |
 //! | `member` | a member of a group |
-//! | `frames` | encode requests and decode responses |
+//! | `frames` | read and decode responses |
 //! | `error` | why a call failed |
 
 mod connection;
@@ -45,7 +45,7 @@ pub use fetch::{
     FETCH_VERSION, FetchLimits, LIST_OFFSETS_VERSION, OffsetSpec, Positions, fetch_request, fetched,
     list_offsets_request, listed_offsets,
 };
-pub use frames::{decode_response, encode_request, read_frame};
+pub use frames::{decode_response, read_frame};
 pub use member::{Assignment, Member, Membership, classic_assignment};
 pub use metadata::{Cluster, Node, Topic, host_port, topic_name};
 pub use produce::{PRODUCE_VERSION, ProduceOptions, ProduceRefusal, StoredBatch, produce_request, produced};

@@ -2,8 +2,9 @@
 
 use super::connection::ConnectOptions;
 use super::error::{ClientError, ClientResult};
-use super::frames::{decode_response, encode_request, read_frame};
+use super::frames::{decode_response, read_frame};
 use super::socket::Socket;
+use coreline_formats::protocol::client_frame::encode_request;
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::io::{self, ErrorKind, Write};
@@ -33,8 +34,8 @@ impl Dialog<'_> {
         let failed =
             |cause| ClientError::Io { address: self.address.to_owned(), api, cause: explain(cause, api, is_plain) };
         self.correlation_id += 1;
-        let frame = encode_request(request, VERSION, self.correlation_id, self.client_id)
-            .map_err(|what| ClientError::Encode { api, what })?;
+        let frame = encode_request(&self.client_id.to_owned().into(), self.correlation_id, VERSION, request)
+            .map_err(|what| ClientError::Encode { api, what: what.to_string() })?;
         let mut socket = self.socket;
         socket.write_all(&frame).map_err(failed)?;
         let frame = read_frame(&mut socket).map_err(failed)?;

@@ -1,9 +1,10 @@
 //! Connections of the load generator. They pipeline requests, and use fixed versions instead of negotiating them.
 
 use super::LoadError;
-use bytes::BytesMut;
-use coreline_connection::{ConnectOptions, Socket, decode_response, encode_request, read_frame};
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
+use bytes::Bytes;
+use coreline_connection::{ConnectOptions, Socket, decode_response, read_frame};
+use coreline_formats::protocol::client_frame::encode_request;
+use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 use std::io::{self, BufReader, Read, Write};
 use std::sync::atomic::{AtomicI32, Ordering};
 
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 pub(super) struct Connection {
     socket: Socket,
     pub(super) address: String,
-    client_id: String,
+    client_id: StrBytes,
     /// The correlation ids of the next request and of the next response.
     sent: AtomicI32,
     received: AtomicI32,
@@ -23,7 +24,7 @@ impl Connection {
     pub(super) fn open(address: &str, options: &ConnectOptions) -> Result<Self, LoadError> {
         let socket = Socket::open(address, options)?;
         socket.log_in(address, options)?;
-        let (address, client_id) = (address.to_owned(), options.client_id.clone());
+        let (address, client_id) = (address.to_owned(), options.client_id.clone().into());
         Ok(Self { socket, address, client_id, sent: 1.into(), received: 1.into() })
     }
 
@@ -32,8 +33,8 @@ impl Connection {
     }
 
     /// Encodes the next request, which [`Connection::send_frames`] must send.
-    pub(super) fn frame<Q: Request>(&self, request: &Q, version: i16) -> Result<BytesMut, LoadError> {
-        encode_request(request, version, self.sent.fetch_add(1, Ordering::Relaxed), &self.client_id)
+    pub(super) fn frame<Q: Request>(&self, request: &Q, version: i16) -> Result<Bytes, LoadError> {
+        encode_request(&self.client_id, self.sent.fetch_add(1, Ordering::Relaxed), version, request)
             .map_err(|what| self.failed(io::Error::new(io::ErrorKind::InvalidInput, what)))
     }
 

@@ -19,7 +19,7 @@ pub fn encode_request<Q: Request>(
         .with_request_api_version(version)
         .with_correlation_id(id)
         .with_client_id(Some(client_id.clone()));
-    let mut frame = BytesMut::new();
+    let mut frame = BytesMut::with_capacity(256);
     frame.put_i32(0);
     header.encode(&mut frame, Q::header_version(version))?;
     request.encode(&mut frame, version)?;
