@@ -15,6 +15,7 @@
 //! | `fetch` | Fetch and ListOffsets requests |
 //! | `coordinator` | find a coordinator, and commit offsets |
 //! | `member` | a member of a group |
+//! | `retry` | repeat a call during an outage |
 //! | `frames` | read and decode responses |
 //! | `error` | why a call failed |
 
@@ -27,6 +28,7 @@ mod login;
 mod member;
 mod metadata;
 mod produce;
+mod retry;
 mod route;
 mod security;
 mod socket;
@@ -49,6 +51,7 @@ pub use frames::{decode_response, read_frame};
 pub use member::{Assignment, Member, Membership, classic_assignment};
 pub use metadata::{Cluster, Node, Topic, host_port, topic_name};
 pub use produce::{PRODUCE_VERSION, ProduceOptions, ProduceRefusal, StoredBatch, produce_request, produced};
+pub use retry::retry;
 pub use route::{Route, RoutedSocket};
 pub use security::{Login, NextToken, Security, Tls};
 pub use socket::{Socket, TlsSocket};

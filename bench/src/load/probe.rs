@@ -9,7 +9,7 @@ use super::producer::PRODUCE_VERSION;
 use super::results::{Measured, RunResult};
 use super::topics::leaders;
 use super::{LoadError, Workload, broker_process};
-use coreline_connection::{Client, OffsetSpec, produce_request, produced};
+use coreline_connection::{Cause, Client, OffsetSpec, produce_request, produced, retry};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -78,14 +78,19 @@ pub(super) fn run(workload: &Workload) -> Result<RunResult, LoadError> {
     Ok(result)
 }
 
-/// Repeats `attempt` until it succeeds; after the deadline, returns its last error.
-fn retry_until<T>(deadline: Instant, mut attempt: impl FnMut() -> Result<T, LoadError>) -> Result<T, LoadError> {
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(PAUSE),
-            other => return other,
-        }
+/// Returns true if waiting does not help. Brokers that are starting use all kinds of error codes, so of these only a missing
+/// permission counts.
+fn is_permanent(error: &LoadError) -> bool {
+    match error {
+        LoadError::Client(error) => !error.is_disconnect(),
+        LoadError::Refused { code, .. } => Cause::of(*code) == Cause::Forbidden,
+        LoadError::Connection { .. } | LoadError::Workload(_) => true,
     }
+}
+
+/// Repeats `attempt` until it succeeds or is refused permanently; after the deadline, returns its last error.
+fn retry_until<T>(deadline: Instant, attempt: impl FnMut() -> Result<T, LoadError>) -> Result<T, LoadError> {
+    retry(deadline, PAUSE, attempt, |result| result.as_ref().is_err_and(|error| !is_permanent(error)))
 }
 
 /// Sends a request about all `partitions`, and repeats it for those that return an error. `request` returns partitions with their
@@ -96,18 +101,23 @@ fn retry_failed_partitions(
     mut request: impl FnMut(&[i32]) -> Result<Vec<(i32, i16)>, LoadError>,
 ) -> Result<(), LoadError> {
     let mut waiting = partitions.to_vec();
-    loop {
+    let attempt = || {
         let mut refused = Vec::new();
         for part in waiting.chunks(REQUEST_PARTITIONS) {
             refused.extend(request(part)?.into_iter().filter(|(_, code)| *code != 0));
         }
-        let Some((partition, code)) = refused.first().copied() else { return Ok(()) };
-        if Instant::now() > deadline {
-            return Err(LoadError::Refused { what: format!("partition {partition}"), code });
-        }
-        waiting = refused.into_iter().map(|(partition, _)| partition).collect();
-        std::thread::sleep(PAUSE);
-    }
+        waiting = refused.iter().map(|(partition, _)| *partition).collect();
+        let error =
+            |(partition, code): &(i32, i16)| LoadError::Refused { what: format!("partition {partition}"), code: *code };
+        refused.first().map(error).map_or(Ok(()), Err)
+    };
+    // After any other error, the connection is broken.
+    retry(
+        deadline,
+        PAUSE,
+        attempt,
+        |result| matches!(result, Err(error @ LoadError::Refused { .. }) if !is_permanent(error)),
+    )
 }
 
 fn list_offsets(client: &mut Client, workload: &Workload, partitions: &[i32]) -> Result<Vec<(i32, i16)>, LoadError> {
@@ -132,4 +142,21 @@ fn check_complete(returned: Vec<(i32, i16)>, requested: &[i32]) -> Result<Vec<(i
         return Err(LoadError::Workload(what));
     }
     Ok(returned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_formats::error_code::ErrorCode;
+
+    #[test]
+    fn a_missing_permission_is_not_waited_for() {
+        let codes = [ErrorCode::UnknownServerError, ErrorCode::TopicAuthorizationFailed].map(ErrorCode::code);
+        let (deadline, mut next) = (Instant::now() + Duration::from_secs(3600), codes.into_iter());
+        let ended = retry_failed_partitions(deadline, &[0], |_| Ok(vec![(0, next.next().unwrap_or(0))]));
+        assert!(matches!(ended, Err(LoadError::Refused { code: 29, .. })), "{ended:?}");
+        let mut next = codes.into_iter().map(|code| LoadError::Refused { what: String::new(), code });
+        let ended = retry_until(deadline, || next.next().map_or(Ok(()), Err));
+        assert!(matches!(ended, Err(LoadError::Refused { code: 29, .. })), "{ended:?}");
+    }
 }

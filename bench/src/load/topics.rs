@@ -1,7 +1,7 @@
 //! Creates the topics of a load, and waits until their leaders serve them.
 
 use super::{LoadError, TIMEOUT};
-use coreline_connection::{Cause, Client, Cluster, ConnectOptions, OffsetSpec, topic_name};
+use coreline_connection::{Cause, Client, Cluster, ConnectOptions, OffsetSpec, retry, topic_name};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -29,16 +29,9 @@ pub(super) fn create_if_missing(client: &mut Client, topic: CreatableTopic) -> R
 }
 
 /// Repeats `attempt` for up to a minute, while a broker refuses it for a reason that may pass.
-pub(super) fn wait_until_ready<T>(mut attempt: impl FnMut() -> Result<T, LoadError>) -> Result<T, LoadError> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Err(LoadError::Refused { code, .. }) if Cause::of(code).may_pass() && Instant::now() < deadline => {
-                std::thread::sleep(RETRY);
-            }
-            other => return other,
-        }
-    }
+pub(super) fn wait_until_ready<T>(attempt: impl FnMut() -> Result<T, LoadError>) -> Result<T, LoadError> {
+    let may_pass = |result: &Result<T, LoadError>| matches!(result, Err(LoadError::Refused { code, .. }) if Cause::of(*code).may_pass());
+    retry(Instant::now() + TIMEOUT, RETRY, attempt, may_pass)
 }
 
 /// Returns the address of each partition's leader. Fails if a partition has none.
