@@ -163,7 +163,7 @@ fn answer_questions(mut leaders: Leaders, topic: &str, questions: &Receiver<Ques
     while let Ok(question) = questions.recv() {
         let answer = match question {
             Question::Leaders => Answer::Leaders(leaders.refresh(Some(&[topic])).cloned().ok()),
-            Question::ProducerId => Answer::Producer(match leaders.init_producer() {
+            Question::ProducerId => Answer::Producer(match leaders.call_any(Client::init_producer) {
                 Ok(Ok(producer)) => Ok(producer),
                 Ok(Err(code)) => Err(Attempt::Refused(ProduceRefusal { code, ..ProduceRefusal::default() })),
                 Err(error) => Err(failed(&error, false)),

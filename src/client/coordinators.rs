@@ -1,23 +1,23 @@
-//! Connections to the brokers of a cluster, and requests to the coordinators of groups or transactions.
+//! Requests to the coordinators of groups or transactions.
 
+use super::leaders::Leaders;
 use super::{RETRY, Trouble, error_reason};
-use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port};
-use std::collections::{BTreeMap, BTreeSet};
+use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port, retry};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Connections to brokers, and the coordinators found so far.
 pub struct CoordinatorClients {
     kind: CoordinatorKind,
-    servers: String,
-    options: ConnectOptions,
-    bootstrap: Client,
+    pub(crate) connections: Leaders,
     /// How long requests to a coordinator are repeated that does not answer, is loading or has moved.
     patience: Duration,
-    clients: BTreeMap<String, Client>,
-    /// The `host:port` of all brokers that were asked, because those of the command line may be gone for good.
-    asked: BTreeSet<String>,
     /// `host:port` and node id of the coordinator, by group id or transactional id.
     found: BTreeMap<String, (String, i32)>,
+}
+
+fn is_outage<T>(result: &Result<T, Trouble>) -> bool {
+    matches!(result, Err(Trouble::Passing(_)))
 }
 
 fn is_retriable(code: i16) -> bool {
@@ -28,10 +28,8 @@ impl CoordinatorClients {
     /// Connects to the cluster. Requests to coordinators are repeated for as long as one response may take.
     pub fn connect(servers: &str, kind: CoordinatorKind, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         let options = options.into();
-        let bootstrap = Client::connect(servers, &options)?;
-        let (servers, patience) = (servers.to_owned(), options.response_timeout);
-        let (clients, asked, found) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Ok(Self { kind, servers, options, bootstrap, patience, clients, asked, found })
+        let patience = options.response_timeout;
+        Ok(Self { kind, connections: Leaders::connect(servers, options)?, patience, found: BTreeMap::new() })
     }
 
     /// Makes requests return [`Trouble::Passing`] at once, instead of repeating them.
@@ -39,19 +37,9 @@ impl CoordinatorClients {
         self.patience = Duration::ZERO;
     }
 
-    /// Returns the connection to the broker at `address`. Opens it on first use.
-    pub fn client(&mut self, address: &str) -> ClientResult<&mut Client> {
-        if !self.clients.contains_key(address) {
-            let client = Client::connect(address, &self.options)?;
-            self.clients.insert(address.to_owned(), client);
-            self.asked.insert(address.to_owned());
-        }
-        Ok(self.clients.get_mut(address).expect("inserted above"))
-    }
-
     /// Requests the metadata of some topics, or of all if `topics` is `None`.
     pub fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Trouble> {
-        self.with_bootstrap(|client| client.metadata(topics))
+        Ok(self.connections.call_any_again(|client| client.metadata(topics))?)
     }
 
     /// Returns the `host:port` of each broker, by node id.
@@ -59,28 +47,9 @@ impl CoordinatorClients {
         Ok(self.metadata(Some(&[]))?.nodes.into_iter().map(|n| (n.id, n.address)).collect())
     }
 
-    /// Sends a request to the bootstrap server. If the connection is broken, opens a new one, if need be to another
-    /// broker, and tries once more.
-    fn with_bootstrap<T>(&mut self, mut call: impl FnMut(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
-        match call(&mut self.bootstrap) {
-            Err(error) if error.is_disconnect() => {
-                let servers = std::iter::once(&self.servers).chain(&self.asked).map(String::as_str);
-                self.bootstrap = Client::connect(&servers.collect::<Vec<_>>().join(","), &self.options)?;
-                Ok(call(&mut self.bootstrap)?)
-            }
-            other => Ok(other?),
-        }
-    }
-
     /// Finds the coordinator of a group id or transactional id. Returns its `host:port` and node id.
     pub fn coordinator(&mut self, key: &str) -> Result<(String, i32), Trouble> {
-        let deadline = Instant::now() + self.patience;
-        loop {
-            match self.find(key) {
-                Err(Trouble::Passing(_)) if Instant::now() < deadline => std::thread::sleep(RETRY),
-                other => return other,
-            }
-        }
+        retry(Instant::now() + self.patience, RETRY, || self.find(key), is_outage)
     }
 
     /// Notes the coordinator of a key, `host:port` and node id, so that nobody has to look for it.
@@ -93,7 +62,7 @@ impl CoordinatorClients {
             return Ok(found.clone());
         }
         let kind = self.kind;
-        let found = self.with_bootstrap(|client| client.find_coordinator(kind, key))?;
+        let found = self.connections.call_any_again(|client| client.find_coordinator(kind, key))?;
         if found.error_code != 0 {
             let (code, why) = (found.error_code, error_reason(found.error_code, found.error_message.as_deref()));
             return Err(if is_retriable(code) { Trouble::Passing(why) } else { Trouble::Refused(code, why) });
@@ -112,13 +81,8 @@ impl CoordinatorClients {
         code: impl Fn(&T) -> i16,
     ) -> Result<T, Trouble> {
         let deadline = Instant::now() + self.patience;
-        loop {
-            let response = self.client(address).and_then(&mut call)?;
-            if !is_retriable(code(&response)) || Instant::now() >= deadline {
-                return Ok(response);
-            }
-            std::thread::sleep(RETRY);
-        }
+        let attempt = || self.connections.call_at(address, &mut call);
+        retry(deadline, RETRY, attempt, |response| response.as_ref().is_ok_and(|response| is_retriable(code(response))))
     }
 
     /// Sends a request to the coordinator of `key`. Repeats it while the coordinator does not answer, or while the
@@ -130,23 +94,18 @@ impl CoordinatorClients {
         code: impl Fn(&T) -> i16,
     ) -> Result<T, Trouble> {
         let deadline = Instant::now() + self.patience;
-        loop {
+        let attempt = || {
             let (address, _) = self.coordinator(key)?;
-            let trouble = match self.client(&address).and_then(&mut call) {
+            let trouble = match self.connections.call_at(&address, &mut call) {
                 Ok(response) if is_retriable(code(&response)) => {
                     Trouble::Passing(format!("{key}: {}", error_reason(code(&response), None)))
                 }
                 Ok(response) => return Ok(response),
-                Err(error) => {
-                    self.clients.remove(&address);
-                    error.into()
-                }
+                Err(trouble) => trouble,
             };
             self.found.remove(key);
-            if !matches!(trouble, Trouble::Passing(_)) || Instant::now() >= deadline {
-                return Err(trouble);
-            }
-            std::thread::sleep(RETRY);
-        }
+            Err(trouble)
+        };
+        retry(deadline, RETRY, attempt, is_outage)
     }
 }

@@ -12,7 +12,7 @@ pub use many::Lags;
 pub use rows::{Row, rows};
 
 use super::coordinators::CoordinatorClients;
-use super::{Trouble, check_code, str_bytes, topic_name};
+use super::{Trouble, check_code, grouped, str_bytes, topic_name};
 use committed::committed_offsets;
 use coreline_connection::{
     Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, classic_assignment,
@@ -140,9 +140,7 @@ impl Groups {
         let mut found = BTreeMap::new();
         for (node, address) in self.cluster.brokers()? {
             let response = self.cluster.call_broker(&address, |client| client.call(&request), |a| a.error_code)?;
-            if response.error_code != 0 {
-                return Err(Trouble::named(response.error_code));
-            }
+            check_code(response.error_code, None)?;
             for group in response.groups.iter().map(listed) {
                 self.cluster.remember(&group.group, (address.clone(), node));
                 found.insert(group.group.clone(), group);
@@ -156,9 +154,7 @@ impl Groups {
     pub fn find(&mut self, group: &str) -> Result<Option<Listed>, Trouble> {
         let request = ListGroupsRequest::default();
         let found = self.cluster.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
-        if found.error_code != 0 {
-            return Err(Trouble::named(found.error_code));
-        }
+        check_code(found.error_code, None)?;
         Ok(found.groups.iter().find(|g| g.group_id.0.as_str() == group).map(listed))
     }
 
@@ -241,9 +237,7 @@ impl Groups {
         let code = |groups: &Vec<OffsetFetchResponseGroup>| groups.first().map_or(0, |g| g.error_code);
         let groups = self.cluster.call_coordinator(group, |client| committed_offsets(client, &wanted), code)?;
         let found = the_group(groups, "OffsetFetch")?;
-        if found.error_code != 0 {
-            return Err(Trouble::named(found.error_code));
-        }
+        check_code(found.error_code, None)?;
         let mut offsets = BTreeMap::new();
         for topic in &found.topics {
             for p in topic.partitions.iter().filter(|p| p.committed_offset >= 0) {
@@ -264,10 +258,7 @@ impl Groups {
             commit_request(group, offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next))));
         let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), first)?;
-        match first(&response) {
-            0 => Ok(()),
-            code => Err(Trouble::named(code)),
-        }
+        check_code(first(&response), None)
     }
 
     /// Deletes a group and its offsets. The inner error is Kafka's error code.
@@ -287,13 +278,8 @@ impl Groups {
         group: &str,
         partitions: &[TopicPartition],
     ) -> Result<(i16, BTreeMap<TopicPartition, i16>), Trouble> {
-        let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-        for (topic, partition) in partitions {
-            topics
-                .entry(topic)
-                .or_default()
-                .push(OffsetDeleteRequestPartition::default().with_partition_index(*partition));
-        }
+        let partition = |index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*index);
+        let topics = grouped(partitions.iter().map(|(topic, index)| (topic.as_str(), partition(index))));
         let topic = |(name, partitions): (&str, Vec<OffsetDeleteRequestPartition>)| {
             OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
         };
@@ -346,26 +332,9 @@ impl Groups {
             cluster.nodes = found.nodes;
             cluster.topics.extend(found.topics);
         }
-        let mut by_leader: BTreeMap<&str, Vec<&TopicPartition>> = BTreeMap::new();
-        for partition in partitions {
-            let (topic, index) = partition;
-            let leader = cluster.topics.get(topic).and_then(|t| t.leaders.get(usize::try_from(*index).ok()?));
-            if let Some(address) = leader.and_then(|leader| cluster.address_of(*leader)) {
-                by_leader.entry(address).or_default().push(partition);
-            }
-        }
-        let mut found = BTreeMap::new();
-        for (address, partitions) in by_leader {
-            let client = self.cluster.client(address)?;
-            client.read_committed(read_committed);
-            for some in partitions.chunks(PARTITIONS_MAX) {
-                let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-                some.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
-                let response = client.list_offsets_of(&topics, spec)?;
-                found.extend(response.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()?))));
-            }
-        }
-        Ok(found)
+        self.cluster.connections.cluster = cluster;
+        let mut found = self.cluster.connections.offsets(partitions, spec, read_committed);
+        found.unanswered.take().map_or_else(|| Ok(found.known()), Err)
     }
 }
 

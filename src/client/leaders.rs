@@ -1,13 +1,13 @@
-//! The leaders of partitions: who they are, and connections to them. All connections are opened again after a broker
-//! has restarted.
+//! The leaders of partitions, and the connections to them and to all other brokers of a cluster. All connections are opened
+//! again after a broker has restarted.
 
 use super::groups::TopicPartition;
 use super::in_words::not_hosted;
 use super::{RETRY, Trouble, error_reason};
-use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions};
+use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions, retry};
 use coreline_formats::error_code::ErrorCode;
 use regex::Regex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -39,19 +39,23 @@ pub struct Leaders {
     options: ConnectOptions,
     /// The connection for metadata; `None` after it broke.
     bootstrap: Option<Client>,
-    /// Connections by node id.
-    clients: BTreeMap<i32, Client>,
+    /// Connections by `host:port`.
+    clients: BTreeMap<String, Client>,
+    /// The `host:port` of all brokers that had a connection.
+    asked: BTreeSet<String>,
     /// The metadata of the last refresh.
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
 }
 
 /// Returns the trouble that an error code in a response of a leader stands for. `what` is the partition.
 pub fn trouble(what: &str, code: i16) -> Trouble {
     let why = format!("{what}: {}", error_reason(code, None));
-    match Cause::of(code) {
-        Cause::Leader | Cause::UnknownTopic => Trouble::Passing(why),
-        _ => Trouble::Refused(code, why),
-    }
+    if may_find_leader(code) { Trouble::Passing(why) } else { Trouble::Refused(code, why) }
+}
+
+/// Returns true if newer metadata may name a leader that does not return this error code.
+pub(crate) fn may_find_leader(code: i16) -> bool {
+    matches!(Cause::of(code), Cause::Leader | Cause::UnknownTopic)
 }
 
 impl Leaders {
@@ -64,43 +68,47 @@ impl Leaders {
             options,
             bootstrap,
             clients: BTreeMap::new(),
+            asked: BTreeSet::new(),
             cluster: Cluster::default(),
         })
     }
 
-    /// Returns the connection for metadata. Opens a new one if it broke.
-    fn bootstrap(&mut self) -> ClientResult<&mut Client> {
-        if self.bootstrap.is_none() {
-            // The brokers of the command line may be gone for good while others have joined.
-            let known = self.cluster.nodes.iter().map(|node| node.address.as_str());
-            let servers: Vec<&str> = std::iter::once(self.servers.as_str()).chain(known).collect();
-            self.bootstrap = Some(Client::connect(&servers.join(","), &self.options)?);
-        }
-        Ok(self.bootstrap.as_mut().expect("connected above"))
+    /// Sends a request that any broker answers. After an error, the next call connects again.
+    pub(crate) fn call_any<T>(&mut self, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> ClientResult<T> {
+        let mut client = match self.bootstrap.take() {
+            Some(client) => client,
+            None => {
+                // The brokers of the command line may be gone for good while others have joined.
+                let known = BTreeSet::from_iter(self.cluster.nodes.iter().map(|node| &node.address).chain(&self.asked));
+                let servers: Vec<&str> = std::iter::once(&self.servers).chain(known).map(String::as_str).collect();
+                Client::connect(&servers.join(","), &self.options)?
+            }
+        };
+        request(&mut client).inspect(|_| self.bootstrap = Some(client))
     }
 
-    fn update(&mut self, request: impl FnOnce(&mut Client) -> ClientResult<Cluster>) -> ClientResult<()> {
-        match self.bootstrap().and_then(request) {
-            Ok(cluster) => {
-                self.cluster = cluster;
-                Ok(())
-            }
-            Err(error) => {
-                self.bootstrap = None;
-                Err(error)
-            }
+    /// Does the same, and tries once more on a new connection if the open one turns out to be broken.
+    pub(crate) fn call_any_again<T>(
+        &mut self,
+        mut request: impl FnMut(&mut Client) -> ClientResult<T>,
+    ) -> ClientResult<T> {
+        let was_open = self.bootstrap.is_some();
+        match self.call_any(&mut request) {
+            Err(error) if was_open && error.is_disconnect() => self.call_any(request),
+            other => other,
         }
     }
 
     /// Requests the metadata of topics, or of all if `topics` is `None`. Never creates a topic.
     pub fn refresh(&mut self, topics: Option<&[&str]>) -> ClientResult<&Cluster> {
-        self.update(|client| client.metadata(topics))?;
+        self.cluster = self.call_any(|client| client.metadata(topics))?;
         Ok(&self.cluster)
     }
 
     /// Makes the broker create a missing topic if `auto.create.topics.enable` is set.
     pub fn create_if_missing(&mut self, topic: &str) -> ClientResult<()> {
-        self.update(|client| client.metadata_or_create(topic))
+        self.cluster = self.call_any(|client| client.metadata_or_create(topic))?;
+        Ok(())
     }
 
     /// Requests the metadata of `topics`, and returns their partitions.
@@ -128,29 +136,31 @@ impl Leaders {
     /// Waits until a partition of a topic has a leader: the others may be on brokers that are down. Returns the number
     /// of partitions. The broker creates a missing topic if `auto.create.topics.enable` is set.
     pub fn wait_for(&mut self, topic: &str) -> Result<i32, String> {
-        let deadline = Instant::now() + LEADER_WAIT;
-        loop {
+        let attempt = || {
             self.create_if_missing(topic)?;
-            let code = match self.cluster.topics.get(topic) {
-                Some(t) if t.error_code == 0 && t.leaders.iter().any(|leader| *leader >= 0) => {
-                    return Ok(i32::try_from(t.leaders.len()).unwrap_or(i32::MAX));
-                }
-                Some(t) if t.error_code == 0 => ErrorCode::LeaderNotAvailable.code(),
-                Some(t) => t.error_code,
-                None => ErrorCode::UnknownTopicOrPartition.code(),
-            };
-            match trouble(topic, code) {
-                Trouble::Passing(_) if Instant::now() < deadline => std::thread::sleep(RETRY),
-                _ if code == ErrorCode::UnknownTopicOrPartition.code() => return Err(not_hosted("topic", topic)),
-                trouble => return Err(trouble.into()),
-            }
+            ClientResult::Ok(match self.cluster.topics.get(topic) {
+                Some(t) if t.error_code != 0 => Err(t.error_code),
+                Some(t) if t.leaders.iter().any(|leader| *leader >= 0) => Ok(t.leaders.len()),
+                Some(_) => Err(ErrorCode::LeaderNotAvailable.code()),
+                None => Err(ErrorCode::UnknownTopicOrPartition.code()),
+            })
+        };
+        match retry(
+            Instant::now() + LEADER_WAIT,
+            RETRY,
+            attempt,
+            |found| matches!(found, Ok(Err(code)) if may_find_leader(*code)),
+        )? {
+            Ok(count) => Ok(i32::try_from(count).unwrap_or(i32::MAX)),
+            Err(code) if code == ErrorCode::UnknownTopicOrPartition.code() => Err(not_hosted("topic", topic)),
+            Err(code) => Err(trouble(topic, code).into()),
         }
     }
 
     /// Returns the node id of a partition's leader, by the metadata of the last refresh.
     pub fn of(&self, topic: &str, partition: i32) -> Result<i32, Trouble> {
         match self.cluster.leader_of(topic, partition) {
-            Some(node) if node >= 0 => Ok(node),
+            Some(node) if self.cluster.address_of(node).is_some() => Ok(node),
             Some(_) => Err(trouble(&format!("{topic}-{partition}"), ErrorCode::LeaderNotAvailable.code())),
             None => Err(Trouble::Passing(not_hosted("partition", format_args!("{topic}-{partition}")))),
         }
@@ -161,27 +171,33 @@ impl Leaders {
         &self.cluster
     }
 
-    /// Gets the id and the epoch of a new idempotent producer from any broker, or Kafka's error code.
-    pub fn init_producer(&mut self) -> ClientResult<Result<(i64, i16), i16>> {
-        let answer = self.bootstrap().and_then(Client::init_producer);
-        if answer.is_err() {
-            self.bootstrap = None;
-        }
-        answer
-    }
-
     /// Returns the connection to a broker. Opens it on first use.
     pub fn client(&mut self, node: i32) -> ClientResult<&mut Client> {
-        if !self.clients.contains_key(&node) {
-            let unknown = || ClientError::Connect {
-                address: format!("node {node}"),
-                cause: io::Error::new(io::ErrorKind::NotFound, "the cluster metadata has no address for it"),
-            };
-            let address = self.cluster.address_of(node).ok_or_else(unknown)?;
-            let client = Client::connect(address, &self.options)?;
-            self.clients.insert(node, client);
+        let unknown = || ClientError::Connect {
+            address: format!("node {node}"),
+            cause: io::Error::new(io::ErrorKind::NotFound, "the cluster metadata has no address for it"),
+        };
+        let address = self.cluster.address_of(node).ok_or_else(unknown)?.to_owned();
+        self.client_at(&address)
+    }
+
+    /// Returns the connection to the broker at `address`. Opens it on first use.
+    pub(crate) fn client_at(&mut self, address: &str) -> ClientResult<&mut Client> {
+        if !self.clients.contains_key(address) {
+            self.clients.insert(address.to_owned(), Client::connect(address, &self.options)?);
+            self.asked.insert(address.to_owned());
         }
-        Ok(self.clients.get_mut(&node).expect("inserted above"))
+        Ok(self.clients.get_mut(address).expect("inserted above"))
+    }
+
+    /// Sends a request to the broker at `address`. Closes the connection if there is no proper response.
+    pub(crate) fn call_at<T>(
+        &mut self,
+        address: &str,
+        request: impl FnOnce(&mut Client) -> ClientResult<T>,
+    ) -> Result<T, Trouble> {
+        let response = self.client_at(address).and_then(request);
+        Ok(response.inspect_err(|_| drop(self.clients.remove(address)))?)
     }
 
     /// Sends a request to a broker. Closes the connection if there is no proper response.
@@ -192,7 +208,9 @@ impl Leaders {
 
     /// Closes the connection to a broker: a request on it failed, so its state is unknown.
     pub fn close(&mut self, node: i32) {
-        self.clients.remove(&node);
+        if let Some(address) = self.cluster.address_of(node) {
+            self.clients.remove(address);
+        }
     }
 }
 

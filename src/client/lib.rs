@@ -17,7 +17,8 @@
 //! | `reassignments` | list the partitions that get other replicas, and change them |
 //! | `balance` | give the balancer tasks, and ask what it is doing |
 //! | `quorum` | describe the metadata quorum and change its voters |
-//! | `leaders` | find and call the leaders of partitions |
+//! | `leaders` | find and call the leaders of partitions; the connections to all brokers |
+//! | `partition_lookups` | ask the leaders for offsets and sizes |
 //! | `removed_brokers` | explain why partitions have no leader |
 //! | `missing_replicas` | find partitions whose replicas are not all in sync |
 //! | `record_reader` | read partitions without a group |
@@ -55,6 +56,7 @@ pub mod missing_replicas;
 pub mod offset_reset;
 #[cfg(test)]
 mod old_kafka;
+pub mod partition_lookups;
 mod partition_survey;
 pub mod quorum;
 pub mod quotas;
@@ -79,6 +81,7 @@ pub use coreline_connection::topic_name;
 use coreline_connection::{Client, ClientError, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::protocol::{Request, StrBytes};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -116,6 +119,14 @@ impl Trouble {
     /// Returns a refusal with the text of [`error_reason`].
     pub fn with_reason(code: i16, message: Option<&str>) -> Self {
         Self::Refused(code, error_reason(code, message))
+    }
+
+    /// Puts what the trouble is about before its text.
+    #[must_use]
+    pub fn about(mut self, what: impl fmt::Display) -> Self {
+        let (Self::Passing(why) | Self::Refused(_, why) | Self::Lasting(why)) = &mut self;
+        *why = format!("{what}: {why}");
+        self
     }
 }
 
@@ -216,6 +227,13 @@ fn check_coreline(code: i16, message: Option<&str>) -> Result<(), Trouble> {
 /// Sends a request that only Coreline knows.
 pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::Response, String> {
     client.call_version(request, 0).map_err(|e| format!("{e} (only Coreline brokers support this request)"))
+}
+
+/// Groups values by their keys, such as partitions by their topics. The values of a key keep their order.
+pub fn grouped<K: Ord, V>(values: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
+    let mut groups = BTreeMap::<K, Vec<V>>::new();
+    values.into_iter().for_each(|(key, value)| groups.entry(key).or_default().push(value));
+    groups
 }
 
 pub fn str_bytes(text: &str) -> StrBytes {

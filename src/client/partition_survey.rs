@@ -13,11 +13,11 @@
 //! So, like a client, the survey refreshes the metadata and asks again before it reports either.
 
 use super::groups::{PARTITIONS_MAX, TopicPartition};
-use super::leaders::{Leaders, trouble};
+use super::leaders::{Leaders, may_find_leader};
 use super::missing_replicas::{MissingReplicas, not_in_sync};
 use super::reassignments::{Reassignments, visible_reassignments};
 use super::status::Tell;
-use super::{RETRY, Trouble, error_reason};
+use super::{RETRY, error_reason, grouped};
 use coreline_connection::{Client, OffsetSpec, Topic};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -156,8 +156,7 @@ impl Survey {
             let mut problem = (leader < 0).then(|| error_reason(ErrorCode::LeaderNotAvailable.code(), None));
             for asked in partitions.chunks(PARTITIONS_MAX) {
                 tell(format_args!("partitions checked: {}", self.ends.len()))?;
-                let mut by_topic = BTreeMap::<&str, Vec<i32>>::new();
-                asked.iter().for_each(|(topic, partition)| by_topic.entry(topic).or_default().push(*partition));
+                let by_topic = grouped(asked.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
                 let answer = problem.map_or_else(|| brokers.end_offsets(leader, &by_topic), Err);
                 // A broker that does not answer would not do so for the others, either.
                 problem = answer.as_ref().err().cloned();
@@ -165,7 +164,7 @@ impl Survey {
                     let end = match answer.as_ref().map(|found| found.get(at)) {
                         Ok(Some(Ok(end))) => Ok(*end),
                         Ok(Some(Err(code))) => {
-                            retriable.extend(matches!(trouble("", *code), Trouble::Passing(_)).then(|| at.clone()));
+                            retriable.extend(may_find_leader(*code).then(|| at.clone()));
                             Err(error_reason(*code, None))
                         }
                         Ok(None) => Err("the partition is missing from the ListOffsets response".to_owned()),

@@ -6,7 +6,7 @@ use super::groups::TopicPartition;
 use super::leaders::{Leaders, Topics, trouble};
 use super::{Outage, RETRY, Trouble, error_reason};
 use clap::ValueEnum;
-use coreline_connection::{Client, ClientResult, FetchLimits, FetchedBatches, OffsetSpec, Positions};
+use coreline_connection::{Client, FetchLimits, FetchedBatches, OffsetSpec, Positions};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -186,10 +186,7 @@ impl Reader {
         }
         let first = self.list_offsets(partitions, OffsetSpec::Earliest)?;
         // A member that read all records may have committed an offset after the last stable one.
-        let isolation_level = std::mem::replace(&mut self.options.isolation_level, IsolationLevel::ReadUncommitted);
-        let last = self.list_offsets(partitions, OffsetSpec::Latest);
-        self.options.isolation_level = isolation_level;
-        let last = last?;
+        let last = self.leaders.offsets(partitions, OffsetSpec::Latest, false).all()?;
         committed.retain(|partition, offset| {
             let (offset, start) = (*offset, first.get(partition).copied().unwrap_or(0));
             (start..=last.get(partition).copied().unwrap_or(0)).contains(&offset)
@@ -288,9 +285,13 @@ impl Reader {
         }
         let wait = wait / u32::try_from(by_leader.len().max(1)).unwrap_or(u32::MAX);
         let limits = FetchLimits { wait, partition_bytes: self.options.partition_bytes };
-        let mut found = Vec::new();
+        let (is_read_committed, mut found) = (self.is_read_committed(), Vec::new());
         for (node, positions) in by_leader {
-            let fetched = match self.call(node, |client| client.fetch_batches(&positions, limits)) {
+            let request = |client: &mut Client| {
+                client.read_committed(is_read_committed);
+                client.fetch_batches(&positions, limits)
+            };
+            let fetched = match self.leaders.call(node, request) {
                 Ok(fetched) => fetched,
                 Err(error) => {
                     trouble = Some(error);
@@ -307,13 +308,8 @@ impl Reader {
         (found, trouble)
     }
 
-    /// Sends a request to a broker, with the reader's isolation level.
-    fn call<T>(&mut self, node: i32, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
-        let committed = self.options.isolation_level == IsolationLevel::ReadCommitted;
-        self.leaders.call(node, |client| {
-            client.read_committed(committed);
-            request(client)
-        })
+    fn is_read_committed(&self) -> bool {
+        self.options.isolation_level == IsolationLevel::ReadCommitted
     }
 
     /// Decodes the records of a partition, and moves the position behind them. Returns `None` if the partition has an error that
@@ -350,17 +346,6 @@ impl Reader {
 
     /// Looks up an offset of each of the partitions.
     fn list_offsets(&mut self, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, Trouble> {
-        let mut by_leader: BTreeMap<(i32, &str), Vec<i32>> = BTreeMap::new();
-        for (topic, partition) in partitions {
-            by_leader.entry((self.leaders.of(topic, *partition)?, topic)).or_default().push(*partition);
-        }
-        let mut found = Offsets::new();
-        for ((node, topic), partitions) in by_leader {
-            for (partition, offset) in self.call(node, |client| client.list_offsets(topic, &partitions, spec))? {
-                let offset = offset.map_err(|code| trouble(&format!("{topic}-{partition}"), code))?;
-                found.insert((topic.to_owned(), partition), offset);
-            }
-        }
-        Ok(found)
+        self.leaders.offsets(partitions, spec, self.is_read_committed()).all()
     }
 }

@@ -2,8 +2,8 @@
 
 use super::coordinators::CoordinatorClients;
 use super::groups::TopicPartition;
-use super::{Trouble, check_code, str_bytes, topic_name};
-use coreline_connection::{Client, Cluster, ConnectOptions, CoordinatorKind};
+use super::{Trouble, check_code, grouped, str_bytes, topic_name};
+use coreline_connection::{Cluster, ConnectOptions, CoordinatorKind, retry};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Transactional ids or partitions that one request names. More would keep a core of the broker busy for long.
 const NAMED_MAX: usize = 100;
@@ -131,9 +131,7 @@ fn producer(state: &ProducerState) -> Producer {
 fn replicas(cluster: Cluster) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Trouble> {
     let mut found = BTreeMap::new();
     for (name, t) in cluster.topics {
-        if t.error_code != 0 {
-            return Err(Trouble::named(t.error_code));
-        }
+        check_code(t.error_code, None)?;
         let partitions = (0..).zip(t.leaders.into_iter().zip(t.replicas));
         found.extend(partitions.map(|(index, placed)| ((name.clone(), index), placed)));
     }
@@ -177,9 +175,7 @@ impl Transactions {
         let mut found = BTreeMap::new();
         for (coordinator, address) in self.cluster.brokers()? {
             let response = self.cluster.call_broker(&address, |client| client.call(&request), |a| a.error_code)?;
-            if response.error_code != 0 {
-                return Err(Trouble::named(response.error_code));
-            }
+            check_code(response.error_code, None)?;
             if let Some(unknown) = response.unknown_state_filters.first() {
                 return Err(format!("unknown transaction state {unknown}").into());
             }
@@ -214,13 +210,12 @@ impl Transactions {
 
     /// Describes listed transactional ids, with one request for many of them. Those that are gone are missing.
     pub fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, Trouble> {
-        let mut by_coordinator: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
-        listed.iter().for_each(|one| by_coordinator.entry(one.coordinator).or_default().push(&one.id));
         let (brokers, mut found) = (self.cluster.brokers()?, BTreeMap::new());
-        for (coordinator, ids) in by_coordinator {
+        for (coordinator, ids) in grouped(listed.iter().map(|one| (one.coordinator, one.id.as_str()))) {
             let address = brokers.get(&coordinator).ok_or_else(|| format!("there is no broker {coordinator}"))?;
             for some in ids.chunks(NAMED_MAX) {
-                let response = self.cluster.client(address)?.call(&describe_request(some.iter().copied()))?;
+                let response =
+                    self.cluster.connections.client_at(address)?.call(&describe_request(some.iter().copied()))?;
                 for state in &response.transaction_states {
                     let id = state.transactional_id.0.to_string();
                     let described = match state.error_code {
@@ -248,18 +243,12 @@ impl Transactions {
             .with_producer_id((-1).into())
             .with_producer_epoch(-1);
         let concurrent = ErrorCode::ConcurrentTransactions.code();
-        let deadline = std::time::Instant::now() + self.timeout;
-        loop {
-            let call = |client: &mut Client| client.call(&request);
-            let response = self.cluster.call_coordinator(id, call, |a| a.error_code)?;
-            match response.error_code {
-                0 => return Ok((response.producer_id.0, response.producer_epoch)),
-                code if code == concurrent && std::time::Instant::now() < deadline => {
-                    std::thread::sleep(Duration::from_millis(20));
-                }
-                code => return Err(Trouble::named(code)),
-            }
-        }
+        let deadline = Instant::now() + self.timeout;
+        let attempt = || self.cluster.call_coordinator(id, |client| client.call(&request), |a| a.error_code);
+        let response = retry(deadline, Duration::from_millis(20), attempt, |response| {
+            response.as_ref().is_ok_and(|response| response.error_code == concurrent)
+        })?;
+        check_code(response.error_code, None).map(|()| (response.producer_id.0, response.producer_epoch))
     }
 
     /// Returns the leader and the replicas of each partition of some topics; of all if `topics` is `None`.
@@ -280,16 +269,10 @@ impl Transactions {
         Ok(with_leader(self.replicas(topic.as_ref().map(std::slice::from_ref))?))
     }
 
-    /// Returns the address of `broker`, or of the partition's leader if `broker` is `None`.
-    fn address(&mut self, (topic, index): &TopicPartition, broker: Option<i32>) -> Result<String, Trouble> {
-        let node = match broker {
-            Some(broker) => broker,
-            None => {
-                let unknown = || Trouble::named(ErrorCode::UnknownTopicOrPartition.code());
-                let found = self.replicas(Some(&[topic.as_str()]))?;
-                found.get(&(topic.clone(), *index)).ok_or_else(unknown)?.0
-            }
-        };
+    /// Returns the address of a partition's leader.
+    fn leader_address(&mut self, partition: &TopicPartition) -> Result<String, Trouble> {
+        let unknown = || Trouble::named(ErrorCode::UnknownTopicOrPartition.code());
+        let (node, _) = self.replicas(Some(&[&partition.0]))?.remove(partition).ok_or_else(unknown)?;
         self.cluster.brokers()?.remove(&node).ok_or_else(|| format!("there is no broker {node}").into())
     }
 
@@ -335,13 +318,12 @@ impl Transactions {
         address: &str,
         partitions: &[&TopicPartition],
     ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Trouble> {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
+        let topics = grouped(partitions.iter().map(|(topic, index)| (topic.as_str(), *index)));
         let topics = topics.into_iter().map(|(topic, indexes)| {
             TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes)
         });
         let request = DescribeProducersRequest::default().with_topics(topics.collect());
-        let response = self.cluster.client(address)?.call(&request)?;
+        let response = self.cluster.connections.client_at(address)?.call(&request)?;
         let mut found = Vec::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
@@ -366,7 +348,7 @@ impl Transactions {
 
     /// Writes the control batch that aborts a transaction in its partition.
     pub fn abort(&mut self, abort: &Abort) -> Result<(), Trouble> {
-        let address = self.address(&abort.partition, None)?;
+        let address = self.leader_address(&abort.partition)?;
         let (topic, index) = &abort.partition;
         let topic = WritableTxnMarkerTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![*index]);
         let marker = WritableTxnMarker::default()
@@ -376,7 +358,7 @@ impl Transactions {
             .with_transaction_result(false)
             .with_topics(vec![topic]);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-        let response = self.cluster.client(&address)?.call(&request)?;
+        let response = self.cluster.connections.client_at(&address)?.call(&request)?;
         let code = response.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions).map(|p| p.error_code);
         match code.max() {
             Some(0) => Ok(()),

@@ -54,14 +54,8 @@ pub(super) fn end_of_topic(leaders: &mut Leaders) -> Result<Position, String> {
 
 /// Looks up an offset of the topic.
 pub(super) fn look_up(leaders: &mut Leaders, spec: OffsetSpec) -> Result<i64, String> {
-    let leader = leaders.of(TOPIC, 0)?;
-    let client = leaders.client(leader)?;
-    client.read_committed(true);
-    match client.list_offsets(TOPIC, &[0], spec)?.get(&0) {
-        Some(Ok(offset)) => Ok(*offset),
-        Some(Err(code)) => Err(format!("{TOPIC}-0: {}", error_reason(*code, None))),
-        None => Err(format!("the ListOffsets response does not have {TOPIC}-0")),
-    }
+    let found = leaders.offsets(&[(TOPIC.to_owned(), 0)], spec, true).all()?;
+    found.into_values().next().ok_or_else(|| format!("the ListOffsets response does not have {TOPIC}-0"))
 }
 
 /// Makes the topic. Another node may be faster.

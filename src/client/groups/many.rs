@@ -50,7 +50,7 @@ impl Groups {
         for (address, groups) in self.by_coordinator(groups.iter().filter(|group| group.kind != "Share"))? {
             tell(asked)?;
             asked += groups.len();
-            let found = committed_offsets(self.cluster.client(&address)?, &groups)?;
+            let found = committed_offsets(self.cluster.connections.client_at(&address)?, &groups)?;
             let known = found.into_iter().filter(|group| group.error_code == 0);
             committed.extend(known.map(|group| (group.group_id.0.to_string(), group.topics)));
         }
@@ -88,25 +88,29 @@ impl Groups {
         let classic = of_type("Classic").chain(of_type(""));
         for (address, groups) in self.by_coordinator(classic)? {
             let request = DescribeGroupsRequest::default().with_groups(groups);
-            let response = self.cluster.client(&address)?.call(&request)?;
+            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
             let known = response.groups.iter().filter(|group| group.error_code == 0);
             counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
         }
         for (address, groups) in self.by_coordinator(of_type("Consumer"))? {
             let request = ConsumerGroupDescribeRequest::default().with_group_ids(groups);
-            let response = self.cluster.client(&address)?.call(&request)?;
+            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
             let known = response.groups.iter().filter(|group| group.error_code == 0);
             counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
         }
         for (address, groups) in self.by_coordinator(of_type("Share"))? {
             let request = ShareGroupDescribeRequest::default().with_group_ids(groups);
-            let response = self.cluster.client(&address)?.call(&request)?;
+            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
             let known = response.groups.iter().filter(|group| group.error_code == 0);
             counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
         }
         for (address, groups) in self.by_coordinator(of_type("Streams"))? {
             let group_ids = groups.iter().map(|group| group.as_str().into()).collect();
-            let response = self.cluster.client(&address)?.call(&DescribeRequest { group_ids, ..Default::default() })?;
+            let response = self
+                .cluster
+                .connections
+                .client_at(&address)?
+                .call(&DescribeRequest { group_ids, ..Default::default() })?;
             let known = response.groups.iter().filter(|group| group.error_code == 0);
             counts.extend(known.map(|group| (group.group_id.to_string(), group.members.len())));
         }

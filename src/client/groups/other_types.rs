@@ -62,7 +62,8 @@ impl Groups {
             return Ok(());
         }
         let (address, _) = self.cluster.coordinator(group)?;
-        let results = delete_topics(self.cluster.client(&address)?, &topics.iter().cloned().collect::<Vec<_>>())?;
+        let results =
+            delete_topics(self.cluster.connections.client_at(&address)?, &topics.iter().cloned().collect::<Vec<_>>())?;
         let mut existing = results.iter().filter(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
         existing.try_for_each(|topic| {
             check(topic.name.as_ref().map_or("", |name| name.as_str()), topic.error_code, topic.error_message.as_ref())

@@ -78,9 +78,7 @@ impl Groups {
         check_code(response.error_code, response.error_message.as_ref())?;
         for topic in &response.responses {
             for each in &topic.partitions {
-                let named = |why| {
-                    Trouble::Refused(each.error_code, format!("{}-{}: {why}", topic.topic_name.0, each.partition_index))
-                };
+                let named = |why: Trouble| why.about(format_args!("{}-{}", topic.topic_name.0, each.partition_index));
                 check_code(each.error_code, each.error_message.as_ref()).map_err(named)?;
             }
         }

@@ -63,8 +63,8 @@ enum Start {
 fn ranges(logs: &mut Logs, partitions: &[i32], start: Start) -> Result<Vec<(i32, Range<i64>)>, Trouble> {
     let mut at_time =
         if let Start::Time(ms) = start { logs.look_up(partitions, OffsetSpec::At(ms)) } else { Default::default() };
-    let range = |(partition, all): (i32, Result<Range<i64>, String>)| {
-        let about = |why| format!("partition {partition}: {why}");
+    let range = |(partition, all): (i32, Result<Range<i64>, Trouble>)| {
+        let about = |why: Trouble| why.about(format_args!("partition {partition}"));
         let all = all.map_err(about)?;
         let first = match start {
             Start::Offset(offset) if offset < 0 => all.end.saturating_add(offset),

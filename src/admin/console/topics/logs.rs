@@ -1,16 +1,15 @@
 //! Asks the leaders of a topic's partitions for offsets, sizes and records. The records are decoded by the code of the broker's
 //! log: it bears whatever a producer has sent, and this is the broker's process.
 
+use coreline_client::groups::TopicPartition;
 use coreline_client::leaders::Leaders;
-use coreline_client::{ClusterAccess, Trouble, error_reason, topic_name};
+use coreline_client::partition_lookups::Size;
+use coreline_client::{ClusterAccess, Trouble};
 use coreline_config::PAGE_BATCH_BYTES;
-use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{FetchLimits, OffsetSpec, Positions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
-use kafka_protocol::messages::DescribeLogDirsRequest;
-use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -27,15 +26,7 @@ const RECORD_BYTES: i64 = 1 << 10;
 static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 /// A result for each partition; an error says why there is none.
-pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
-
-/// The bytes of a log.
-#[derive(Clone, Copy)]
-pub(super) struct Size {
-    pub(super) local: u64,
-    /// In the object store; `None` if the log is not tiered, or its leader has not read the manifest yet.
-    pub(super) remote: Option<u64>,
-}
+pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, Trouble>>;
 
 /// The logs of a topic.
 pub(super) struct Logs {
@@ -62,33 +53,14 @@ impl Logs {
         Ok(Self { topic: topic.to_owned(), leaders })
     }
 
-    /// Returns the partitions of each leader. Those without one get their reason in `failed`.
-    fn by_leader<T>(&self, partitions: &[i32], failed: &mut ByPartition<T>) -> BTreeMap<i32, Vec<i32>> {
-        let mut by_leader = BTreeMap::<i32, Vec<i32>>::new();
-        for partition in partitions {
-            match self.leaders.of(&self.topic, *partition) {
-                Ok(leader) => by_leader.entry(leader).or_default().push(*partition),
-                Err(why) => drop(failed.insert(*partition, Err(why.into()))),
-            }
-        }
-        by_leader
+    fn named(&self, partitions: &[i32]) -> Vec<TopicPartition> {
+        partitions.iter().map(|index| (self.topic.clone(), *index)).collect()
     }
 
     /// Looks up an offset of each partition; -1 if no record has the timestamp or a later one.
     pub(super) fn look_up(&mut self, partitions: &[i32], spec: OffsetSpec) -> ByPartition<i64> {
-        let mut found = ByPartition::new();
-        for (leader, partitions) in self.by_leader(partitions, &mut found) {
-            let client = self.leaders.client(leader);
-            match client.and_then(|client| client.list_offsets(&self.topic, &partitions, spec)) {
-                Ok(offsets) => found.extend(
-                    offsets
-                        .into_iter()
-                        .map(|(partition, offset)| (partition, offset.map_err(|code| error_reason(code, None)))),
-                ),
-                Err(error) => found.extend(partitions.into_iter().map(|partition| (partition, Err(error.to_string())))),
-            }
-        }
-        found
+        let found = self.leaders.offsets(&self.named(partitions), spec, false).partitions;
+        found.into_iter().map(|((_, index), offset)| (index, offset)).collect()
     }
 
     /// Returns the offsets of each partition: from the first record that is left to the high watermark.
@@ -105,20 +77,8 @@ impl Logs {
     /// Returns the bytes of each partition's log at its leader. Partitions whose leader does not return them are left
     /// out.
     pub(super) fn sizes(&mut self, partitions: &[i32]) -> BTreeMap<i32, Size> {
-        let mut found = BTreeMap::new();
-        for (leader, partitions) in self.by_leader::<i64>(partitions, &mut ByPartition::new()) {
-            let topic =
-                DescribableLogDirTopic::default().with_topic(topic_name(&self.topic)).with_partitions(partitions);
-            let request = DescribeLogDirsRequest::default().with_topics(Some(vec![topic]));
-            let Ok(answer) = self.leaders.client(leader).and_then(|client| client.call(&request)) else { continue };
-            let topics = answer.results.iter().flat_map(|directory| &directory.topics);
-            for one in topics.flat_map(|topic| &topic.partitions) {
-                let remote = one.unknown_tagged_fields.get(&REMOTE_SIZE_TAG).and_then(|field| field.first_chunk());
-                let local = u64::try_from(one.partition_size).unwrap_or(0);
-                found.insert(one.partition_index, Size { local, remote: remote.copied().map(u64::from_be_bytes) });
-            }
-        }
-        found
+        let found = self.leaders.sizes(&self.named(partitions)).known();
+        found.into_iter().map(|((_, index), size)| (index, size)).collect()
     }
 
     /// Reads the records of a partition that have these offsets. Returns false if the visitor has ended that.

@@ -3,7 +3,7 @@
 use super::super::page_elements::{Mood, address, bytes, chart, facts, notice, number, pager, period, rows_of_page};
 use super::super::{Page, Tab};
 use super::list::state;
-use super::logs::{ByPartition, Logs, Size};
+use super::logs::{ByPartition, Logs};
 use super::{EXPORT, Troubles};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -12,6 +12,7 @@ use crate::console::settings::{Setting, by_source, describe};
 use crate::history::History;
 use crate::request::Asked;
 use coreline_client::Trouble;
+use coreline_client::partition_lookups::Size;
 use coreline_client::settings::TOPIC;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::tiering::is_enabled;
@@ -201,7 +202,7 @@ mod tests {
         let known = |sizes: &BTreeMap<i32, Size>| overview(&image, topic, &History::default(), sizes).into_string();
         assert!(known(&details.sizes).contains("<dt>Size</dt><dd>2.00 KiB</dd>"));
         assert!(!known(&BTreeMap::new()).contains("Size") && !known(&details.sizes).contains("Remote"));
-        details.offsets = ByPartition::from([(0, Err("no <answer>".to_owned()))]);
+        details.offsets = ByPartition::from([(0, Err("no <answer>".into()))]);
         assert!(table(&details).contains("no &lt;answer&gt;"));
         assert!(!partitions(&image, topic, &(1..1), &details).into_string().contains("<td"));
     }

@@ -4,7 +4,7 @@
 use super::positions::Assignment;
 use crate::proxy::caller::{Caller, RETRY_BACKOFF};
 use coreline_client::groups::{TopicPartition, group_id};
-use coreline_client::{str_bytes, topic_name};
+use coreline_client::{grouped, str_bytes, topic_name};
 use coreline_connection::{
     Commit, CoordinatorKind, Member, Membership, commit_errors, commit_request, coordinator_of, coordinator_request,
 };
@@ -59,13 +59,6 @@ pub(super) struct Coordinator {
     node_id: Option<i32>,
 }
 
-/// Groups the values of partitions by their topic.
-fn by_topic<K: Ord, V>(values: impl Iterator<Item = (K, V)>) -> impl Iterator<Item = (K, Vec<V>)> {
-    let mut topics = BTreeMap::<K, Vec<V>>::new();
-    values.for_each(|(topic, value)| topics.entry(topic).or_default().push(value));
-    topics.into_iter()
-}
-
 impl Coordinator {
     pub(super) fn new(group: &str, member_id: String, rebalance_timeout: Duration) -> Self {
         let rebalance_timeout_ms = rebalance_timeout.as_millis().try_into().unwrap_or(i32::MAX);
@@ -115,7 +108,7 @@ impl Coordinator {
             Topics::Named(names) => (&names[..], ""),
             Topics::Matching(pattern) => (&[][..], pattern.as_str()),
         };
-        let owned = by_topic(owned.map(|(at, topic_id)| (topic_id.0, at.1)));
+        let owned = grouped(owned.map(|(at, topic_id)| (topic_id.0, at.1)));
         let request = self.member.full_consumer_heartbeat(names, owned, self.rebalance_timeout_ms);
         let request = request.with_subscribed_topic_regex(Some(str_bytes(pattern)));
         self.is_member = true;
@@ -166,7 +159,7 @@ impl Coordinator {
         caller: &Caller,
         partitions: &[TopicPartition],
     ) -> Result<Commits, ApiError> {
-        let topics = by_topic(partitions.iter().map(|(topic, index)| (topic, *index))).map(|(name, all)| {
+        let topics = grouped(partitions.iter().map(|(topic, index)| (topic, *index))).into_iter().map(|(name, all)| {
             OffsetFetchRequestTopic::default().with_name(topic_name(name)).with_partition_indexes(all)
         });
         let request =
