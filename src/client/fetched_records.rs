@@ -29,8 +29,6 @@ pub struct Record {
 pub struct Fetched {
     pub topic: String,
     pub partition: i32,
-    /// Kafka's error code; 0 if there is none.
-    pub error_code: i16,
     /// Without control records and those of aborted transactions.
     pub records: Vec<Record>,
     /// The offset after the last complete batch; `None` if there was no complete batch.
@@ -46,8 +44,8 @@ impl Fetched {
     /// # Errors
     /// The first batch is damaged.
     pub fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, String> {
-        let (topic, partition, error_code) = (fetched.topic.clone(), fetched.partition, fetched.error_code);
-        let mut found = Self { topic, partition, error_code, ..Self::default() };
+        let (topic, partition) = (fetched.topic.clone(), fetched.partition);
+        let mut found = Self { topic, partition, ..Self::default() };
         for batch in fetched.complete() {
             let decoded = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
                 let records =

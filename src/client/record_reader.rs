@@ -73,6 +73,8 @@ pub struct Reader {
 }
 
 type Offsets = BTreeMap<TopicPartition, i64>;
+/// Decodes the batches of a partition from an offset on. Returns the offset after the last one, if there is one, with the result.
+type Decode<T> = fn(FetchedBatches, i64) -> Result<(Option<i64>, T), String>;
 
 impl Reader {
     /// Creates a reader without partitions.
@@ -208,12 +210,24 @@ impl Reader {
     /// Fetches the next records. Waits up to `wait` for the first byte. Returns no records while a broker does not
     /// answer.
     pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
+        self.poll_with(wait, |part, from| Fetched::decode(part, from).map(|part| (part.next_offset, part)))
+    }
+
+    /// Does the same for a caller that decodes the batches itself. The first one may begin before the position.
+    pub fn poll_batches(&mut self, wait: Duration) -> Result<Vec<FetchedBatches>, String> {
+        self.poll_with(wait, |part, _| {
+            let last = part.complete().map_while(Result::ok).last();
+            Ok((last.map(|batch| batch.header.next_offset().0), part))
+        })
+    }
+
+    fn poll_with<T>(&mut self, wait: Duration, decode: Decode<T>) -> Result<Vec<T>, String> {
         if let Some(why) = self.failed.take() {
             return Err(why);
         }
         let sought = self.begin.map_or(Ok(()), |start| self.seek(start));
         self.look_for_partitions();
-        let (found, mut trouble) = self.fetch(wait);
+        let (found, mut trouble) = self.fetch(wait, decode);
         if matches!(trouble, None | Some(Trouble::Passing(_))) {
             trouble = sought.err().or(trouble);
         }
@@ -265,7 +279,7 @@ impl Reader {
     }
 
     /// Fetches from all leaders. Returns what came, and the last trouble with a leader.
-    fn fetch(&mut self, wait: Duration) -> (Vec<Fetched>, Option<Trouble>) {
+    fn fetch<T>(&mut self, wait: Duration, decode: Decode<T>) -> (Vec<T>, Option<Trouble>) {
         let (mut by_leader, mut trouble) = (BTreeMap::<i32, Positions>::new(), None);
         for (at, offset) in &self.positions {
             let (topic, partition) = at;
@@ -299,7 +313,7 @@ impl Reader {
                 }
             };
             for part in fetched {
-                match self.accept(part) {
+                match self.accept(part, decode) {
                     Ok(part) => found.extend(part),
                     Err(error) => trouble = Some(error),
                 }
@@ -314,14 +328,14 @@ impl Reader {
 
     /// Decodes the records of a partition, and moves the position behind them. Returns `None` if the partition has an error that
     /// the next fetch will not meet again.
-    fn accept(&mut self, part: FetchedBatches) -> Result<Option<Fetched>, Trouble> {
+    fn accept<T>(&mut self, part: FetchedBatches, decode: Decode<T>) -> Result<Option<T>, Trouble> {
         let key = (part.topic.clone(), part.partition);
         let name = format!("{}-{}", part.topic, part.partition);
         match part.error_code {
             0 => {
                 let Some(at) = self.positions.get_mut(&key) else { return Ok(None) };
-                let part = Fetched::decode(part, *at)?;
-                *at = part.next_offset.unwrap_or(*at);
+                let (next, part) = decode(part, *at)?;
+                *at = next.unwrap_or(*at);
                 Ok(Some(part))
             }
             code if code == ErrorCode::OffsetOutOfRange.code() => {

@@ -4,7 +4,6 @@
 //! | file | job |
 //! | --- | --- |
 //! | `replica` | reads the topic, and has all schemas in memory |
-//! | `reader` | fetches the topic from its leader |
 //! | `progress` | how far the topic is read |
 //! | `change` | the steps by which a node changes schemas, safely beside others |
 //! | `schemas_topic` | makes the topic, and takes those steps |
@@ -15,7 +14,6 @@ mod change;
 mod old_clients;
 mod parse_memory_limit;
 mod progress;
-mod reader;
 mod replica;
 mod schemas_topic;
 

@@ -5,9 +5,9 @@
 
 use super::change::{Epoch, is_change};
 use super::progress::{Position, Progress, Writers};
-use super::reader::Reader;
 use super::schemas_topic::{end_of_topic, find_topic, look_up};
 use coreline_client::leaders::Leaders;
+use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
 use coreline_formats::log::batch::{RecordBatchHeader, check_crc, for_each_record};
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 /// How long a broker may wait for the next record.
 const POLL: Duration = Duration::from_secs(2);
-/// How long the first reading goes on while no broker answers. A topic that is missing for this time was deleted.
+/// How long the first reading goes on while no broker answers.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// The pause before the topic is looked for again.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -250,16 +250,24 @@ impl Replica {
             return Ok(());
         }
         cursor.at.next = look_up(&mut leaders, OffsetSpec::Earliest)?;
-        let mut reader = Reader::new(leaders);
+        let options = ReadOptions {
+            isolation_level: IsolationLevel::ReadCommitted,
+            reset: None,
+            partition_bytes: PARTITION_BYTES,
+        };
+        let mut reader = Reader::new(leaders, options);
+        let seek = |reader: &mut Reader, offset| reader.assign(vec![(TOPIC.to_owned(), 0)], Start::Offset(offset));
+        seek(&mut reader, cursor.at.next);
         // Until the end is reached, requests see what was there before.
         while cursor.at.next < end.next {
             let from = cursor.at.next;
-            match reader.fetch(from, POLL)? {
+            match reader.poll_batches(POLL)?.pop() {
                 Some(fetched) => {
                     cursor.apply(&fetched, &mut registry);
                     if cursor.at.next == from && fetched.high_watermark >= end.next {
                         // Compaction has removed the last records.
                         cursor.at.next = end.next;
+                        seek(&mut reader, end.next);
                     }
                 }
                 None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".to_owned()),
@@ -293,18 +301,19 @@ impl Replica {
     fn read_on(&self, mut reader: Reader, mut cursor: Cursor) -> Result<(), String> {
         let mut look_at = Instant::now() + LOOK;
         loop {
-            let fetched = reader.fetch(cursor.at.next, POLL)?;
+            let fetched = match reader.poll_batches(POLL) {
+                // The reader gives up a deleted topic. That leaves no schemas, and is no failure.
+                Err(_) if find_topic(reader.leaders()) == Ok(None) => return Ok(()),
+                fetched => fetched?.pop(),
+            };
             if let Some(fetched) = fetched.filter(|fetched| !fetched.batches.is_empty()) {
                 self.apply(&fetched, &mut cursor);
             }
             if look_at <= Instant::now() {
                 look_at = Instant::now() + LOOK;
                 cursor.summarize();
-                match find_topic(reader.leaders()) {
-                    Ok(Some(found)) if cursor.at.topic != Some(found) => return Ok(()),
-                    // Brokers that have just started may not know it for a moment.
-                    Ok(None) if reader.outage() > OUTAGE_MAX => return Ok(()),
-                    _ => {}
+                if matches!(find_topic(reader.leaders()), Ok(Some(found)) if cursor.at.topic != Some(found)) {
+                    return Ok(());
                 }
             }
         }

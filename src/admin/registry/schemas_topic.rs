@@ -5,8 +5,9 @@ use super::progress::{Position, Writers};
 use super::replica::Replica;
 use super::{UserRequest, blocking, refuse, stopping};
 use coreline_client::leaders::Leaders;
+use coreline_client::topic_changes::{Mode, create_topics};
 use coreline_client::transactions::Transactions;
-use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes, topic_name};
+use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes};
 use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_connection::{
     Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
@@ -14,9 +15,8 @@ use coreline_connection::{
 use coreline_formats::error_code::ErrorCode;
 use coreline_registry::access::TOPIC;
 use coreline_registry::{Decision, RestError, TopicRecord};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, DescribeConfigsRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -30,8 +30,6 @@ const NO_TRANSACTION: Duration = Duration::from_secs(10);
 const REPLICAS_MAX: usize = 3;
 /// `max.message.bytes` of the topic. Schemas of other registries may be larger than new ones.
 const MESSAGE_BYTES_MAX: &str = "8388608";
-/// How long the controller may take to make the topic.
-const CREATED_WITHIN: Duration = Duration::from_secs(10);
 const POLICY: &str = "cleanup.policy";
 
 /// Returns the id of the topic; `None` if there is none.
@@ -61,18 +59,10 @@ pub(super) fn look_up(leaders: &mut Leaders, spec: OffsetSpec) -> Result<i64, St
 /// Makes the topic. Another node may be faster.
 fn create_topic(access: &ClusterAccess, brokers: usize) -> Result<(), String> {
     let replicas = i16::try_from(brokers.clamp(1, REPLICAS_MAX)).unwrap_or(1);
-    let config =
-        |name, value| CreatableTopicConfig::default().with_name(str_bytes(name)).with_value(Some(str_bytes(value)));
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(TOPIC))
-        .with_num_partitions(1)
-        .with_replication_factor(replicas)
-        .with_configs(vec![config(POLICY, "compact"), config("max.message.bytes", MESSAGE_BYTES_MAX)]);
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(i32::try_from(CREATED_WITHIN.as_millis()).unwrap_or(i32::MAX));
-    let response = Client::connect(&access.servers, &access.options)?.call(&request)?;
-    let made = response.topics.first().ok_or("the CreateTopics response does not have the topic")?;
+    let settings = [(POLICY, "compact"), ("max.message.bytes", MESSAGE_BYTES_MAX)].into_iter();
+    let client = &mut Client::connect(&access.servers, &access.options)?;
+    let made = create_topics(client, &[TOPIC.to_owned()], (1, replicas), settings, Mode::Apply)?.pop();
+    let made = made.ok_or("the CreateTopics response does not have the topic")?;
     let is_there = [ErrorCode::None, ErrorCode::TopicAlreadyExists].iter().any(|code| code.code() == made.error_code);
     if is_there {
         return Ok(());
