@@ -1,9 +1,8 @@
 //! The topics that a classic group is subscribed to, which decide whether its offsets may expire or be deleted.
 
 use super::{ClassicGroup, State};
-use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::wire::Reader;
+use coreline_formats::protocol::consumer_protocol::subscription_topics;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -47,14 +46,4 @@ impl ClassicGroup {
         }
         Some(topics)
     }
-}
-
-/// Reads the topics of a ConsumerProtocolSubscription. Later versions only append fields.
-fn subscription_topics(metadata: &Bytes, topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
-    let mut reader = Reader::new(metadata);
-    reader.i16("version").ok().filter(|version| *version >= 0)?;
-    for _ in 0..reader.array(false, "topics").ok()? {
-        topics.insert(Arc::from(reader.string(false, "topic").ok()?));
-    }
-    Some(())
 }
