@@ -1,8 +1,9 @@
 //! `coreline acl`: lists, adds and removes ACLs. It has the flags of `kafka-acls`, and prints a table or JSON.
 
 use super::CommonArgs;
+use super::kafka::Failure;
 use super::kafka::acls::bindings::{check_flags, entries_by_resource, parse_principals, resources};
-use super::kafka::acls::{EntryFlags, Failure, ResourceFlags};
+use super::kafka::acls::{EntryFlags, ResourceFlags};
 use super::table::table;
 use crate::dry_run::DryRun;
 use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
@@ -73,7 +74,7 @@ enum Action {
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub fn run(args: &AclArgs) -> Result<String, String> {
-    let connect = || Ok::<_, String>(Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let connect = || args.common.connect(TIMEOUT);
     let (done, acls) = match &args.action {
         Action::List { resources: flags, principal } => {
             let principals = parse_principals(principal)?;
@@ -119,7 +120,7 @@ pub fn run(args: &AclArgs) -> Result<String, String> {
 
 fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Result<Bindings, String> {
     let checked = check_flags(resources, entries).and_then(|()| entries_by_resource(resources, entries, is_added));
-    checked.map_err(|(Failure::Usage(why) | Failure::Error(why))| why)
+    checked.map_err(|(Failure::Plain(why) | Failure::Error(why))| why)
 }
 
 /// Returns the ACLs that [`delete`] would delete.

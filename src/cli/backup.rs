@@ -3,7 +3,7 @@
 
 use crate::restore::when;
 use crate::table::table;
-use crate::tier::{StoreSettings, block_on, print_findings};
+use crate::tier::{StoreSettings, block_on};
 use coreline_backup::{Archive, Backup, Name};
 use coreline_client::in_words::bytes;
 use serde_json::json;
@@ -56,7 +56,9 @@ struct Listing {
 
 pub(crate) fn run(BackupArgs { action: Action::List { settings, json } }: &BackupArgs) -> ExitCode {
     let listing = block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await });
-    print_findings(listing.map(|listing| (if *json { listing.json() } else { listing.text() }, listing.problems)))
+    crate::finish_with_problems(
+        listing.map(|listing| (if *json { listing.json() } else { listing.text() }, listing.problems)),
+    )
 }
 
 impl Listing {

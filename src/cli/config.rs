@@ -43,6 +43,7 @@ struct SettingsArgs {
 #[must_use]
 pub fn run(args: &ConfigArgs) -> ExitCode {
     let invalid = ExitCode::from(ExitReason::Configuration.code());
+    let print = |text: String| super::finish(Ok((text, true)));
     let (Action::Check(settings) | Action::Show(settings)) = &args.action;
     let loaded = match settings.node.load() {
         Ok(loaded) => loaded,
@@ -54,13 +55,13 @@ pub fn run(args: &ConfigArgs) -> ExitCode {
     match (&args.action, &loaded.config) {
         (Action::Check(_), config) => {
             let found = Findings::of(&loaded);
-            let printed = super::print_output(&if settings.json { found.json() } else { found.text() });
+            let printed = print(if settings.json { found.json() } else { found.text() });
             if config.is_ok() { printed } else { invalid }
         }
         (Action::Show(_), Ok(config)) => {
             let all = explain(config, &loaded.settings);
             let part = config.part_in_cluster();
-            super::print_output(&if settings.json { as_json(&all) } else { format!("# {part}\n{}", as_text(&all)) })
+            print(if settings.json { as_json(&all) } else { format!("# {part}\n{}", as_text(&all)) })
         }
         (Action::Show(_), Err(errors)) => {
             errors.iter().for_each(|error| super::print_error(&error.to_string()));

@@ -7,7 +7,6 @@ use super::kafka::release_versions::level_name;
 use super::table::{lines, table};
 use coreline_client::error_reason;
 use coreline_client::in_words::not_found;
-use coreline_connection::Client;
 use kafka_protocol::messages::ApiVersionsResponse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -55,7 +54,7 @@ struct Target {
 
 /// Runs the command. Returns its output.
 pub(crate) fn run(args: &FeatureArgs) -> Result<String, String> {
-    let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
+    let mut client = args.common.connect(TIMEOUT)?;
     let described = features(&mut client)?;
     let (known, as_json) = (levels(&described), args.common.json);
     let (operation, kind, target) = match &args.action {

@@ -50,7 +50,7 @@ pub struct LatencyArgs {
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or returns an error.
 pub fn run(args: &LatencyArgs) -> Result<String, String> {
-    let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
+    let mut client = args.common.connect(TIMEOUT)?;
     if args.common.json {
         return Ok(format!("{}\n", to_json(&fetch_latencies(&mut client, args)?)));
     }

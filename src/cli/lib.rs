@@ -71,7 +71,8 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, FromArgMatches, Parser, Subcommand};
 use client_security::ConfigArgs;
 use coreline_client::ClusterAccess;
-use coreline_connection::ConnectOptions;
+use coreline_client::in_words::printable;
+use coreline_connection::{Client, ConnectOptions};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -106,6 +107,11 @@ impl CommonArgs {
     /// Returns the settings of all connections, see [`ConfigArgs::options`].
     fn options(&self, timeout: Duration) -> Result<ConnectOptions, String> {
         self.config.options(timeout)
+    }
+
+    /// Connects to the first broker that responds.
+    fn connect(&self, timeout: Duration) -> Result<Client, String> {
+        Ok(Client::connect(&self.bootstrap_server, self.options(timeout)?)?)
     }
 
     /// Returns the brokers to ask first, with the settings of all connections.
@@ -229,13 +235,9 @@ fn run(command: Command) -> ExitCode {
         Command::Tune(args) => return tune::run(&args),
         Command::Tier(args) => return tier::run(&args),
         Command::Backup(args) => return backup::run(&args),
-        Command::Restore(args) => return restore::run(&args),
+        Command::Restore(args) => restore::run(&args),
         #[cfg(feature = "uring")]
-        Command::Storage(args) => match kafka::storage::run(&args) {
-            // It has printed the problem.
-            Err(problem) if problem.is_empty() => return ExitCode::FAILURE,
-            done => done.map(|()| String::new()),
-        },
+        Command::Storage(args) => return finish(kafka::storage::output(&args)),
         // Usually quick, but not with thousands of topics, while a broker is busy, or until a new voter has caught up.
         Command::Quorum(args) => terminal::with_clock(None, || quorum::run(&args)),
         Command::Topic(args) => terminal::with_clock(None, || topic::run(&args)),
@@ -263,8 +265,15 @@ fn run(command: Command) -> ExitCode {
         Command::Manual(args) => manual::run(&args),
         Command::Bench(args) => bench::run(args),
     };
-    match done {
-        Ok(text) => print_output(&text),
+    finish(done.map(|text| (text, true)))
+}
+
+/// Prints the output of a command, or why it has failed. With `false` beside the output, the exit code is 1, too: the
+/// output tells of a problem.
+fn finish(done: Result<(String, bool), String>) -> ExitCode {
+    match done.and_then(|(text, is_good)| terminal::print(&text).map(|()| is_good)) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(problem) => {
             print_error(&problem);
             ExitCode::FAILURE
@@ -272,15 +281,12 @@ fn run(command: Command) -> ExitCode {
     }
 }
 
-/// Prints the output of a command.
-fn print_output(text: &str) -> ExitCode {
-    match terminal::print(text) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            print_error(&problem);
-            ExitCode::FAILURE
-        }
-    }
+/// Prints the output of a command, and then the problems that it has found. The exit code is 1 if there are any.
+fn finish_with_problems(done: Result<(String, Vec<String>), String>) -> ExitCode {
+    let problems = done.as_ref().map(|(_, problems)| problems.clone()).unwrap_or_default();
+    let code = finish(done.map(|(text, _)| (text, problems.is_empty())));
+    problems.iter().for_each(|problem| print_error(&printable(problem)));
+    code
 }
 
 /// Prints to standard error why a command failed. The exit code reports the failure, too.

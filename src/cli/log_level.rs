@@ -1,23 +1,19 @@
 //! `coreline log-level`: prints and changes the log levels of running brokers.
 
 use super::CommonArgs;
+use super::kafka::configs::{Kind, described, key_and_value};
 use super::table::table;
 use crate::dry_run::DryRun;
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
-use coreline_client::in_words::printable;
+use coreline_client::error_reason;
 use coreline_client::settings::change_settings;
-use coreline_client::{error_reason, str_bytes};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of log levels among the types of resources.
-const BROKER_LOGGER: i8 = 8;
 
 /// Print or change the log levels of running brokers.
 ///
@@ -55,21 +51,14 @@ type Levels = BTreeMap<String, String>;
 /// Runs the command. It prints the levels after the change.
 #[must_use]
 pub fn run(args: &LogLevelArgs) -> ExitCode {
-    let mut nodes = match args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker)) {
-        Ok(nodes) => nodes,
-        Err(why) => {
-            super::print_error(&why);
-            return ExitCode::FAILURE;
-        }
-    };
-    let results = on_each(&mut nodes, |node| change_and_describe(node, args));
-    let results: Vec<(i32, Result<Levels, String>)> = nodes.iter().map(|node| node.id).zip(results).collect();
-    let mut code = super::print_output(&if args.common.json { to_json(&results) } else { to_text(&results) });
-    for (id, why) in results.iter().filter_map(|(id, result)| Some((id, result.as_ref().err()?))) {
-        super::print_error(&format!("broker {id}: {}", printable(why)));
-        code = ExitCode::FAILURE;
-    }
-    code
+    let nodes = args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker));
+    crate::finish_with_problems(nodes.map(|mut nodes| {
+        let results = on_each(&mut nodes, |node| change_and_describe(node, args));
+        let results: Vec<(i32, Result<Levels, String>)> = nodes.iter().map(|node| node.id).zip(results).collect();
+        let problems =
+            results.iter().filter_map(|(id, result)| Some(format!("broker {id}: {}", result.as_ref().err()?)));
+        (if args.common.json { to_json(&results) } else { to_text(&results) }, problems.collect())
+    }))
 }
 
 fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Levels, String> {
@@ -77,21 +66,17 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
     if !args.levels.is_empty() || !args.reset.is_empty() {
         let set = args.levels.iter().map(|(logger, level)| (logger.as_str(), Some(level.as_str())));
         let changes = set.chain(args.reset.iter().map(|logger| (logger.as_str(), None)));
-        if let Some(refused) = change_settings(client, BROKER_LOGGER, &name, changes, args.dry_run.mode())? {
+        if let Some(refused) =
+            change_settings(client, Kind::BrokerLogger.resource(), &name, changes, args.dry_run.mode())?
+        {
             return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
         }
     }
-    let resource =
-        DescribeConfigsResource::default().with_resource_type(BROKER_LOGGER).with_resource_name(str_bytes(&name));
-    let mut levels = Levels::new();
-    for result in client.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?.results {
-        if result.error_code != 0 {
-            return Err(error_reason(result.error_code, result.error_message.as_deref()));
-        }
-        levels.extend(
-            result.configs.iter().map(|c| (c.name.to_string(), c.value.as_deref().unwrap_or_default().to_owned())),
-        );
+    let found = described(client, Kind::BrokerLogger, &name)?;
+    if found.error_code != 0 {
+        return Err(error_reason(found.error_code, found.error_message.as_deref()));
     }
+    let mut levels: Levels = found.configs.iter().map(key_and_value).collect();
     if args.dry_run.is_on {
         // Only the broker knows the level to which a logger returns.
         levels.extend(

@@ -4,7 +4,6 @@ use super::CommonArgs;
 use crate::dry_run::DryRun;
 use coreline_client::in_words::not_hosted;
 use coreline_client::{call_coreline, error_reason};
-use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use serde_json::json;
@@ -64,7 +63,7 @@ pub fn run(args: &PartitionArgs) -> Result<String, String> {
             MovePartitionRequest { topic: Some(topic.clone()), partition: *partition, to_core }
         }
     };
-    let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
+    let mut client = args.common.connect(TIMEOUT)?;
     let mut found = call_coreline(&mut client, &request)?;
     if found.error_code == ErrorCode::UnknownTopicOrPartition.code() {
         let MovePartitionRequest { topic, partition, .. } = request;

@@ -2,6 +2,7 @@
 
 use super::CommonArgs;
 use super::json_records::parse_line;
+use super::kafka::console_producer::acks;
 use super::line_sender::{LINE_BYTES_MAX, Parsed, send_lines, split_once};
 use super::text_input::{Lines, LoneCr};
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use coreline_client::in_words::{counted, not_hosted};
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_config::utf8_or_latin1;
-use coreline_connection::{Client, Compression, NewRecord};
+use coreline_connection::{Compression, NewRecord};
 use serde_json::json;
 use std::time::Duration;
 
@@ -46,6 +47,18 @@ pub enum Codec {
     Lz4,
     /// Zstandard.
     Zstd,
+}
+
+impl From<Codec> for Compression {
+    fn from(codec: Codec) -> Self {
+        match codec {
+            Codec::None => Self::None,
+            Codec::Gzip => Self::Gzip,
+            Codec::Snappy => Self::Snappy,
+            Codec::Lz4 => Self::Lz4,
+            Codec::Zstd => Self::Zstd,
+        }
+    }
 }
 
 /// Send each line of standard input to a topic.
@@ -116,8 +129,7 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
 
 /// Checks each line of the input, and counts the records.
 fn preview(args: &ProduceArgs) -> Result<String, String> {
-    let (topic, mut client) =
-        (&args.topic, Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let (topic, mut client) = (&args.topic, args.common.connect(TIMEOUT)?);
     let partitions = client.metadata(None)?.topics.get(topic).map(|found| found.leaders.len());
     let mut lines = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, LoneCr::EndsLineWithoutLf);
     let (mut number, mut records) = (0_u64, 0_u64);
@@ -140,23 +152,11 @@ fn preview(args: &ProduceArgs) -> Result<String, String> {
 }
 
 fn options(args: &ProduceArgs) -> Result<SendOptions, String> {
-    let compression = match args.compression {
-        Codec::None => Compression::None,
-        Codec::Gzip => Compression::Gzip,
-        Codec::Snappy => Compression::Snappy,
-        Codec::Lz4 => Compression::Lz4,
-        Codec::Zstd => Compression::Zstd,
-    };
-    let acks = match args.acks.as_str() {
-        "0" => 0,
-        "1" => 1,
-        _ => -1,
-    };
     Ok(SendOptions {
         topic: args.topic.clone(),
         partition: args.partition,
-        compression,
-        acks,
+        compression: args.compression.into(),
+        acks: acks(&args.acks)?,
         is_idempotent: true,
         batch_bytes: BATCH_BYTES,
         buffer_bytes: BUFFER_BYTES,

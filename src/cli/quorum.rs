@@ -13,7 +13,6 @@ use super::CommonArgs;
 use crate::config::node_settings::NodeFile;
 use crate::dry_run::DryRun;
 use coreline_client::quorum::{Quorum, Replica, add_voter, progress_in_words, remove_voter};
-use coreline_connection::Client;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use serde_json::{Value, json};
@@ -62,7 +61,7 @@ enum Action {
 /// Returns a message for the user if the broker cannot be reached or refuses the change, or if a directory cannot be
 /// used.
 pub fn run(args: &QuorumArgs) -> Result<String, String> {
-    let connect = || Ok::<_, String>(Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let connect = || args.common.connect(TIMEOUT);
     let as_json = args.common.json;
     match &args.action {
         Action::Describe => {

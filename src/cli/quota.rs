@@ -103,7 +103,7 @@ impl EntityArgs {
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub fn run(args: &QuotaArgs) -> Result<String, String> {
-    let connect = || Ok::<_, String>(Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let connect = || args.common.connect(TIMEOUT);
     let (done, rows) = match &args.action {
         Action::List(filter) => {
             let found = quotas_of(&mut connect()?, &filter.entities(), false)?;

@@ -5,8 +5,8 @@ use super::CommonArgs;
 use super::dry_run::DryRun;
 use super::kafka::reassign_partitions::brokers::Brokers;
 use super::kafka::reassign_partitions::json_files::{Plan, Replicas, in_words, to_json};
-use super::kafka::reassign_partitions::{directories, joined, propose, replicas_of_topics, throttles};
-use super::table::{lines, table};
+use super::kafka::reassign_partitions::{directories, propose, replicas_of_topics, throttles};
+use super::table::{joined, lines, table};
 use super::text_input::read_file;
 use super::units::size;
 use coreline_client::groups::TopicPartition;
@@ -136,7 +136,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
                     counted(going_on.len(), "reassignment")
                 ));
             }
-            dry_run.or_else(|| throttles::clear_copies(client, &brokers, &replicas))?;
+            dry_run.or_else(|| throttles::clear(client, &brokers, &replicas, &throttles::COPY_RATES, |_| {}))?;
             let verb = dry_run.words("removed", "would remove");
             Ok(if as_json {
                 format!("{}\n", json!({ "topics": topics }))
@@ -213,7 +213,8 @@ fn start(
             wanted.iter().map(|(at, to)| json!({ "topic": at.0, "partition": at.1, "from": now[at], "to": to }));
         return Ok(format!("{}\n", objects.collect::<Value>()));
     }
-    let rows: Vec<_> = wanted.iter().map(|(at, to)| vec![in_words(at), joined(&now[at]), joined(to)]).collect();
+    let rows: Vec<_> =
+        wanted.iter().map(|(at, to)| vec![in_words(at), joined(&now[at], ","), joined(to, ",")]).collect();
     let next = args.throttle.map_or("", |_| "Afterwards, remove the throttle with 'coreline reassignment finish'.\n");
     Ok(format!(
         "{}:\n{}{placed}{next}",
@@ -229,9 +230,9 @@ fn listed(all: &Reassignments, title: &str, as_json: bool) -> String {
         });
         return format!("{}\n", objects.collect::<Value>());
     }
-    let rows = all
-        .iter()
-        .map(|(at, one)| vec![in_words(at), joined(&one.replicas), joined(&one.adding), joined(&one.removing)]);
+    let rows = all.iter().map(|(at, one)| {
+        vec![in_words(at), joined(&one.replicas, ","), joined(&one.adding, ","), joined(&one.removing, ",")]
+    });
     format!("{title}{}", table(&["Partition", "Replicas", "Adding", "Removing"], 0..0, &rows.collect::<Vec<_>>()))
 }
 

@@ -1,10 +1,10 @@
 //! `coreline schema`: lists, registers and checks schemas. It works on the topic `_schemas` as a schema registry does, so no address of
 //! one is needed.
 
+use super::CommonArgs;
 use super::table::{lines, tabbed};
 use super::terminal::with_clock;
 use super::text_input::{decode, with_line_feeds};
-use super::{CommonArgs, print_error, print_output};
 use crate::dry_run::DryRun;
 use coreline_admin::registry::SharedRegistry;
 use coreline_admin::{self, User};
@@ -239,17 +239,7 @@ impl Registry {
 /// Runs the command. The exit code is 1 if it failed, or if a schema does not fit.
 #[must_use]
 pub fn run(args: &SchemaArgs) -> ExitCode {
-    match execute(args) {
-        Ok((text, true)) => print_output(&text),
-        Ok((text, false)) => {
-            print_output(&text);
-            ExitCode::FAILURE
-        }
-        Err(problem) => {
-            print_error(&problem);
-            ExitCode::FAILURE
-        }
-    }
+    crate::finish(execute(args))
 }
 
 /// Returns the output, and whether the answer is a good one.

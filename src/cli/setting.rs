@@ -12,7 +12,6 @@ use coreline_client::error_reason;
 use coreline_client::in_words::not_found;
 use coreline_client::settings::change_settings;
 use coreline_config::Source;
-use coreline_connection::Client;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -79,7 +78,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     // Only a broker itself changes its own settings. The empty name stands for all brokers.
     let (client, name) = match args.broker {
         Some(id) => (nodes[0].client()?, id.to_string()),
-        None => (&mut Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?, String::new()),
+        None => (&mut args.common.connect(TIMEOUT)?, String::new()),
     };
     let asked = changes.iter().map(|(key, value)| (*key, value.as_deref()));
     if let Some(refused) = change_settings(client, Kind::Broker.resource(), &name, asked, dry_run.mode())? {

@@ -10,6 +10,7 @@ mod usable_memory;
 use super::config::load::{Loaded, environment, load};
 use super::disk_locality::numa_nodes_of_disks;
 use super::kerberos_environment;
+use crate::table::joined;
 use coreline_admin as admin;
 use coreline_broker::fatal::{ExitReason, end_process};
 use coreline_broker::http_link::{HttpLinkToCores, http_link};
@@ -498,10 +499,7 @@ pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, String> {
     for mistyped in &loaded.mistyped {
         tracing::warn!("{mistyped}");
     }
-    let config = loaded.config.map_err(|errors| {
-        let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
-        lines.join("\ncoreline: ")
-    })?;
+    let config = loaded.config.map_err(|errors| joined(errors, "\ncoreline: "))?;
     if let Some(notice) = config.unused_notice() {
         tracing::warn!("{notice} (`coreline config check --config FILE` explains why)");
     }

@@ -1,9 +1,10 @@
 //! `coreline status`: whether the cluster works. It prints what an operator asks first: do all controllers and brokers
 //! answer, are all partitions available and their replicas in sync, which groups lag, and how full are the disks.
 
+use super::CommonArgs;
 use super::balance::output;
 use super::terminal::{Colour, Progress, has_colours, paint};
-use super::{CommonArgs, print_error, print_output};
+use crate::table::joined;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::balance::Balancer;
 use coreline_client::differing_defaults::DifferingDefaults;
@@ -36,7 +37,7 @@ pub struct StatusArgs {
 /// Runs the command. The exit code is 0 if the cluster works.
 #[must_use]
 pub fn run(args: &StatusArgs) -> ExitCode {
-    match gather(args) {
+    crate::finish(match gather(args) {
         Ok(status) => {
             let colours = has_colours(&std::io::stdout());
             let balance = balance(args, &status);
@@ -52,18 +53,13 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 let balance = labelled("balance", balance.iter().flat_map(output::status_lines));
                 to_text(&status, colours) + &labelled("settings", defaults.lines().into_iter()) + &balance
             };
-            let printed = print_output(&text);
-            if status.is_healthy() { printed } else { ExitCode::FAILURE }
+            Ok((text, status.is_healthy()))
         }
         Err(why) if args.common.json => {
-            print_output(&format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why })));
-            ExitCode::FAILURE
+            Ok((format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why })), false))
         }
-        Err(why) => {
-            print_error(&why);
-            ExitCode::FAILURE
-        }
-    }
+        Err(why) => Err(why),
+    })
 }
 
 fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {
@@ -231,8 +227,7 @@ fn print_missing(out: &mut String, missing: &MissingReplicas, colours: bool) {
     let state = format!("under-replicated partitions: {}", missing.len());
     let _ = writeln!(out, "replicas    {}", paint(&state, Colour::Yellow, colours));
     for ((topic, partition), replicas) in missing.iter().take(NAMED_MAX) {
-        let brokers: Vec<String> = replicas.iter().map(i32::to_string).collect();
-        let _ = writeln!(out, "            {topic}-{partition}: out of sync on broker {}", brokers.join(", "));
+        let _ = writeln!(out, "            {topic}-{partition}: out of sync on broker {}", joined(replicas, ", "));
     }
     print_rest(out, missing.len());
 }

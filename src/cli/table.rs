@@ -98,6 +98,11 @@ pub(super) fn lines(texts: impl IntoIterator<Item: AsRef<str>>) -> String {
     texts.into_iter().map(|text| printable(text.as_ref()) + "\n").collect()
 }
 
+/// Formats items with a separator between them.
+pub(super) fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@ mod ownership;
 mod set_aside;
 
 use crate::config::node_settings::NodeSettings;
-use crate::table::table;
+use crate::table::{joined, table};
 use backup::BackupReport;
 use coreline_backup::Archive;
 use coreline_client::in_words::{bytes, counted, not_found, printable};
@@ -53,8 +53,7 @@ pub(crate) struct StoreSettings {
 
 impl StoreSettings {
     pub(crate) fn config(&self) -> Result<BrokerConfig, String> {
-        let config = self.node.load()?.config;
-        config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+        self.node.load()?.config.map_err(|errors| joined(errors, "; "))
     }
 
     fn store(config: &BrokerConfig) -> Result<Rc<SharedObjectStore>, String> {
@@ -74,10 +73,6 @@ impl StoreSettings {
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.map_err(|error| error.to_string())?.block_on(Box::pin(work))
-}
-
-pub(crate) fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
 }
 
 #[derive(Debug, clap::Args)]
@@ -110,27 +105,14 @@ pub(crate) fn run(args: &TierArgs) -> ExitCode {
         Action::TakeOver(args) => block_on(ownership::take_over(args)),
         Action::Discard(args) => block_on(ownership::discard(args)),
     };
-    done.inspect_err(|problem| crate::print_error(problem)).map_or(ExitCode::FAILURE, |text| crate::print_output(&text))
+    crate::finish(done.map(|text| (text, true)))
 }
 
 fn print_report(store: &StoreArgs, verifies: bool) -> ExitCode {
     let report = block_on(inspect(store, verifies));
-    print_findings(report.map(|report| (if store.json { report.json() } else { report.text() }, report.problems)))
-}
-
-/// Prints what a command has found in the object store, and the problems with it. It fails if there are any.
-pub(crate) fn print_findings(found: Result<(String, Vec<String>), String>) -> ExitCode {
-    match found {
-        Ok((text, problems)) => {
-            let printed = crate::print_output(&text);
-            problems.iter().for_each(|problem| crate::print_error(&printable(problem)));
-            if problems.is_empty() { printed } else { ExitCode::FAILURE }
-        }
-        Err(problem) => {
-            crate::print_error(&problem);
-            ExitCode::FAILURE
-        }
-    }
+    crate::finish_with_problems(
+        report.map(|report| (if store.json { report.json() } else { report.text() }, report.problems)),
+    )
 }
 
 async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {

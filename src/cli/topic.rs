@@ -5,7 +5,8 @@ mod replication_factor;
 use super::CommonArgs;
 use super::terminal::note;
 use crate::dry_run::DryRun;
-use crate::table::lines;
+use crate::kafka::configs::{Kind, described, is_set_on_entity, key_and_value};
+use crate::table::{joined, lines};
 use crate::units::setting;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::groups::{Groups, TopicPartition};
@@ -14,28 +15,24 @@ use coreline_client::leaders::Leaders;
 use coreline_client::reassignments::{Reassignments, visible_reassignments};
 use coreline_client::settings::{TOPIC, change_settings};
 use coreline_client::topic_changes::{
-    END, Mode, add_partitions, create_topics, delete_records, delete_topics, refusal,
+    END, Mode, add_partitions, check, create_topics, delete_records, delete_topics, refusal,
 };
+use coreline_client::topic_name;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
-use coreline_client::{str_bytes, topic_name};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{
-    BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse,
-};
-use serde_json::json;
+use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// Create, list, describe, alter and delete topics.
 #[derive(Debug, clap::Args)]
@@ -245,49 +242,34 @@ fn metadata_request(names: &[String]) -> MetadataRequest {
 
 fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, String> {
     let mut response = client.call(&metadata_request(names))?;
-    let name =
-        |t: &kafka_protocol::messages::metadata_response::MetadataResponseTopic| t.name.clone().unwrap_or_default();
-    response.topics.sort_by_key(|t| name(t).0);
-    for t in &response.topics {
-        if t.error_code != 0 {
-            return Err(refusal(name(t).as_str(), t.error_code, None));
-        }
-    }
+    response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    response.topics.iter().try_for_each(|t| check(name_of(t), t.error_code, None))?;
     Ok(response)
 }
 
+fn name_of(topic: &MetadataResponseTopic) -> &str {
+    topic.name.as_ref().map_or("", |name| name.as_str())
+}
+
 fn list(client: &mut Client, as_json: bool) -> Result<String, String> {
-    let response = metadata(client, &[])?;
-    let mut out = String::new();
-    let mut rows = Vec::new();
-    for t in &response.topics {
-        let name = t.name.clone().unwrap_or_default();
-        if as_json {
-            rows.push(json!({ "name": name.as_str(), "id": encode_id(TopicId(t.topic_id)), "partitions": t.partitions.len(), "internal": t.is_internal }));
-        } else {
-            let _ = writeln!(out, "{}", name.as_str());
-        }
-    }
-    if as_json {
-        let _ = writeln!(out, "{}", serde_json::Value::Array(rows));
-    }
-    Ok(out)
+    let topics = metadata(client, &[])?.topics;
+    let row = |t: &MetadataResponseTopic| {
+        json!({ "name": name_of(t), "id": encode_id(TopicId(t.topic_id)), "partitions": t.partitions.len(),
+            "internal": t.is_internal })
+    };
+    Ok(if as_json {
+        format!("{}\n", Value::from_iter(topics.iter().map(row)))
+    } else {
+        lines(topics.iter().map(name_of))
+    })
 }
 
 /// Returns the settings that were set on this topic, and not inherited.
-fn own_settings(client: &mut Client, name: &str) -> Result<Vec<(String, String)>, String> {
-    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(str_bytes(name));
-    let response = client.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
-    let mut found = Vec::new();
-    for result in &response.results {
-        if result.error_code != 0 {
-            return Err(refusal(name, result.error_code, result.error_message.as_ref()));
-        }
-        let own = result.configs.iter().filter(|c| c.config_source == DYNAMIC_TOPIC_CONFIG);
-        found.extend(own.map(|c| (c.name.to_string(), c.value.as_ref().map(ToString::to_string).unwrap_or_default())));
-    }
-    found.sort();
-    Ok(found)
+fn own_settings(client: &mut Client, name: &str) -> Result<BTreeMap<String, String>, String> {
+    let found = described(client, Kind::Topic, name)?;
+    check(name, found.error_code, found.error_message.as_ref())?;
+    let own = found.configs.iter().filter(|one| is_set_on_entity(Kind::Topic, name, one.config_source));
+    Ok(own.map(key_and_value).collect())
 }
 
 /// What the Metadata API does not return about partitions.
@@ -338,42 +320,34 @@ fn describe(client: &mut Client, names: &[String], as_json: bool) -> Result<Stri
     let mut out = String::new();
     let mut rows = Vec::new();
     for t in &response.topics {
-        let name = t.name.clone().unwrap_or_default();
-        let settings = own_settings(client, name.as_str())?;
+        let name = name_of(t);
+        let settings = own_settings(client, name)?;
         let mut partitions: Vec<_> = t.partitions.iter().collect();
         partitions.sort_by_key(|p| p.partition_index);
         if as_json {
             let one = |p: &&MetadataResponsePartition| {
                 let mut row =
                     json!({ "partition": p.partition_index, "leader": p.leader_id.0, "leaderEpoch": p.leader_epoch });
-                details.brokers(name.as_str(), p).into_iter().for_each(|(list, brokers)| row[list] = brokers.into());
+                details.brokers(name, p).into_iter().for_each(|(list, brokers)| row[list] = brokers.into());
                 row
             };
             let parts: Vec<_> = partitions.iter().map(one).collect();
-            let configs: serde_json::Map<_, _> = settings.into_iter().map(|(k, v)| (k, v.into())).collect();
-            rows.push(json!({ "name": name.as_str(), "id": encode_id(TopicId(t.topic_id)), "partitions": parts, "configs": configs }));
+
+            rows.push(
+                json!({ "name": name, "id": encode_id(TopicId(t.topic_id)), "partitions": parts, "configs": settings }),
+            );
             continue;
         }
-        let configs: Vec<String> = settings.iter().map(|(k, v)| format!("{k}={v}")).collect();
-        let _ = writeln!(
-            out,
-            "{}  id {}  partitions {}  {}",
-            name.as_str(),
-            t.topic_id,
-            partitions.len(),
-            printable(&configs.join(","))
-        );
+        let configs = printable(&joined(settings.iter().map(|(k, v)| format!("{k}={v}")), ","));
+        let _ = writeln!(out, "{name}  id {}  partitions {}  {configs}", t.topic_id, partitions.len());
         for p in partitions {
-            let lists = details.brokers(name.as_str(), p).into_iter();
+            let lists = details.brokers(name, p).into_iter();
             let lists: String = lists.map(|(list, brokers)| format!("  {list} {brokers:?}")).collect();
             let _ =
                 writeln!(out, "  {:>5}  leader {}  epoch {}{lists}", p.partition_index, p.leader_id.0, p.leader_epoch);
         }
     }
-    if as_json {
-        let _ = writeln!(out, "{}", serde_json::Value::Array(rows));
-    }
-    Ok(out)
+    Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
 }
 
 fn alter(
@@ -414,7 +388,7 @@ fn alter(
 fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, dry_run: DryRun, as_json: bool) -> String {
     if as_json {
         let rows = starts.iter().map(|(index, start)| json!({ "partition": index, "low_watermark": start }));
-        return format!("{}\n", rows.collect::<serde_json::Value>());
+        return format!("{}\n", rows.collect::<Value>());
     }
     starts
         .iter()

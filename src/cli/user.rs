@@ -85,7 +85,7 @@ fn parse_iterations(text: &str) -> Result<NonZeroU32, String> {
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub fn run(args: &UserArgs) -> Result<String, String> {
-    let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
+    let mut client = args.common.connect(TIMEOUT)?;
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
         Action::Create(password) => (

@@ -4,6 +4,7 @@ use super::follow::{follow, follow_leaders};
 use super::output::{Report, Status};
 use super::{TaskArgs, WINDOW, connect};
 use crate::CommonArgs;
+use crate::table::joined;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::{counted, not_found};
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
@@ -99,8 +100,11 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
 fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool) -> Result<bool, String> {
     balancer.alter(action, node, validate_only).map_err(|why| match current(balancer) {
         Ok(state) if find(&state, node).is_none() => {
-            let known: Vec<String> = state.brokers.iter().map(|broker| broker.id.to_string()).collect();
-            format!("{}: the cluster has {}", not_found("broker", node), known.join(", "))
+            format!(
+                "{}: the cluster has {}",
+                not_found("broker", node),
+                joined(state.brokers.iter().map(|broker| broker.id), ", ")
+            )
         }
         _ => why.into(),
     })

@@ -1,6 +1,7 @@
 //! SIGHUP: the node reads its file again.
 
 use crate::start::StartArgs;
+use crate::table::joined;
 use coreline_config::{BrokerConfig, Reloaded};
 use coreline_shards::signals;
 use rustix::process::{Signal, getpid, kill_process};
@@ -34,7 +35,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
     };
     let loaded = args.load().and_then(|loaded| {
         loaded.mistyped.iter().for_each(|mistyped| tracing::warn!("{mistyped}"));
-        loaded.config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+        loaded.config.map_err(|errors| joined(errors, "; "))
     });
     let later = match loaded {
         Ok(later) => later,

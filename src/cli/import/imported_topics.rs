@@ -5,6 +5,7 @@
 
 use super::kafka_directory::{Gap, KafkaDirectory, PartitionFiles};
 use super::kafka_metadata::{KafkaMetadata, KafkaPartition, OF_TOPIC};
+use crate::table::joined;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -213,13 +214,8 @@ fn missing(files: &PartitionFiles, is_compacted: bool) -> impl Iterator<Item = &
 
 /// Says which directories would help.
 fn other_directories(brokers: Option<Vec<i32>>) -> String {
-    match brokers {
-        Some(brokers) if !brokers.is_empty() => {
-            let brokers: Vec<String> = brokers.iter().map(i32::to_string).collect();
-            format!("; also specify the log.dirs of a broker that has a replica: {}", brokers.join(", "))
-        }
-        _ => String::new(),
-    }
+    let brokers = brokers.filter(|brokers| !brokers.is_empty()).map(|brokers| joined(brokers, ", "));
+    brokers.map(|ids| format!("; also specify the log.dirs of a broker that has a replica: {ids}")).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! uses it, too.
 
 use crate::log::data_dir::{
-    META_PROPERTIES, METADATA, lock, names, properties_of_any, random_bytes, read_if_there, write_file,
+    META_PROPERTIES, METADATA, first_content, lock, names, properties_of_any, random_bytes, read_if_there, write_file,
 };
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::format::NewFile;
@@ -20,9 +20,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What may be in an empty directory: that of a file system, and what an import has made that ended at once.
-const OF_NOBODY: [&str; 3] = ["lost+found", ".lock", "meta.tmp"];
-
 /// The directory, which no node can use until it is finished.
 #[derive(Debug)]
 pub(crate) struct NewDirectory {
@@ -34,8 +31,7 @@ pub(crate) struct NewDirectory {
 impl NewDirectory {
     /// Checks that a directory is new or empty.
     pub(crate) fn check_empty(path: &Path) -> Result<(), String> {
-        let found = names(path).map_err(|e| format!("{}: {e}", path.display()))?;
-        match found.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
+        match first_content(path)? {
             Some(name) => Err(format!("{}: expected a new or an empty directory, found {name} in it", path.display())),
             None => Ok(()),
         }

@@ -5,10 +5,9 @@ pub(crate) mod bindings;
 
 use super::client_config::connect_options;
 use super::java_exceptions::in_words;
-use super::{ToolResult, print};
+use super::{Failure, ToolResult, print};
 use bindings::{check, entries_by_resource, parse_principals, resources};
 use clap::Parser;
-use coreline_client::Trouble;
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource, create, delete, describe};
 use coreline_client::in_words::printable;
 use coreline_client::quorum::connect_to_any;
@@ -114,30 +113,9 @@ pub(crate) struct EntryFlags {
     idempotent: bool,
 }
 
-/// Why the tool has failed.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// The flags are wrong. Printed to standard error.
-    Usage(String),
-    /// Anything else. Kafka's tool prints it to standard output.
-    Error(String),
-}
-
-impl From<String> for Failure {
-    fn from(why: String) -> Self {
-        Self::Error(why)
-    }
-}
-
-impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
-        Self::Error(trouble.into())
-    }
-}
-
 pub(super) fn run(args: &Args) -> ToolResult {
     execute(args).map_err(|failure| match failure {
-        Failure::Usage(why) => why,
+        Failure::Plain(why) => why,
         Failure::Error(why) => {
             print(&format!("Error while executing ACL command: {why}\n"));
             String::new()

@@ -5,6 +5,7 @@
 
 use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
+use crate::table::joined;
 use coreline_client::quorum::{connect_to_any, describe_controllers};
 use coreline_config::replace_variables_of_client;
 use coreline_connection::{Client, ConnectOptions, Security};
@@ -123,7 +124,7 @@ impl ClientConfig {
             settings.extend(split_flag(flag)?);
         }
         let replaced = replace_variables_of_client(&mut settings, &ThisProcess, is_of_security);
-        replaced.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
+        replaced.map_err(|errors| joined(errors, "\n"))?;
         settings.retain(|key, _| !key.starts_with(PROVIDERS));
         settings.values_mut().for_each(|value| *value = value.trim().to_owned());
         Ok(Self(settings))

@@ -20,7 +20,9 @@ use coreline_client::{check_code, error_message, str_bytes};
 use coreline_connection::{Client, ConnectOptions, host_port};
 use entities::{EntityArgs, EntityType};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult as Setting, DescribeConfigsResult,
+};
 use kafka_protocol::messages::{DescribeConfigsRequest, ListConfigResourcesRequest, ListGroupsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -199,22 +201,31 @@ fn configured(client: &mut Client, kind: Kind) -> Result<BTreeSet<String>, Strin
     Ok(client.call(&request)?.config_resources.iter().map(|r| r.resource_name.to_string()).collect())
 }
 
-pub(crate) fn settings(
-    client: &mut Client,
-    kind: Kind,
-    name: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, String> {
+/// Asks for the settings of an entity. The caller checks the error code.
+pub(crate) fn described(client: &mut Client, kind: Kind, name: &str) -> Result<DescribeConfigsResult, String> {
     let resource =
         DescribeConfigsResource::default().with_resource_type(kind.resource()).with_resource_name(str_bytes(name));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
-    let response = client.call(&request)?;
-    let mut found = Vec::new();
-    for result in response.results {
-        check_code(result.error_code, result.error_message.as_ref())?;
-        found.extend(result.configs);
-    }
-    found.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(found)
+    Ok(client.call(&request)?.results.pop().ok_or("the DescribeConfigs response is empty")?)
+}
+
+/// Returns the settings of an entity, ordered by key.
+pub(crate) fn settings(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<Setting>, String> {
+    let mut found = described(client, kind, name)?;
+    check_code(found.error_code, found.error_message.as_ref())?;
+    found.configs.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(found.configs)
+}
+
+/// Returns the key and the value of a setting; an empty value if it has none.
+pub(crate) fn key_and_value(setting: &Setting) -> (String, String) {
+    (setting.name.to_string(), setting.value.as_deref().unwrap_or_default().to_owned())
+}
+
+/// Returns the `cleanup.policy` of a topic.
+pub(crate) fn cleanup_policy(client: &mut Client, topic: &str) -> Result<String, String> {
+    let policy = settings(client, Kind::Topic, topic)?.into_iter().find(|one| one.name.as_str() == "cleanup.policy");
+    Ok(policy.map(|policy| key_and_value(&policy).1).unwrap_or_default())
 }
 
 /// True if the source of a value says that it was set on this entity, and is not inherited.
@@ -315,11 +326,16 @@ fn alter(client: &mut Client, Changes { set, delete }: &Changes, kind: Kind, nam
     if let Some(refused) = change_settings(client, kind.resource(), name, changes, Mode::Apply)? {
         return Err(error_message(refused.error_code, refused.error_message.as_ref()));
     }
-    print(&match name {
-        "" => format!("Completed updating default config for {} in the cluster.\n", kind.name()),
-        _ => format!("Completed updating config for {} {name}.\n", kind.singular()),
-    });
+    print_completed(kind.name(), name);
     Ok(())
+}
+
+/// Says that an entity was changed. `kind` is Kafka's name of its type, in the plural.
+fn print_completed(kind: &str, name: &str) {
+    print(&match name {
+        "" => format!("Completed updating default config for {kind} in the cluster.\n"),
+        _ => format!("Completed updating config for {} {name}.\n", &kind[..kind.len() - 1]),
+    });
 }
 
 #[cfg(test)]

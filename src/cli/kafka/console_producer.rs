@@ -3,9 +3,10 @@
 use super::client_config::{ClientConfig, read_settings};
 use super::{TIMEOUT, ToolResult};
 use crate::line_sender::{send_lines, split_once};
+use crate::produce::Codec;
 use crate::text_input::LoneCr;
 use bytes::Bytes;
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_connection::{Compression, ConnectOptions, NewRecord};
@@ -141,20 +142,12 @@ pub(super) fn run(args: &Args) -> ToolResult {
 
 /// Returns the codec with this name in Kafka's settings.
 pub(super) fn codec(name: &str) -> Result<Compression, String> {
-    Ok(match name {
-        "none" => Compression::None,
-        "gzip" => Compression::Gzip,
-        "snappy" => Compression::Snappy,
-        "lz4" => Compression::Lz4,
-        "zstd" => Compression::Zstd,
-        other => {
-            return Err(format!("Unknown compression name: {other}; expected one of: none, gzip, snappy, lz4, zstd"));
-        }
-    })
+    let unknown = |_| format!("Unknown compression name: {name}; expected one of: none, gzip, snappy, lz4, zstd");
+    Codec::from_str(name, false).map(Compression::from).map_err(unknown)
 }
 
 /// Returns the value of Produce requests for a value of Kafka's setting `acks`.
-pub(super) fn acks(text: &str) -> Result<i16, String> {
+pub(crate) fn acks(text: &str) -> Result<i16, String> {
     match text {
         "all" | "-1" => Ok(-1),
         "0" => Ok(0),

@@ -6,7 +6,7 @@ mod csv;
 pub(crate) mod describe;
 pub(crate) mod reset;
 
-use super::group_tools::{connect, report};
+use super::group_tools::{connect, delete_each, print_deleted, report};
 use super::{ToolResult, print};
 use crate::table::{Layout, fixed, lines};
 use clap::{ArgGroup, Parser};
@@ -14,7 +14,7 @@ use coreline_client::error_name;
 use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised};
 use coreline_client::in_words::printable;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+
 use std::path::PathBuf;
 
 /// The minimum width of a column with names.
@@ -115,7 +115,6 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 fn execute(args: &Args) -> ToolResult {
-    let failed = |e: String| format!("Executing consumer group command failed due to {}", printable(&e));
     if let Some(regex) = &args.validate_regex {
         print(&validate_regex_text(regex));
         return Ok(());
@@ -129,12 +128,18 @@ fn execute(args: &Args) -> ToolResult {
     if args.describe {
         describe::run(&mut groups, args, &names).map_err(failed)
     } else if args.delete {
-        delete(&mut groups, &names)
+        print_deleted("consumer", delete_each(&names, |name| Ok(groups.delete(name)?.map_err(error_name)))?)
     } else if args.delete_offsets {
-        delete_offsets(&mut groups, args, &names)
+        let [group] = &names[..] else { return Err("--delete-offsets takes one --group".to_owned()) };
+        let named = named_partitions(&mut groups, &args.topic)?;
+        delete_offsets(&mut groups, group, named)
     } else {
         reset::run(&mut groups, args, &names)
     }
+}
+
+fn failed(why: impl Into<String>) -> String {
+    format!("Executing consumer group command failed due to {}", printable(&why.into()))
 }
 
 fn validate_regex_text(regex: &str) -> String {
@@ -183,27 +188,6 @@ fn list(groups: &mut Groups, args: &Args) -> ToolResult {
     Ok(())
 }
 
-fn delete(groups: &mut Groups, names: &[String]) -> ToolResult {
-    let (mut deleted, mut kept) = (Vec::new(), String::new());
-    for name in names {
-        match groups.delete(name)? {
-            Ok(()) => deleted.push(format!("'{}'", printable(name))),
-            Err(code) => {
-                let _ =
-                    write!(kept, "\n* Group '{}' could not be deleted due to: {}", printable(name), error_name(code));
-            }
-        }
-    }
-    if kept.is_empty() {
-        print(&format!("Deletion of requested consumer groups ({}) was successful.\n", deleted.join(", ")));
-        return Ok(());
-    }
-    if !deleted.is_empty() {
-        kept += &format!("\n\nThese consumer groups were deleted successfully: {}", deleted.join(", "));
-    }
-    Err(format!("Deletion of some consumer groups failed:{kept}"))
-}
-
 /// Parses `topic` or `topic:0,1`. `None` stands for all partitions.
 fn topic_arg(text: &str) -> Result<(&str, Option<Vec<i32>>), String> {
     let Some((topic, list)) = text.split_once(':') else { return Ok((text, None)) };
@@ -229,9 +213,12 @@ pub(crate) fn named_partitions(
     Ok((found, unknown))
 }
 
-fn delete_offsets(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
-    let [group] = names else { return Err("--delete-offsets takes one --group".to_owned()) };
-    let (partitions, unknown) = named_partitions(groups, &args.topic)?;
+/// Deletes the offsets of what [`named_partitions`] returns, and prints the result.
+pub(super) fn delete_offsets(
+    groups: &mut Groups,
+    group: &str,
+    (partitions, unknown): (Vec<TopicPartition>, Vec<String>),
+) -> ToolResult {
     let (code, mut codes) = groups.delete_offsets(group, &partitions)?;
     if code != 0 {
         // An error of the group applies to each partition.
@@ -244,11 +231,7 @@ fn delete_offsets(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
 
 /// Returns what became of the offsets, by Kafka's error code for each partition and the topics that do not exist, and
 /// whether all were deleted.
-pub(super) fn deleted_offsets(
-    group: &str,
-    codes: &BTreeMap<TopicPartition, i16>,
-    unknown: &[String],
-) -> (String, bool) {
+fn deleted_offsets(group: &str, codes: &BTreeMap<TopicPartition, i16>, unknown: &[String]) -> (String, bool) {
     let is_done = unknown.is_empty() && codes.values().all(|code| *code == 0);
     let summary = if is_done {
         format!("Request succeeded for deleting offsets from group {}.\n", printable(group))

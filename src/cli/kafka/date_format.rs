@@ -63,22 +63,11 @@ fn field(letter: char, count: usize, time: &Zoned) -> String {
         'y' => time.year().into(),
         'M' if count < 3 => time.month().into(),
         'd' => time.day().into(),
-        'H' => hour,
-        'k' => {
-            if hour == 0 {
-                24
-            } else {
-                hour
-            }
-        }
-        'K' => hour % 12,
-        'h' => {
-            if hour % 12 == 0 {
-                12
-            } else {
-                hour % 12
-            }
-        }
+
+        'k' if hour == 0 => 24,
+        'H' | 'k' => hour,
+        'h' if hour % 12 == 0 => 12,
+        'K' | 'h' => hour % 12,
         'm' => time.minute().into(),
         's' => time.second().into(),
         'S' => time.millisecond().into(),

@@ -5,7 +5,7 @@ use super::java_exceptions::in_words;
 use super::{ToolResult, print};
 use crate::base64;
 use crate::secret_text::SecretText;
-use crate::table::{Layout, fixed};
+use crate::table::{Layout, fixed, joined};
 use bytes::Bytes;
 use clap::Parser;
 use coreline_client::str_bytes;
@@ -216,8 +216,7 @@ fn principal(kind: &str, name: &str) -> Principal {
 
 /// Formats principals as Java prints a list.
 fn list(principals: &[Principal]) -> String {
-    let all: Vec<String> = principals.iter().map(ToString::to_string).collect();
-    format!("[{}]", all.join(", "))
+    format!("[{}]", joined(principals, ", "))
 }
 
 /// Formats a time as Kafka's tool does: local, without seconds.

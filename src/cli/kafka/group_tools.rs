@@ -1,9 +1,11 @@
 //! What the tools for consumer groups, share groups and Streams groups have in common.
 
-use super::client_config::ClientConfig;
+use super::client_config::options_of_file;
 use super::{ToolResult, print};
-use crate::table::{Column, Layout, fit, fixed, lines};
+use crate::table::{Column, Layout, fit, fixed, joined, lines};
 use coreline_client::groups::Groups;
+use coreline_client::in_words::printable;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,10 +22,7 @@ pub(super) fn report(prefix: &str, result: ToolResult) -> ToolResult {
 }
 
 pub(super) fn connect(servers: &str, command_config: Option<&Path>, timeout_ms: u64) -> Result<Groups, String> {
-    let mut config = ClientConfig::read(command_config, &[])?;
-    let options = config.connection(Duration::from_millis(timeout_ms.max(1)).into())?;
-    config.warn_of_rest();
-    Groups::connect(servers, options)
+    Groups::connect(servers, options_of_file(command_config, Duration::from_millis(timeout_ms.max(1)).into())?)
 }
 
 /// Lists the groups of the type `share` or `streams`; with `states`, those in these states, or all with their states.
@@ -41,4 +40,43 @@ pub(super) fn list(groups: &mut Groups, kind: &str, states: Option<&str>) -> Too
 
 pub(super) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Returns the groups that `--group` names, or with `all`, those of the type `share` or `streams`.
+pub(super) fn named(groups: &mut Groups, kind: &str, names: &[String], all: bool) -> Result<BTreeSet<String>, String> {
+    let listed = if all { groups.list(&[], &[kind.to_owned()])? } else { Vec::new() };
+    Ok(names.iter().cloned().chain(listed.into_iter().map(|found| found.group)).collect())
+}
+
+/// Deletes groups. Returns a list of the deleted ones, and a line for each of the others. The inner error of `delete` is
+/// why a group stays; the outer one ends the tool.
+pub(super) fn delete_each<'a>(
+    names: impl IntoIterator<Item = &'a String>,
+    mut delete: impl FnMut(&str) -> Result<ToolResult, String>,
+) -> Result<(String, String), String> {
+    let (mut deleted, mut kept) = (Vec::new(), String::new());
+    for name in names {
+        match delete(name)? {
+            Ok(()) => deleted.push(format!("'{}'", printable(name))),
+            Err(why) => kept += &format!("\n* Group '{}' could not be deleted due to: {why}", printable(name)),
+        }
+    }
+    Ok((deleted.join(", "), kept))
+}
+
+/// Prints the result of [`delete_each`] for groups of the type `consumer` or `share`.
+pub(super) fn print_deleted(kind: &str, (deleted, mut kept): (String, String)) -> ToolResult {
+    if kept.is_empty() {
+        print(&format!("Deletion of requested {kind} groups ({deleted}) was successful.\n"));
+        return Ok(());
+    }
+    if !deleted.is_empty() {
+        kept += &format!("\n\nThese {kind} groups were deleted successfully: {deleted}");
+    }
+    report(&format!("Deletion of some {kind} groups failed:"), Err(kept))
+}
+
+/// Formats an assignment in Kafka's notation: `a:0,1;b:2`.
+pub(super) fn assigned<'a>(topics: impl IntoIterator<Item = (&'a String, &'a Vec<i32>)>) -> String {
+    joined(topics.into_iter().map(|(topic, all)| format!("{topic}:{}", joined(BTreeSet::from_iter(all), ","))), ";")
 }

@@ -3,6 +3,7 @@
 use super::client_config::ConnectionArgs;
 use super::java_exceptions::in_words;
 use super::{ToolResult, print};
+use crate::table::joined;
 use clap::Parser;
 use coreline_client::{error_name, topic_name};
 use coreline_connection::{Client, host_port};
@@ -35,26 +36,20 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let response = client.call(&DescribeClusterRequest::default())?;
     let mut brokers: BTreeMap<i32, String> =
         response.brokers.iter().map(|b| (b.broker_id.0, host_port(&b.host, b.port))).collect();
-    if !args.broker_list.is_empty() {
-        let unknown: Vec<String> =
-            args.broker_list.iter().filter(|id| !brokers.contains_key(id)).map(ToString::to_string).collect();
-        if !unknown.is_empty() {
-            let known: Vec<String> = brokers.keys().map(ToString::to_string).collect();
-            return Err(format!(
-                "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
-                unknown.join(","),
-                known.join(",")
-            ));
-        }
-        brokers.retain(|id, _| args.broker_list.contains(id));
+    let unknown = joined(args.broker_list.iter().filter(|id| !brokers.contains_key(id)), ",");
+    if !unknown.is_empty() {
+        let known = joined(brokers.keys(), ",");
+        return Err(format!(
+            "ERROR: The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}"
+        ));
     }
-    let ids: Vec<String> = brokers.keys().map(ToString::to_string).collect();
+    brokers.retain(|id, _| args.broker_list.is_empty() || args.broker_list.contains(id));
     print("Querying brokers for log directories information\n");
     let mut described = Vec::new();
     for (id, address) in &brokers {
         described.push(json!({ "broker": id, "logDirs": directories(&mut Client::connect(address, &options)?, &args.topic_list)? }));
     }
-    print(&format!("Received log directory information from brokers {}\n", ids.join(",")));
+    print(&format!("Received log directory information from brokers {}\n", joined(brokers.keys(), ",")));
     print(&format!("{}\n", json!({ "brokers": described, "version": 1 })));
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::client_config::{ClientConfig, NodesArgs, connect_options};
 use super::{TIMEOUT, ToolResult, print};
 use crate::client_security::connect_as;
 use crate::quorum::new_controller;
-use crate::table::tabbed;
+use crate::table::{joined, tabbed};
 use clap::{Parser, Subcommand};
 use coreline_client::now_ms;
 use coreline_client::quorum::{Quorum, Replica, add_voter, listener_in_words, remove_voter};
@@ -189,10 +189,7 @@ fn status(cluster_id: &str, quorum: &Quorum) -> Result<String, String> {
         (Some(leader), Some(last)) => leader - last,
         _ => -1,
     };
-    let nodes = |replicas: &[Replica]| {
-        let all: Vec<String> = replicas.iter().map(|replica| node(quorum, replica)).collect();
-        format!("[{}]", all.join(", "))
-    };
+    let nodes = |replicas: &[Replica]| format!("[{}]", joined(replicas.iter().map(|one| node(quorum, one)), ", "));
     let lines = [
         ("ClusterId:", cluster_id.to_owned()),
         ("LeaderId:", quorum.leader.to_string()),

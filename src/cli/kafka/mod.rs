@@ -14,7 +14,7 @@ mod cluster;
 pub(super) mod configs;
 mod console_consumer;
 mod console_output;
-mod console_producer;
+pub(super) mod console_producer;
 mod console_share_consumer;
 mod consumer_config;
 pub(super) mod consumer_groups;
@@ -62,6 +62,21 @@ const TIMEOUT_MS: i32 = 60_000;
 /// already printed it.
 type ToolResult = Result<(), String>;
 
+/// Why a tool has failed, for those of Kafka's that print two kinds of errors differently.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// A message that is printed as it is, for example about wrong flags.
+    Plain(String),
+    /// Anything else. It is printed after the tool's words for an error.
+    Error(String),
+}
+
+impl<E: Into<String>> From<E> for Failure {
+    fn from(why: E) -> Self {
+        Self::Error(why.into())
+    }
+}
+
 /// A function that runs a tool with the arguments of the process.
 type Tool = fn(&mut dyn Iterator<Item = OsString>) -> ExitCode;
 
@@ -82,71 +97,57 @@ fn name_of(program: &Path) -> Option<&str> {
 /// As [`tool`], without the one that runs a node. Unit tests call this one: with the other, their program would contain
 /// the whole broker a second time, for the real machine.
 fn tool_without_node(program: &Path) -> Option<Tool> {
-    Some(match name_of(program)? {
-        "kafka-acls" => |args| run(args, acls::run),
-        "kafka-broker-api-versions" => |args| run(args, broker_api_versions::run),
-        "kafka-cluster" => |args| run(args, cluster::run),
-        "kafka-configs" => |args| run(args, configs::run),
-        "kafka-console-consumer" => |args| run(args, console_consumer::run),
-        "kafka-console-producer" => |args| run(args, console_producer::run),
-        "kafka-console-share-consumer" => |args| run(args, console_share_consumer::run),
-        "kafka-consumer-groups" => |args| run(args, consumer_groups::run),
-        "kafka-consumer-perf-test" => |args| run(args, consumer_perf_test::run),
-        "kafka-delegation-tokens" => |args| run(args, delegation_tokens::run),
-        "kafka-delete-records" => |args| run(args, delete_records::run),
-        "kafka-features" => |args| run(args, features::run),
-        #[cfg(feature = "uring")]
-        "kafka-storage" => |args| run(args, storage::run),
-        "kafka-dump-log" => |args| run(args, dump_log::run),
-        "kafka-get-offsets" => |args| run(args, get_offsets::run),
-        "kafka-groups" => |args| run(args, groups::run),
-        "kafka-leader-election" => |args| run(args, leader_election::run),
-        "kafka-log-dirs" => |args| run(args, log_dirs::run),
-        "kafka-metadata-quorum" => |args| run(args, metadata_quorum::run),
-        "kafka-producer-perf-test" => |args| run(args, producer_perf_test::run),
-        "kafka-reassign-partitions" => |args| run(args, reassign_partitions::run),
-        "kafka-server-stop" => |args| run(args, server_stop::run),
-        "kafka-share-groups" => |args| run(args, share_groups::run),
-        "kafka-streams-groups" => |args| run(args, streams_groups::run),
-        "kafka-topics" => |args| run(args, topics::run),
-        "kafka-transactions" => |args| run(args, transactions::run),
-        _ => return None,
-    })
+    let name = name_of(program)?.strip_prefix("kafka-")?;
+    TOOLS.iter().find(|(module, ..)| module.replace('_', "-") == name).map(|(_, _, tool)| *tool)
 }
+
+/// Returns the row of [`TOOLS`] for a module, which has the name of its tool.
+macro_rules! tool {
+    ($module:ident) => {
+        (stringify!($module), $module::Args::command, |args| run(args, $module::run))
+    };
+}
+
+/// The definition of a tool's flags.
+type Definition = fn() -> Command;
+
+/// All tools but `kafka-server-start`.
+const TOOLS: &[(&str, Definition, Tool)] = &[
+    tool!(acls),
+    tool!(broker_api_versions),
+    tool!(cluster),
+    tool!(configs),
+    tool!(console_consumer),
+    tool!(console_producer),
+    tool!(console_share_consumer),
+    tool!(consumer_groups),
+    tool!(consumer_perf_test),
+    tool!(delegation_tokens),
+    tool!(delete_records),
+    tool!(dump_log),
+    tool!(features),
+    tool!(get_offsets),
+    tool!(groups),
+    tool!(leader_election),
+    tool!(log_dirs),
+    tool!(metadata_quorum),
+    tool!(producer_perf_test),
+    tool!(reassign_partitions),
+    tool!(server_stop),
+    tool!(share_groups),
+    #[cfg(feature = "uring")]
+    tool!(storage),
+    tool!(streams_groups),
+    tool!(topics),
+    tool!(transactions),
+];
 
 /// Returns the definitions of all tools.
 pub(super) fn commands() -> Vec<Command> {
-    Vec::from([
-        acls::Args::command(),
-        broker_api_versions::Args::command(),
-        cluster::Args::command(),
-        configs::Args::command(),
-        console_consumer::Args::command(),
-        console_producer::Args::command(),
-        console_share_consumer::Args::command(),
-        consumer_groups::Args::command(),
-        consumer_perf_test::Args::command(),
-        delegation_tokens::Args::command(),
-        delete_records::Args::command(),
-        dump_log::Args::command(),
-        features::Args::command(),
-        get_offsets::Args::command(),
-        groups::Args::command(),
-        leader_election::Args::command(),
-        log_dirs::Args::command(),
-        metadata_quorum::Args::command(),
-        producer_perf_test::Args::command(),
-        reassign_partitions::Args::command(),
-        #[cfg(feature = "uring")]
-        server_start::Args::command(),
-        server_stop::Args::command(),
-        share_groups::Args::command(),
-        #[cfg(feature = "uring")]
-        storage::Args::command(),
-        streams_groups::Args::command(),
-        topics::Args::command(),
-        transactions::Args::command(),
-    ])
+    let all = TOOLS.iter().map(|(_, definition, _)| definition());
+    #[cfg(feature = "uring")]
+    let all = all.chain([server_start::Args::command()]);
+    all.collect()
 }
 
 /// Parses the arguments of a tool. As in Kafka's tools, flags may be abbreviated, and the exit code is 1 if they are

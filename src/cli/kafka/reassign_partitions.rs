@@ -13,7 +13,8 @@ pub(crate) mod json_files;
 pub(crate) mod throttles;
 
 use super::client_config::connect_options;
-use super::{ToolResult, print, repeated};
+use super::{Failure, ToolResult, print, repeated};
+use crate::table::joined;
 use crate::text_input::read_file;
 use crate::units::size;
 use brokers::Brokers;
@@ -22,7 +23,7 @@ use coreline_client::groups::TopicPartition;
 use coreline_client::quorum::connect_to_any;
 use coreline_client::reassignments::{Reassignment, reassign, reassignments};
 use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
-use coreline_connection::{Client, ClientError, Topic};
+use coreline_connection::{Client, Topic};
 use coreline_formats::ids::BrokerId;
 use json_files::{Plan, Replica, Replicas, in_words, parse_topics, plural, to_json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,31 +100,11 @@ pub(super) struct Args {
     disallow_replication_factor_change: bool,
 }
 
-/// Why the tool ends with exit code 1.
-enum Failure {
-    /// Printed as it is.
-    Message(String),
-    /// Printed as an error.
-    Error(String),
-}
-
-impl From<String> for Failure {
-    fn from(why: String) -> Self {
-        Self::Error(why)
-    }
-}
-
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Self {
-        Self::Error(error.to_string())
-    }
-}
-
 pub(super) fn run(args: &Args) -> ToolResult {
     carry_out(args).map_err(|failure| {
         // Kafka's tool prints errors to standard output.
         print(&match failure {
-            Failure::Message(why) => format!("{why}\n"),
+            Failure::Plain(why) => format!("{why}\n"),
             Failure::Error(why) => format!("Error: {why}\n"),
         });
         String::new()
@@ -159,22 +140,18 @@ fn read(path: Option<&Path>) -> Result<String, String> {
     read_file(path.ok_or("the file is missing")?)
 }
 
-pub(crate) fn joined(ids: &[i32]) -> String {
-    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
-}
-
 /// Returns what `--list` prints.
 fn listed(all: &BTreeMap<TopicPartition, Reassignment>) -> String {
     if all.is_empty() {
         return "No partition reassignments found.\n".to_owned();
     }
-    let some = |what: &str, ids: &[i32]| match joined(ids) {
+    let some = |what: &str, ids: &[i32]| match joined(ids, ",") {
         none if none.is_empty() => none,
         ids => format!(" {what}: {ids}."),
     };
     let line = |(partition, moving): (&TopicPartition, &Reassignment)| {
         let changes = some("adding", &moving.adding) + &some("removing", &moving.removing);
-        format!("{}: replicas: {}.{changes}\n", in_words(partition), joined(&moving.replicas))
+        format!("{}: replicas: {}.{changes}\n", in_words(partition), joined(&moving.replicas, ","))
     };
     "Current partition reassignments:\n".to_owned() + &all.iter().map(line).collect::<String>()
 }
@@ -245,7 +222,7 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     plan.check()?;
     let (wanted, going_on) = (plan.replicas(), reassignments(client)?);
     if !going_on.is_empty() && !args.additional {
-        return Err(Failure::Message(EXISTING.to_owned()));
+        return Err(Failure::Plain(EXISTING.to_owned()));
     }
     let serving: BTreeSet<i32> = brokers.ids().collect();
     if let Some(unknown) = wanted.values().flatten().find(|id| !serving.contains(id)) {
@@ -279,10 +256,9 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     let asked = wanted.into_iter().map(|(partition, replicas)| (partition, Some(replicas))).collect();
     let refused = reassign(client, &asked, !args.disallow_replication_factor_change)?;
     if !refused.is_empty() {
-        return Err(Failure::Message(format!("Error reassigning partition(s):\n{}", reasons(&refused))));
+        return Err(Failure::Plain(format!("Error reassigning partition(s):\n{}", reasons(&refused))));
     }
-    let names: Vec<String> = asked.keys().map(in_words).collect();
-    let (end, names) = (plural(names.len()), names.join(","));
+    let (end, names) = (plural(asked.len()), joined(asked.keys().map(in_words), ","));
     print(&format!("Successfully started partition reassignment{end} for {names}\n"));
     begin_moves(args, brokers, plan.directories.clone())
 }
@@ -302,7 +278,7 @@ fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>
     }
     let names: Vec<String> = left.iter().map(|(partition, id)| format!("{}-{id}", in_words(partition))).collect();
     let (end, names) = (plural(names.len()), names.join(","));
-    Err(Failure::Message(format!("Timed out before log directory move{end} could be started for: {names}")))
+    Err(Failure::Plain(format!("Timed out before log directory move{end} could be started for: {names}")))
 }
 
 fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
@@ -315,7 +291,7 @@ fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
     }
     let has_moved = directories::verify(brokers, &plan.directories)?;
     if going_on.is_empty() && has_moved && !args.preserve_throttles {
-        throttles::clear(client, brokers, &wanted, print)?;
+        throttles::clear(client, brokers, &wanted, &throttles::ALL_RATES, print)?;
     }
     Ok(())
 }
@@ -328,7 +304,7 @@ fn status(partition: &TopicPartition, wanted: &[i32], (is_going_on, now): (bool,
     } else if now == wanted {
         format!("Reassignment of partition {partition} is completed.")
     } else {
-        let (now, wanted) = (joined(now), joined(wanted));
+        let (now, wanted) = (joined(now, ","), joined(wanted, ","));
         format!(
             "There is no active reassignment of partition {partition}, but replica set is {now} rather than {wanted}."
         )
@@ -345,10 +321,9 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
         let refused = reassign(client, &asked, true)?;
         if !refused.is_empty() {
             let (end, reasons) = (plural(refused.len()), reasons(&refused));
-            return Err(Failure::Message(format!("Error cancelling partition reassignment{end} for:\n{reasons}")));
+            return Err(Failure::Plain(format!("Error cancelling partition reassignment{end} for:\n{reasons}")));
         }
-        let names: Vec<String> = asked.keys().map(in_words).collect();
-        let (end, names) = (plural(names.len()), names.join(","));
+        let (end, names) = (plural(asked.len()), joined(asked.keys().map(in_words), ","));
         print(&format!("Successfully cancelled partition reassignment{end} for: {names}\n"));
     }
     let places = directories::places(brokers, &directories::replicas_of(&plan.directories))?;
@@ -360,7 +335,7 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
         begin_moves(args, brokers, back)?;
     }
     if !args.preserve_throttles {
-        throttles::clear(client, brokers, &wanted, print)?;
+        throttles::clear(client, brokers, &wanted, &throttles::ALL_RATES, print)?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! After an error the exit code is 1; that of Kafka's tool is often 0.
 
 use super::consumer_groups::reset::{self, Scope};
-use super::group_tools::{GROUP, connect, list, or_dash, report};
+use super::group_tools::{GROUP, assigned, connect, delete_each, list, named, or_dash, print_deleted, report};
 use super::{ToolResult, print};
 use crate::table::{Layout, fit};
 use crate::terminal::note;
@@ -13,7 +13,7 @@ use coreline_client::in_words::printable;
 use coreline_client::offset_reset::state_with_members;
 use coreline_client::{Trouble, error_name};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+
 use std::path::PathBuf;
 
 /// List, describe, reset and delete share groups.
@@ -93,10 +93,7 @@ fn execute(args: &Args) -> ToolResult {
     if args.list {
         return list(groups, "share", args.state.as_deref());
     }
-    let mut names: BTreeSet<String> = args.group.iter().cloned().collect();
-    if args.all_groups {
-        names.extend(groups.list(&[], &["share".to_owned()])?.into_iter().map(|found| found.group));
-    }
+    let names = named(groups, "share", &args.group, args.all_groups)?;
     match &args.group[..] {
         _ if args.describe => names.iter().try_for_each(|name| describe(groups, args, name)),
         _ if args.delete => delete(groups, &names),
@@ -148,10 +145,6 @@ fn offsets(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, Str
 }
 
 fn members(group: &Description, verbose: bool) -> String {
-    let of_topic = |(topic, partitions): (&String, &Vec<i32>)| {
-        let ordered: BTreeSet<&i32> = partitions.iter().collect();
-        format!("{topic}:{}", ordered.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
-    };
     let row = |member: &Member| {
         [
             group.group.clone(),
@@ -160,7 +153,7 @@ fn members(group: &Description, verbose: bool) -> String {
             member.client_id.clone(),
             member.assignment.values().map(Vec::len).sum::<usize>().to_string(),
             or_dash(member.epoch),
-            member.assignment.iter().map(of_topic).collect::<Vec<_>>().join(";"),
+            assigned(&member.assignment),
         ]
     };
     let columns = [
@@ -192,24 +185,10 @@ fn state(group: &Description, verbose: bool) -> String {
 }
 
 fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
-    let (mut deleted, mut kept) = (Vec::new(), String::new());
-    for name in names {
-        // DeleteGroups would also delete a group of another type.
-        let result = groups.describe_as("Share", name).and_then(|_| Ok(groups.delete(name)?.map_err(error_name)?));
-        match result {
-            Ok(()) => deleted.push(format!("'{}'", printable(name))),
-            Err(why) => drop(write!(kept, "\n* Group '{}' could not be deleted due to: {why}", printable(name))),
-        }
-    }
-    let list = deleted.join(", ");
-    if kept.is_empty() {
-        print(&format!("Deletion of requested share groups ({list}) was successful.\n"));
-        return Ok(());
-    }
-    if !deleted.is_empty() {
-        let _ = write!(kept, "\n\nThese share groups were deleted successfully: {list}");
-    }
-    report("Deletion of some share groups failed:", Err(kept))
+    // DeleteGroups would also delete a group of another type.
+    let mut delete =
+        |name: &str| groups.describe_as("Share", name).and_then(|_| Ok(groups.delete(name)?.map_err(error_name)?));
+    print_deleted("share", delete_each(names, |name| Ok(delete(name).map_err(String::from)))?)
 }
 
 fn delete_offsets(groups: &mut Groups, name: &str, topics: &[String]) -> ToolResult {

@@ -68,14 +68,14 @@ enum Command {
 }
 
 /// Runs the tool.
-pub(crate) fn run(args: &Args) -> ToolResult {
+pub(super) fn run(args: &Args) -> ToolResult {
     let (out, is_good) = output(args)?;
     print(&out);
     if is_good { Ok(()) } else { Err(String::new()) }
 }
 
 /// Returns what to print, and false if that tells of a problem.
-fn output(args: &Args) -> Result<(String, bool), String> {
+pub(crate) fn output(args: &Args) -> Result<(String, bool), String> {
     let out = match (&args.command, args.json) {
         (Command::Info { config }, false) => return Ok(info(&directories(&read(config)?))),
         (Command::Info { config }, true) => return Ok(info_json(&directories(&read(config)?))),

@@ -5,8 +5,8 @@
 mod describe;
 
 use super::consumer_groups::reset::{self, Scope};
-use super::consumer_groups::{deleted_offsets, named_partitions};
-use super::group_tools::{connect, list, report};
+use super::consumer_groups::{self, named_partitions};
+use super::group_tools::{connect, delete_each, list, named, report};
 use super::{ToolResult, print};
 use crate::table::{Layout, fixed};
 use crate::terminal::note;
@@ -16,7 +16,7 @@ use coreline_client::groups::Groups;
 use coreline_client::in_words::printable;
 use coreline_formats::protocol::streams_group::{DescribedGroup, DescribedSubtopology};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+
 use std::path::PathBuf;
 
 /// List, describe, reset and delete Streams groups.
@@ -107,10 +107,7 @@ fn execute(args: &Args) -> ToolResult {
     if args.list {
         return list(groups, "streams", args.state.as_deref());
     }
-    let mut names: BTreeSet<String> = args.group.iter().cloned().collect();
-    if args.all_groups {
-        names.extend(groups.list(&[], &["streams".to_owned()])?.into_iter().map(|found| found.group));
-    }
+    let names = named(groups, "streams", &args.group, args.all_groups)?;
     if args.describe {
         names.iter().try_for_each(|name| describe::run(groups, args, name))
     } else if args.delete {
@@ -141,31 +138,24 @@ fn internal_topics(group: &DescribedGroup) -> BTreeSet<String> {
 }
 
 fn delete(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolResult {
-    let (mut deleted, mut kept) = (Vec::new(), String::new());
-    for name in names {
-        let result = groups.describe_tasks(name).and_then(|group| {
-            groups.delete(name)?.map_err(error_name)?;
-            Ok(group)
-        });
-        match result {
-            Ok(group) if args.delete_all_internal_topics => {
-                groups.delete_internal_topics(name, &internal_topics(&group))?;
-                deleted.push(format!("'{}'", printable(name)));
-            }
-            Ok(_) => deleted.push(format!("'{}'", printable(name))),
-            Err(why) => drop(write!(kept, "\n* Group '{}' could not be deleted due to: {why}", printable(name))),
+    let (list, kept) = delete_each(names, |name| {
+        let deleted = groups
+            .describe_tasks(name)
+            .and_then(|group| Ok(groups.delete(name)?.map(|()| group).map_err(error_name)?));
+        if let Some(group) = deleted.as_ref().ok().filter(|_| args.delete_all_internal_topics) {
+            groups.delete_internal_topics(name, &internal_topics(group))?;
         }
-    }
-    let list = deleted.join(", ");
+        Ok(deleted.map(drop).map_err(String::from))
+    })?;
     if kept.is_empty() {
         print(&format!("Deletion of requested streams groups ({list}) was successful.\n"));
     } else {
         print(&format!("\nError: Deletion of some streams groups failed:{kept}\n"));
-        if !deleted.is_empty() {
+        if !list.is_empty() {
             print(&format!("\nThese streams groups were deleted successfully: {list}.\n"));
         }
     }
-    if args.delete_all_internal_topics && !deleted.is_empty() {
+    if args.delete_all_internal_topics && !list.is_empty() {
         print(&format!("Deletion of associated internal topics of the streams groups ({list}) was successful.\n"));
     }
     if kept.is_empty() { Ok(()) } else { Err(String::new()) }
@@ -178,13 +168,7 @@ fn delete_offsets(groups: &mut Groups, args: &Args) -> ToolResult {
     if args.all_input_topics {
         partitions.extend(groups.offsets(name)?.into_keys().filter(|(topic, _)| is_source(&group, topic)));
     }
-    let (code, mut codes) = groups.delete_offsets(name, &partitions)?;
-    if code != 0 {
-        codes.extend(partitions.into_iter().map(|partition| (partition, code)));
-    }
-    let (out, is_done) = deleted_offsets(name, &codes, &unknown);
-    print(&out);
-    if is_done { Ok(()) } else { Err(String::new()) }
+    consumer_groups::delete_offsets(groups, name, (partitions, unknown))
 }
 
 fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolResult {
@@ -199,12 +183,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
     for name in names {
         let group = groups.describe_tasks(name)?;
         if !group.members.is_empty() {
-            let state = &group.group_state;
-            print(&format!(
-                "\nError: Assignments can only be reset if the group '{}' is inactive, but the current state is {state}.\n",
-                printable(name)
-            ));
-            result = Err(String::new());
+            result = reset::refuse_active(name, &group.group_state);
             continue;
         }
         let mut internal = internal_topics(&group);

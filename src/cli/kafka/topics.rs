@@ -1,13 +1,16 @@
 //! `kafka-topics`: creates, lists, describes, alters and deletes topics.
 
 use super::client_config::ConnectionArgs;
-use super::{IncludeList, TIMEOUT_MS, ToolResult, print};
+use super::configs::key_and_value;
+use super::{IncludeList, TIMEOUT_MS, ToolResult, print, repeated};
+use crate::table::joined;
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::in_words::printable;
 use coreline_client::reassignments::{Reassignment, visible_reassignments};
 use coreline_client::removed_brokers::RemovedBrokers;
 use coreline_client::settings::TOPIC;
+use coreline_client::topic_changes::delete_topics;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::{check_code, error_message, str_bytes, topic_name};
 use coreline_connection::Client;
@@ -17,12 +20,9 @@ use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssign
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Partition;
-use kafka_protocol::messages::{
-    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-};
+use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -168,9 +168,7 @@ fn assignments(list: &str) -> Result<Vec<Vec<BrokerId>>, String> {
     let partitions: Vec<Vec<BrokerId>> =
         list.split(',').map(|p| p.split(':').map(broker).collect()).collect::<Result<_, _>>()?;
     for (index, brokers) in partitions.iter().enumerate() {
-        let mut sorted: Vec<i32> = brokers.iter().map(|b| b.0).collect();
-        sorted.sort_unstable();
-        if sorted.windows(2).any(|w| w[0] == w[1]) {
+        if !repeated(brokers.iter().map(|b| b.0.to_string())).is_empty() {
             return Err(format!("Partition replica lists may not contain duplicate entries: partition {index}"));
         }
         if brokers.len() != partitions[0].len() {
@@ -241,10 +239,7 @@ fn alter(client: &mut Client, args: &Args, names: &[String]) -> ToolResult {
 }
 
 fn delete(client: &mut Client, names: &[String]) -> ToolResult {
-    let topics = names.iter().map(|n| DeleteTopicState::default().with_name(Some(topic_name(n)))).collect();
-    let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(topics);
-    let response = client.call(&request)?;
-    Ok(response.responses.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?)
+    Ok(delete_topics(client, names)?.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?)
 }
 
 fn partitions_of(client: &mut Client, name: &str) -> Result<Vec<Partition>, String> {
@@ -262,16 +257,14 @@ fn settings(client: &mut Client, names: &[String]) -> Result<BTreeMap<String, Ve
     for result in response.results {
         check_code(result.error_code, result.error_message.as_ref())?;
         let own = result.configs.iter().filter(|c| c.config_source != DEFAULT_CONFIG);
-        let pair = |c: &kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult| {
-            (c.name.to_string(), c.value.as_ref().map(ToString::to_string).unwrap_or_default())
-        };
-        found.insert(result.resource_name.to_string(), own.map(pair).collect());
+
+        found.insert(result.resource_name.to_string(), own.map(key_and_value).collect());
     }
     Ok(found)
 }
 
 fn list_of(brokers: &[BrokerId]) -> String {
-    brokers.iter().map(|b| b.0.to_string()).collect::<Vec<_>>().join(",")
+    joined(brokers.iter().map(|b| b.0), ",")
 }
 
 /// Returns how many replicas a partition should have. New ones do not count before they have taken the place of others.
@@ -363,9 +356,13 @@ fn shows(args: &Args, p: &Partition, replicas: usize, min_isr: usize) -> bool {
 fn describe_partition(out: &mut String, name: &str, p: &Partition, moving: Option<&Reassignment>) {
     let leader = if p.leader_id.0 < 0 { "none".to_owned() } else { p.leader_id.0.to_string() };
     let optional = |brokers: &Option<Vec<BrokerId>>| brokers.as_ref().map_or_else(|| "N/A".to_owned(), |b| list_of(b));
-    let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+
     let changes = moving.map_or_else(String::new, |moving| {
-        format!("\tAdding Replicas: {}\tRemoving Replicas: {}", ids(&moving.adding), ids(&moving.removing))
+        format!(
+            "\tAdding Replicas: {}\tRemoving Replicas: {}",
+            joined(&moving.adding, ","),
+            joined(&moving.removing, ",")
+        )
     });
     let _ = writeln!(
         out,

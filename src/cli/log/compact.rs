@@ -1,7 +1,7 @@
 //! `coreline log compact`: makes a broker compact a topic, shows the progress, and prints up to which offset it is compacted.
 
 use super::CompactArgs;
-use crate::kafka::configs::{Kind, settings};
+use crate::kafka::configs::cleanup_policy;
 use crate::terminal::{self, Progress};
 use coreline_client::in_words::not_hosted;
 use coreline_client::{call_coreline, error_name, error_reason};
@@ -17,18 +17,13 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
-    let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
+    let mut client = args.common.connect(TIMEOUT)?;
     let mut found = request_compaction(&mut client, args, !args.dry_run.is_on)?;
-    if args.dry_run.is_on {
-        // The broker checks the policy only when it begins.
-        let policy = settings(&mut client, Kind::Topic, &args.topic)?
-            .into_iter()
-            .find(|one| one.name.as_str() == "cleanup.policy");
-        if !policy.and_then(|policy| policy.value).is_some_and(|value| value.contains("compact")) {
-            for partition in found.iter_mut().filter(|partition| partition.error_code == 0) {
-                partition.error_code = ErrorCode::PolicyViolation.code();
-                partition.error_message = Some("cleanup.policy does not include compact".to_owned());
-            }
+    // The broker checks the policy only when it begins.
+    if args.dry_run.is_on && !cleanup_policy(&mut client, &args.topic)?.contains("compact") {
+        for partition in found.iter_mut().filter(|partition| partition.error_code == 0) {
+            partition.error_code = ErrorCode::PolicyViolation.code();
+            partition.error_message = Some("cleanup.policy does not include compact".to_owned());
         }
     }
     // The compaction ends at these offsets: the command does not wait for records that are written later.

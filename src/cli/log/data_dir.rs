@@ -68,6 +68,13 @@ pub(crate) fn names(directory: &Path) -> io::Result<Vec<String>> {
     }
 }
 
+/// Returns a name in a directory that is neither the file system's, nor left by an interrupted command; `None` if the
+/// directory is missing or counts as empty.
+pub(crate) fn first_content(directory: &Path) -> Result<Option<String>, String> {
+    let names = names(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
+    Ok(names.into_iter().find(|name| !["lost+found", ".lock", "meta.tmp"].contains(&name.as_str())))
+}
+
 /// Returns the base offsets of the files of a kind among these names, in order.
 pub(crate) fn bases_of(names: &[String], wanted: FileKind) -> Vec<i64> {
     let found = names.iter().filter_map(|name| parse_file_name(name)).filter(|(_, kind)| *kind == wanted);

@@ -16,6 +16,7 @@ use super::data_dir::{
 };
 use super::node_directories::{NodeDirectories, is_same};
 use crate::dry_run::DryRun;
+use crate::table::joined;
 use crate::terminal::{self, with_clock};
 use bytes::Bytes;
 use coreline_client::in_words::counted;
@@ -328,12 +329,11 @@ fn metadata(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> 
     let followers = followers(&image, owner.map(|owner| BrokerId(owner.node_id)));
     // Where only a vote is lost, others know nothing more, and `coreline quorum recover` finds no damage.
     if left.has_lost_changes() && !followers.is_empty() {
-        let followers: Vec<String> = followers.iter().map(ToString::to_string).collect();
         return Err(io::Error::other(format!(
             "other brokers have replicated the metadata (node.id {}) and may still have the lost part, so nothing \
              was changed here. Run `coreline quorum recover DIR` on the data directories of all nodes: it prints the \
              next steps",
-            followers.join(", ")
+            joined(followers, ", ")
         )));
     }
     let result = format!("{} {}", dry_run.words("kept", "would keep"), counted(image.topic_count(), "topic"));

@@ -18,6 +18,7 @@ use coreline_client::Trouble;
 use coreline_client::in_words::not_found;
 use coreline_client::mirrors::{alter, describe};
 use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, SecuritySettings, flag};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -249,7 +250,7 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
         Command::Promote { timeout, .. } | Command::Reverse { timeout, .. } => *timeout,
         _ => Duration::ZERO,
     };
-    let connect = || Ok::<_, String>(Client::connect(&common.bootstrap_server, common.options(TIMEOUT + wait)?)?);
+    let connect = || common.connect(TIMEOUT + wait);
     let with_flags = |bits: &[(bool, i32)]| AlterMirrorRequest { flags: flags(bits), ..AlterMirrorRequest::default() };
     let (action, name, request, done) = match command {
         Command::List => return Ok(output::list(&describe(&mut connect()?, "")?, common.json)),
@@ -288,9 +289,7 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
     if command.is_dry_run() {
         return Ok(output::messages(&preview::of(client, action, request)?, common.json));
     }
-    let is_new = matches!(action, Action::Plan | Action::Create | Action::Reverse);
-    let mut messages =
-        alter(client, &request).map_err(|why| if is_new { why.into() } else { explained(client, name, why) })?;
+    let mut messages = alter(client, &request).map_err(|why| explained(name, why))?;
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
@@ -300,12 +299,14 @@ fn missing(name: &str) -> String {
 }
 
 /// Explains why a request about a mirror has failed.
-fn explained(client: &mut Client, name: &str, why: Trouble) -> String {
-    let is_missing = describe(client, "").is_ok_and(|all| all.iter().all(|mirror| mirror.name != name));
-    if is_missing { missing(name) } else { why.into() }
+fn explained(name: &str, why: Trouble) -> String {
+    match why {
+        Trouble::Refused(code, _) if code == ErrorCode::ResourceNotFound.code() => missing(name),
+        other => other.into(),
+    }
 }
 
 fn describe_one(client: &mut Client, name: &str) -> Result<coreline_formats::protocol::mirror::MirrorRow, String> {
-    let found = describe(client, name).map_err(|why| explained(client, name, why))?;
+    let found = describe(client, name).map_err(|why| explained(name, why))?;
     found.into_iter().find(|mirror| mirror.name == name).ok_or_else(|| missing(name))
 }

@@ -2,32 +2,28 @@
 
 use crate::CommonArgs;
 use crate::kafka::client_config::options_of_file;
+use crate::kafka::configs::cleanup_policy;
 use crate::table::table;
 use coreline_client::leaders::Leaders;
-use coreline_client::{check_code, str_bytes, topic_name};
+use coreline_client::{Trouble, check_code, error_name};
+use coreline_connection::OffsetSpec::{self, Earliest, Latest};
+use coreline_connection::{Client, ClientResult, FetchLimits, Positions};
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_mirror::verify::{Comparison, checked_headers};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest, ListOffsetsRequest};
-use kafka_protocol::protocol::Request;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES: i32 = 4 << 20;
-/// The last version of Fetch that names topics.
-const FETCH_VERSION: i16 = 12;
+
 /// How often one step of a partition may fail in a row: leaders change, and retention moves log starts.
 const ATTEMPTS: u32 = 5;
 const RETRY: Duration = Duration::from_secs(2);
 /// How long the mirror gets to copy what the source had when the command began.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(100);
-const TOPIC_RESOURCE: i8 = 2;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct VerifyArgs {
@@ -52,48 +48,31 @@ struct Side<'a> {
 }
 
 impl Side<'_> {
-    fn call<Q: Request>(&mut self, request: &Q, version_max: i16) -> Result<Q::Response, String> {
-        let node = self.leaders.of(self.topic, self.index)?;
-        let client = self.leaders.client(node)?;
-        let response = client.call_version(request, client.version_of::<Q>()?.min(version_max));
-        Ok(response.inspect_err(|_| self.leaders.close(node))?)
+    fn call<T>(&mut self, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
+        self.leaders.call(self.leaders.of(self.topic, self.index)?, request)
     }
 
-    fn offset(&mut self, timestamp: i64) -> Result<i64, String> {
-        let partition = ListOffsetsPartition::default().with_partition_index(self.index).with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default().with_name(topic_name(self.topic)).with_partitions(vec![partition]);
-        let response =
-            self.call(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]), i16::MAX)?;
-        let found =
-            response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("the response is empty")?;
-        check_code(found.error_code, None)?;
-        Ok(found.offset)
+    fn offset(&mut self, spec: OffsetSpec) -> Result<i64, String> {
+        let (topic, index) = (self.topic, self.index);
+        let found = self.call(|client| client.list_offsets(topic, &[index], spec))?.remove(&index);
+        found.ok_or("the response is empty")?.map_err(error_name)
     }
 
     fn headers(&mut self, offset: i64) -> Result<Vec<RecordBatchHeader>, String> {
-        let partition = FetchPartition::default().with_partition(self.index).with_fetch_offset(offset);
-        let topic = FetchTopic::default().with_topic(topic_name(self.topic));
-        let topic = topic.with_partitions(vec![partition.with_partition_max_bytes(FETCH_BYTES)]);
-        let response =
-            self.call(&FetchRequest::default().with_max_bytes(FETCH_BYTES).with_topics(vec![topic]), FETCH_VERSION)?;
+        let positions = Positions::from([(self.topic.to_owned(), [(self.index, offset)].into())]);
+        let limits = FetchLimits { wait: Duration::ZERO, partition_bytes: FETCH_BYTES };
         let found =
-            response.responses.first().and_then(|topic| topic.partitions.first()).ok_or("the response is empty")?;
+            self.call(|client| client.fetch_batches(&positions, limits))?.pop().ok_or("the response is empty")?;
         check_code(found.error_code, None)?;
-        let headers =
-            checked_headers(found.records.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
+        let headers = checked_headers(&found.batches).map_err(|error| error.to_string())?;
         let has_progress = headers.last().is_some_and(|last| last.next_offset().0 > offset);
         if has_progress { Ok(headers) } else { Err(format!("no records were returned for offset {offset}")) }
     }
 
     fn is_compacted(&mut self) -> Result<bool, String> {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(str_bytes(self.topic))
-            .with_configuration_keys(Some(vec![str_bytes("cleanup.policy")]));
-        let response = self.call(&DescribeConfigsRequest::default().with_resources(vec![resource]), i16::MAX)?;
-        let found = response.results.first().ok_or("the response is empty")?;
-        check_code(found.error_code, found.error_message.as_ref())?;
-        Ok(found.configs.iter().any(|config| config.value.as_ref().is_some_and(|policy| policy.contains("compact"))))
+        let node = self.leaders.of(self.topic, self.index)?;
+        let policy = cleanup_policy(self.leaders.client(node)?, self.topic);
+        Ok(policy.inspect_err(|_| self.leaders.close(node))?.contains("compact"))
     }
 }
 
@@ -106,13 +85,13 @@ fn compare(
     found: &mut Comparison,
 ) -> Result<(), String> {
     // This cluster first: its end can only be behind what the source has a moment later.
-    let (end, source_end, is_compacted) = (here.offset(-1)?, source.offset(-1)?, here.is_compacted()?);
+    let (end, source_end, is_compacted) = (here.offset(Latest)?, source.offset(Latest)?, here.is_compacted()?);
     if source_end < end {
         found
             .difference
             .get_or_insert_with(|| format!("the source ends at offset {source_end}, this cluster at {end}"));
     }
-    let (start, source_start, end) = (here.offset(-2)?, source.offset(-2)?, end.min(source_end));
+    let (start, source_start, end) = (here.offset(Earliest)?, source.offset(Earliest)?, end.min(source_end));
     if start > source_start {
         found
             .difference
@@ -157,7 +136,7 @@ fn compare_partition(
     (source_end, deadline): (i64, Instant),
 ) -> Result<Comparison, String> {
     let end = loop {
-        let end = with_retries(source, here, |_, here| here.offset(-1).map_err(|why| (why, false)))?;
+        let end = with_retries(source, here, |_, here| here.offset(Latest).map_err(|why| (why, false)))?;
         if end >= source_end || Instant::now() >= deadline {
             break end;
         }
@@ -214,7 +193,7 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
         for index in (0..).take(count.unwrap_or(0).min(row.partitions.len())) {
             let (source, here) =
                 (&mut Side { leaders: &mut source, topic, index }, &mut Side { leaders: &mut here, topic, index });
-            ends.push(with_retries(source, here, |source, _| source.offset(-1).map_err(|why| (why, false)))?);
+            ends.push(with_retries(source, here, |source, _| source.offset(Latest).map_err(|why| (why, false)))?);
         }
         targets.push((topic, known_difference(row, count), ends));
     }

@@ -5,6 +5,7 @@
 
 use crate::config::load::{Loaded, config_of, load};
 use crate::log::data_dir::{METADATA, names, properties_of_any};
+use crate::table::joined;
 use coreline_client::quorum::NewVoter;
 use coreline_cluster::controller::NamedAddress;
 use coreline_cluster::controller::raft_log::has_log;
@@ -43,17 +44,12 @@ pub(crate) fn read_config(file: &Path) -> Result<BrokerConfig, String> {
     let is_missing = |error: &ConfigError| matches!(error, ConfigError::Variable { key, .. } if is_used(key));
     let missing: Vec<ConfigError> = config.err().into_iter().flatten().filter(is_missing).collect();
     if !missing.is_empty() {
-        return Err(in_words(&missing));
+        return Err(joined(missing, "\n"));
     }
     let directory = metadata_directory(&settings).map(|directory| ("log.dirs".to_owned(), directory));
     let used = settings.into_iter().filter(|setting| is_used(&setting.key));
     let used = used.map(|setting| (setting.key, setting.value));
-    config_of(used.chain(directory)).map_err(|errors| in_words(&errors))
-}
-
-fn in_words(errors: &[ConfigError]) -> String {
-    let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
-    lines.join("\n")
+    config_of(used.chain(directory)).map_err(|errors| joined(errors, "\n"))
 }
 
 /// Returns the directory with the metadata, if the settings name one. A node that an older version has started

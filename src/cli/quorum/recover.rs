@@ -5,8 +5,11 @@
 //! An interruption leaves the old voter or a directory that has no vote, never both. The command can then be repeated.
 
 use crate::dry_run::DryRun;
-use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, sync_dir, write_file};
+use crate::log::data_dir::{
+    META_PROPERTIES, METADATA, lock, names, properties, random_bytes, read_if_there, sync_dir, write_file,
+};
 use crate::log::salvage::{copy_journals, set_aside};
+use crate::table::joined;
 use bytes::Bytes;
 use coreline_client::in_words::counted;
 use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
@@ -83,14 +86,11 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
 fn read(metadata: &Path) -> Result<Remains, String> {
     let failed = |path: &Path, e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
     let path = metadata.join("snapshot");
-    let snapshot = match fs::read(&path) {
-        Ok(bytes) => Some(decode_snapshot(bytes.into()).map_err(|e| {
-            let advice = if e.newer { "" } else { ". Start the node once: it restores the file from its backup copy" };
-            format!("{}: {e}{advice}", path.display())
-        })?),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => None,
-        Err(e) => return Err(failed(&path, &e)),
-    };
+    let snapshot = read_if_there(&path).map_err(|e| failed(&path, &e))?;
+    let snapshot = snapshot.map(|bytes| decode_snapshot(bytes.into())).transpose().map_err(|e| {
+        let advice = if e.newer { "" } else { ". Start the node once: it restores the file from its backup copy" };
+        format!("{}: {e}{advice}", path.display())
+    })?;
     let path = metadata.join(log_name(snapshot.as_ref().map_or(0, |snapshot| snapshot.index)));
     let log = match fs::read(&path) {
         Ok(bytes) => Some(Bytes::from(bytes)),
@@ -105,10 +105,10 @@ fn plan(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> String {
     let Remains { image, last, damage, .. } = remains;
     let node = found.node_id;
     let others: BTreeSet<i32> = image.voters.values().map(|voter| voter.node.0).filter(|id| *id != node).collect();
-    let others: Vec<String> = others.iter().map(ToString::to_string).collect();
+
     let has_others = !others.is_empty() || image.voters.is_empty();
     let others =
-        if others.is_empty() { "the other nodes".to_owned() } else { format!("node {}", others.join(" and node ")) };
+        if others.is_empty() { "the other nodes".to_owned() } else { format!("node {}", joined(others, " and node ")) };
     let shown = data_dir.display();
     let mut text = format!(
         "nothing was changed yet.\n\

@@ -3,8 +3,8 @@
 //! Replaced backups stay in the store for a while. A copy of a live bucket may have only one of those, because its head was copied
 //! later than the other objects.
 
-use crate::tier::now_ms;
 use coreline_backup::{Archive, Backup, Head, Latest, Name};
+use coreline_client::now_ms;
 use std::collections::BTreeSet;
 
 pub(super) const NO_BACKUP: &str = "the object store has no complete backup: coreline.backup.interval.ms was not set, \

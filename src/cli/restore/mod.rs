@@ -17,11 +17,12 @@ use crate::dry_run::DryRun;
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::terminal::note;
-use crate::tier::{StoreSettings, now_ms};
+use crate::tier::StoreSettings;
 use backup_selection::Choice;
 pub(crate) use backup_selection::when;
 use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults, incarnation_index};
 use coreline_client::in_words::printable;
+use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
@@ -31,7 +32,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use restore_preview::Survey;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::ExitCode;
 pub(crate) use tiered::check_tiered;
 
 const REQUESTS_AT_ONCE: usize = 16;
@@ -205,14 +205,8 @@ impl Restore {
     }
 }
 
-pub(crate) fn run(args: &RestoreArgs) -> ExitCode {
-    match crate::tier::block_on(restore(args)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            crate::print_error(&problem);
-            ExitCode::FAILURE
-        }
-    }
+pub(crate) fn run(args: &RestoreArgs) -> Result<String, String> {
+    crate::tier::block_on(restore(args)).map(|()| String::new())
 }
 
 async fn restore(args: &RestoreArgs) -> Result<(), String> {
@@ -228,7 +222,8 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let read = async || patiently(&read_once).await;
     let mut restore = read().await?;
     let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
-    crate::print_output(&if args.json { survey.json(&restore) } else { survey.text(&restore) });
+    // A restore goes on even if its plan cannot be printed.
+    crate::finish(Ok((if args.json { survey.json(&restore) } else { survey.text(&restore) }, true)));
     if args.dry_run.is_on {
         return Ok(());
     }

@@ -3,13 +3,13 @@
 use super::backup_selection::{earlier_backup, when};
 use super::tiered::Manifests;
 use super::{Restore, patiently};
-use crate::table::table;
+use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details, incarnation_index};
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_config::BrokerConfig;
-use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_tiering::Bucket;
@@ -166,14 +166,14 @@ impl Survey {
         let Restore { new, plan, node, choice, .. } = restore;
         let (rows, security) = (Self::rows(restore), &new.security);
         let time = when(choice.latest.time_ms);
-        let list = |ids: Vec<&BrokerId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+
         let mut text = format!(
             "Cluster {} has a backup of {time}. Later writes are lost.\nBrokers: {}\n",
             printable(&new.cluster_id),
-            list(plan.nodes.brokers.keys().collect())
+            joined(plan.nodes.brokers.keys(), ", ")
         );
         if !plan.nodes.controllers.is_empty() {
-            let _ = writeln!(text, "Controllers: {}", list(plan.nodes.controllers.keys().collect()));
+            let _ = writeln!(text, "Controllers: {}", joined(plan.nodes.controllers.keys(), ", "));
         }
         let cells = |row: &Row<'_>| {
             let counts = [row.topic.partitions.len(), row.replicas()].map(|count| count.to_string());

@@ -3,7 +3,7 @@
 mod outliers;
 mod report;
 
-use super::{CommonArgs, print_error, print_output, terminal};
+use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use crate::units::duration;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
@@ -58,16 +58,7 @@ enum Part {
 /// Runs the command. The exit code is 0 if everything was measured, and nothing is an outlier.
 #[must_use]
 pub fn run(args: &SelfTestArgs) -> ExitCode {
-    match terminal::with_clock(None, || test(args)) {
-        Ok((text, has_passed)) => {
-            let printed = print_output(&text);
-            if has_passed { printed } else { ExitCode::FAILURE }
-        }
-        Err(why) => {
-            print_error(&why);
-            ExitCode::FAILURE
-        }
-    }
+    crate::finish(terminal::with_clock(None, || test(args)))
 }
 
 /// Returns the output, and whether the test has passed.

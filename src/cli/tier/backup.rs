@@ -1,9 +1,10 @@
 //! The part of `coreline tier` about the backup.
 
-use super::{PARTITIONS_AT_ONCE, now_ms};
+use super::PARTITIONS_AT_ONCE;
 use crate::restore::check_tiered;
 use coreline_backup::{Archive, Head, Latest, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
+use coreline_client::now_ms;
 use coreline_tiering::Bucket;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};

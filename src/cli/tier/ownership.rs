@@ -1,9 +1,10 @@
 //! `coreline tier take-over` and `discard`: the decisions about the object store that only an operator can make.
 
-use super::{StoreSettings, now_ms};
+use super::StoreSettings;
 use crate::dry_run::DryRun;
 use coreline_backup::Archive;
 use coreline_client::in_words::{counted, not_found, printable};
+use coreline_client::now_ms;
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, Incarnation};
 use serde_json::json;

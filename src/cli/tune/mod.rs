@@ -18,8 +18,7 @@ mod machine;
 pub use kernel_text::fuzz_kernel_text;
 
 use super::config::load::load;
-use super::table::table;
-use super::{print_error, print_output};
+use super::table::{joined, table};
 use crate::dry_run::DryRun;
 use changes::{Attempt, Outcome};
 use checks::{CHECKS, Check, Finding, State};
@@ -72,16 +71,7 @@ pub struct TuneArgs {
 /// Runs the command. See [`TuneArgs`] for the exit code.
 #[must_use]
 pub fn run(args: &TuneArgs) -> ExitCode {
-    match tune(args) {
-        Ok((text, has_succeeded)) => {
-            let printed = print_output(&text);
-            if has_succeeded { printed } else { ExitCode::FAILURE }
-        }
-        Err(why) => {
-            print_error(&why);
-            ExitCode::FAILURE
-        }
-    }
+    crate::finish(tune(args))
 }
 
 /// Returns the output, and whether the exit code is 0.
@@ -117,8 +107,7 @@ fn tune(args: &TuneArgs) -> Result<(String, bool), String> {
 
 fn read_config(args: &TuneArgs, host: &Host) -> Result<BrokerConfig, String> {
     let file = args.config.clone().or_else(|| Some(host.real(USUAL_CONFIG)).filter(|file| file.exists()));
-    let invalid = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    load(file.as_deref(), &[], &args.overrides)?.config.map_err(invalid)
+    load(file.as_deref(), &[], &args.overrides)?.config.map_err(|errors| joined(errors, "; "))
 }
 
 /// Returns what `coreline tune --json` prints about the node in this process. It changes nothing.

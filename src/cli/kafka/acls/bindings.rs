@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 /// Checks which flags are used together.
 pub(super) fn check(args: &Args) -> Result<(), Failure> {
-    let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
+    let wrong = |why: &str| Err(Failure::Plain(why.to_owned()));
     if args.bootstrap_server.is_none() && args.bootstrap_controller.is_none() {
         return wrong("One of --bootstrap-server or --bootstrap-controller must be specified");
     }
@@ -36,14 +36,14 @@ fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> Result<(), 
         _ => !args.deny_principal.is_empty(),
     };
     match others.iter().find(|other| has(other)) {
-        Some(other) => Err(Failure::Usage(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""))),
+        Some(other) => Err(Failure::Plain(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""))),
         None => Ok(()),
     }
 }
 
 /// Checks that the flags about resources and those about their ACLs fit together.
 pub(crate) fn check_flags(named: &ResourceFlags, args: &EntryFlags) -> Result<(), Failure> {
-    let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
+    let wrong = |why: &str| Err(Failure::Plain(why.to_owned()));
     for (role, _) in [("producer", args.producer), ("consumer", args.consumer)].iter().filter(|(_, is_set)| *is_set) {
         check_excluded(args, role, &["operation", "deny-principal", "deny-host"])?;
     }
@@ -104,13 +104,13 @@ pub(crate) fn entries_by_resource(
     if is_added && !matches!(pattern, Pattern::Literal | Pattern::Prefixed) {
         let pattern = Pattern::name_of(pattern as i8);
         let why = format!("A '--resource-pattern-type' value of '{pattern}' is not valid when adding acls.");
-        return Err(Failure::Usage(why));
+        return Err(Failure::Plain(why));
     }
     let resources = resources(named, args.idempotent);
     if resources.is_empty() {
         let why = "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or \
                    --delegation-token <Delegation Token ID>";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::Plain(why.to_owned()));
     }
     let mut found = Bindings::new();
     let mut add = |resource: &Resource, operations: &[Operation]| -> Result<(), Failure> {
@@ -145,7 +145,7 @@ pub(crate) fn entries_by_resource(
     check_operations(&found)?;
     if is_added && found.values().any(BTreeSet::is_empty) {
         let why = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::Plain(why.to_owned()));
     }
     Ok(found)
 }
@@ -195,7 +195,7 @@ fn check_operations(found: &Bindings) -> Result<(), Failure> {
         if entries.iter().any(|entry| !supported().any(|known| known.code() == entry.operation)) {
             let names: Vec<&str> = supported().map(|operation| operation.name()).collect();
             let why = format!("ResourceType {} only supports operations [{}]", kind.name(), names.join(", "));
-            return Err(Failure::Usage(why));
+            return Err(Failure::Plain(why));
         }
     }
     Ok(())
@@ -310,7 +310,7 @@ mod tests {
             ("--add --topic t --operation Fly --allow-principal User:a", "ResourceType TOPIC only supports operations"),
         ] {
             match bindings(line) {
-                Err(Failure::Usage(why)) => assert!(why.starts_with(expected), "{line}: {why}"),
+                Err(Failure::Plain(why)) => assert!(why.starts_with(expected), "{line}: {why}"),
                 other => panic!("{line}: {other:?}"),
             }
         }

@@ -123,11 +123,7 @@ pub(super) fn alter(client: &mut Client, entities: &Entities, changes: &Changes)
     } else {
         alter_quotas(client, entities, changes, Mode::Apply)?;
     }
-    let (kind, name) = (entities.types[0].name(), &entities.names[0]);
-    print(&match name.as_str() {
-        "" => format!("Completed updating default config for {kind} in the cluster.\n"),
-        _ => format!("Completed updating config for {} {name}.\n", &kind[..kind.len() - 1]),
-    });
+    super::print_completed(entities.types[0].name(), &entities.names[0]);
     Ok(())
 }
 

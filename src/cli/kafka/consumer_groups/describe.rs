@@ -1,7 +1,7 @@
 //! `--describe`: prints offsets and lag, members, or states of groups, in the columns of Kafka's tool. `coreline group`
 //! prints the same, and JSON.
 
-use super::super::group_tools::{GROUP, or_dash};
+use super::super::group_tools::{self, GROUP, or_dash};
 use super::super::{ToolResult, print};
 use super::{Args, NAME};
 use crate::table::{Layout, fit, fixed};
@@ -153,16 +153,10 @@ fn offsets(
     let _ = write!(out, "\n{}", Layout::Padded.table(&columns, rows.iter().map(cells)));
 }
 
-/// Formats an assignment in Kafka's notation: `a:0,1;b:2`.
+/// Formats an assignment without its empty topics.
 fn assigned(assignment: &BTreeMap<String, Vec<i32>>) -> String {
-    let topic = |(topic, partitions): (&String, &Vec<i32>)| {
-        let mut partitions = partitions.clone();
-        partitions.sort_unstable();
-        let list: Vec<String> = partitions.iter().map(ToString::to_string).collect();
-        format!("{topic}:{}", list.join(","))
-    };
-    let topics: Vec<String> = assignment.iter().filter(|(_, p)| !p.is_empty()).map(topic).collect();
-    if topics.is_empty() { "-".to_owned() } else { topics.join(";") }
+    let text = group_tools::assigned(assignment.iter().filter(|(_, partitions)| !partitions.is_empty()));
+    or_dash(Some(text).filter(|text| !text.is_empty()))
 }
 
 fn members(out: &mut String, group: &Description, verbose: bool) {

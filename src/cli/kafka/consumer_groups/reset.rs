@@ -1,7 +1,8 @@
 //! `--reset-offsets`: plans, prints and commits new offsets of groups without members.
 
+use super::super::group_tools::report;
 use super::super::{ToolResult, print};
-use super::{Args, NAME, csv, named_partitions};
+use super::{Args, NAME, csv, failed, named_partitions};
 use crate::table::{Layout, fit, fixed, lines};
 use crate::terminal::note;
 use crate::text_input::read_file;
@@ -50,29 +51,30 @@ pub(crate) struct Scope<'a> {
 }
 
 pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
-    let failed = |e: String| format!("Executing consumer group command failed due to {}", printable(&e));
     if !args.execute && !args.dry_run {
         note("WARN: No action will be performed as the --execute option is missing.");
     }
     let scope = Scope { topics: &args.topic, all_topics: args.all_topics };
     let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
     for name in names {
-        if let Some(state) = state_with_members(groups, name).map_err(|why| failed(why.into()))? {
-            print(&format!(
-                "\nError: Assignments can only be reset if the group '{}' is inactive, but the current state is {state}.\n",
-                printable(name)
-            ));
-            result = Err(String::new());
+        if let Some(state) = state_with_members(groups, name).map_err(failed)? {
+            result = refuse_active(name, &state);
             continue;
         }
         let plan = plan(groups, &args.target, scope, name, names.len() == 1).map_err(failed)?;
         if args.execute {
-            groups.commit(name, &plan).map_err(|why| failed(why.into()))?;
+            groups.commit(name, &plan).map_err(failed)?;
         }
         planned.insert(name.clone(), plan);
     }
     print(&if args.export { export(&planned) } else { table(&planned) });
     result
+}
+
+/// Says that a group with members is not reset.
+pub(in crate::kafka) fn refuse_active(group: &str, state: &str) -> ToolResult {
+    let why = format!("the group '{}' is inactive, but the current state is {state}.", printable(group));
+    report("Assignments can only be reset if ", Err(why))
 }
 
 /// Returns the group, the topic, the partition and the offset of each new offset.

@@ -1,5 +1,6 @@
 //! The brokers of a cluster, and changes of settings. Only a broker itself changes its settings, or a controller.
 
+use crate::table::joined;
 use crate::terminal::note;
 use coreline_client::topic_changes::Mode;
 use coreline_client::{error_message, settings};
@@ -10,26 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const BROKER: i8 = 4;
 
-/// A new value for a setting, or none.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
-    key: &'static str,
-    value: Option<String>,
-}
-
-impl Change {
-    pub(crate) fn set(key: &'static str, value: String) -> Self {
-        Self { key, value: Some(value) }
-    }
-
-    pub(crate) fn remove(key: &'static str) -> Self {
-        Self { key, value: None }
-    }
-}
+/// The key of a setting, and its new value or none.
+pub(crate) type Change = (&'static str, Option<String>);
 
 /// Changes settings of a topic or a broker.
 pub(crate) fn change_settings(client: &mut Client, kind: i8, name: &str, changes: &[Change]) -> Result<(), String> {
-    let changes = changes.iter().map(|change| (change.key, change.value.as_deref()));
+    let changes = changes.iter().map(|(key, value)| (*key, value.as_deref()));
     match settings::change_settings(client, kind, name, changes, Mode::Apply)? {
         Some(refused) => Err(format!("{name}: {}", error_message(refused.error_code, refused.error_message.as_ref()))),
         None => Ok(()),
@@ -87,11 +74,8 @@ impl Brokers {
             } else if let Some(mut broker) = self.connect(*id)? {
                 change_settings(&mut broker, BROKER, &name, changes)?;
             } else {
-                let keys: Vec<&str> = changes.iter().map(|change| change.key).collect();
-                note(format_args!(
-                    "WARNING: broker {id} is unavailable, so its settings are unchanged: {}",
-                    keys.join(", ")
-                ));
+                let keys = joined(changes.iter().map(|(key, _)| key), ", ");
+                note(format_args!("WARNING: broker {id} is unavailable, so its settings are unchanged: {keys}"));
             }
         }
         Ok(())

@@ -1,9 +1,10 @@
 //! The throttles of the replicas that move (KIP-73): which replicas of each topic are slowed down, and how much each
 //! broker may send and receive for them.
 
-use super::brokers::{Brokers, Change, change_settings};
+use super::brokers::{Brokers, change_settings};
 use super::json_files::{Replicas, plural};
 use crate::kafka::print;
+use crate::table::joined;
 use coreline_client::groups::TopicPartition;
 use coreline_client::reassignments::Reassignments;
 use coreline_client::settings::TOPIC;
@@ -15,6 +16,9 @@ const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 const DIRECTORY_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// The limits on copies between brokers, and those together with the limit on moves between the disks of a broker.
+pub(crate) const COPY_RATES: [&str; 2] = [LEADER_RATE, FOLLOWER_RATE];
+pub(crate) const ALL_RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE];
 
 /// The brokers that a partition is copied from, and those that it is copied to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,8 +54,7 @@ fn by_topic(
     for ((topic, index), copy) in copies {
         replicas.entry(topic).or_default().extend(ends(copy).iter().map(|id| format!("{index}:{id}")));
     }
-    let joined = |(topic, replicas): (_, BTreeSet<String>)| (topic, Vec::from_iter(replicas).join(","));
-    replicas.into_iter().map(joined).collect()
+    replicas.into_iter().map(|(topic, replicas)| (topic, joined(replicas, ","))).collect()
 }
 
 /// Throttles all copies between brokers to `rate` bytes per second.
@@ -65,12 +68,12 @@ pub(crate) fn throttle_copies(
     let mut targets = by_topic(&copies, |copies| &copies.targets);
     for (topic, sources) in by_topic(&copies, |copies| &copies.sources) {
         let targets = targets.remove(topic).unwrap_or_default();
-        let changes = [Change::set(LEADER_REPLICAS, sources), Change::set(FOLLOWER_REPLICAS, targets)];
+        let changes = [(LEADER_REPLICAS, Some(sources)), (FOLLOWER_REPLICAS, Some(targets))];
         change_settings(client, TOPIC, topic, &changes)?;
     }
     let involved = copies.values().flat_map(|copies| copies.sources.union(&copies.targets));
     let involved: BTreeSet<i32> = involved.copied().collect();
-    let changes = [LEADER_RATE, FOLLOWER_RATE].map(|key| Change::set(key, rate.to_string()));
+    let changes = COPY_RATES.map(|key| (key, Some(rate.to_string())));
     brokers.change_settings(client, &involved, &changes)
 }
 
@@ -81,23 +84,14 @@ pub(crate) fn throttle_directories(
     ids: &BTreeSet<i32>,
     rate: i64,
 ) -> Result<(), String> {
-    brokers.change_settings(client, ids, &[Change::set(DIRECTORY_RATE, rate.to_string())])?;
+    brokers.change_settings(client, ids, &[(DIRECTORY_RATE, Some(rate.to_string()))])?;
     print(&format!("The replica-alter-dir throttle limit was set to {rate} B/s\n"));
     Ok(())
 }
 
-/// Removes all throttles of these partitions' topics, and of all brokers: which ones were involved is not known any
-/// more. `tell` gets a line before each step.
-pub(crate) fn clear(client: &mut Client, brokers: &Brokers, replicas: &Replicas, tell: fn(&str)) -> Result<(), String> {
-    clear_rates(client, brokers, replicas, &[LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE], tell)
-}
-
-/// As [`clear`], but keeps the limit on moves between the disks of a broker.
-pub(crate) fn clear_copies(client: &mut Client, brokers: &Brokers, replicas: &Replicas) -> Result<(), String> {
-    clear_rates(client, brokers, replicas, &[LEADER_RATE, FOLLOWER_RATE], |_| {})
-}
-
-fn clear_rates(
+/// Removes all throttles of these partitions' topics, and the `rates` of all brokers: which ones were involved is not known
+/// any more. `tell` gets a line before each step.
+pub(crate) fn clear(
     client: &mut Client,
     brokers: &Brokers,
     replicas: &Replicas,
@@ -105,15 +99,12 @@ fn clear_rates(
     tell: fn(&str),
 ) -> Result<(), String> {
     let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).collect();
-    let names: Vec<String> = ids.iter().map(i32::to_string).collect();
-    let end = plural(ids.len());
-    tell(&format!("Clearing broker-level throttles on broker{end} {}\n", names.join(",")));
-    brokers.change_settings(client, &ids, &Vec::from_iter(rates.iter().copied().map(Change::remove)))?;
+    tell(&format!("Clearing broker-level throttles on broker{} {}\n", plural(ids.len()), joined(&ids, ",")));
+    brokers.change_settings(client, &ids, &Vec::from_iter(rates.iter().map(|key| (*key, None))))?;
     let topics: BTreeSet<&str> = replicas.keys().map(|(topic, _)| topic.as_str()).collect();
-    let (end, names) = (plural(topics.len()), Vec::from_iter(topics.iter().copied()).join(","));
-    tell(&format!("Clearing topic-level throttles on topic{end} {names}\n"));
+    tell(&format!("Clearing topic-level throttles on topic{} {}\n", plural(topics.len()), joined(&topics, ",")));
     for topic in topics {
-        change_settings(client, TOPIC, topic, &[LEADER_REPLICAS, FOLLOWER_REPLICAS].map(Change::remove))?;
+        change_settings(client, TOPIC, topic, &[(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)])?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Formats the log directories of a node that has several: all of a new node, or that of a new or replaced disk.
 
 use crate::dry_run::DryRun;
-use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, write_file};
+use crate::log::data_dir::{META_PROPERTIES, METADATA, first_content, lock, properties, random_bytes, write_file};
 use crate::log::node_directories::is_same;
 use coreline_cluster::controller::format::NewDirectory;
 use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
@@ -23,12 +23,9 @@ pub(super) struct AddDisk {
     dry_run: DryRun,
 }
 
-/// What may be in an empty directory: that of a file system, and what an interrupted command has left.
-const OF_NOBODY: [&str; 3] = ["lost+found", ".lock", "meta.tmp"];
-
 /// Returns true if a directory is missing, or holds nothing that a node has stored.
 pub(crate) fn is_empty(directory: &Path) -> bool {
-    names(directory).is_ok_and(|names| names.iter().all(|name| OF_NOBODY.contains(&name.as_str())))
+    first_content(directory) == Ok(None)
 }
 
 /// Formats the directory of a new disk, and returns what to print.
@@ -63,7 +60,7 @@ pub(super) fn add_disk(args: &AddDisk, config: &BrokerConfig) -> Result<String, 
 pub(super) fn format_log_dir(directory: &Path, node_id: i32, cluster_id: &str, dry_run: DryRun) -> Result<(), String> {
     let file = MetaProperties::of_log_dir(node_id, cluster_id, new_id(random_bytes)).encode();
     let failed = |e: io::Error| format!("{}: {e}", directory.display());
-    if let Some(name) = names(directory).map_err(failed)?.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
+    if let Some(name) = first_content(directory)? {
         return Err(format!("{}: expected an empty directory, found {name} in it", directory.display()));
     }
     if dry_run.is_on {

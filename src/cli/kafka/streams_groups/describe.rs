@@ -3,7 +3,7 @@
 use super::super::group_tools::{GROUP, or_dash};
 use super::super::{ToolResult, print};
 use super::Args;
-use crate::table::{Layout, fit};
+use crate::table::{Layout, fit, joined};
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
 use coreline_client::in_words::printable;
 use coreline_connection::OffsetSpec;
@@ -57,10 +57,7 @@ fn lag(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, String>
 
 /// Formats tasks as `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: 1:[1]; `, with a prefix before each role.
 fn tasks(prefix: &str, assignment: &Assignment) -> String {
-    let of = |ids: &TaskIds| {
-        let partitions: Vec<String> = ids.partitions.iter().map(ToString::to_string).collect();
-        format!("{}:[{}]; ", ids.subtopology_id, partitions.join(","))
-    };
+    let of = |ids: &TaskIds| format!("{}:[{}]; ", ids.subtopology_id, joined(&ids.partitions, ","));
     let Assignment { active_tasks, standby_tasks, warmup_tasks } = assignment;
     let roles = [("ACTIVE", active_tasks), ("STANDBY", standby_tasks), ("WARMUP", warmup_tasks)].into_iter();
     let used = roles.filter(|(_, tasks)| !tasks.is_empty());

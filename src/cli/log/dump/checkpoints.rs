@@ -1,26 +1,27 @@
 //! Small text files of a partition: leader epochs, topic id, log start offset.
 
 use super::super::Kind;
+use super::Dump;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
-use std::io::{self, Write};
+use std::io;
 
-pub(super) fn print(bytes: &[u8], kind: Kind, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
+pub(super) fn print(bytes: &[u8], kind: Kind, dump: &mut Dump<'_>) -> io::Result<()> {
     let text = String::from_utf8_lossy(bytes);
     if let Some(problem) = checkpoint_problem(&text, kind) {
-        problems.push(problem);
+        dump.problems.push(problem);
         return Ok(());
     }
     match kind {
         Kind::LeaderEpochs => {
             let epochs = LeaderEpochs::decode(&text).unwrap_or_default();
-            epochs.entries().iter().try_for_each(|e| writeln!(out, "epoch: {} startOffset: {}", e.epoch, e.start))
+            epochs.entries().iter().try_for_each(|e| writeln!(dump.out, "epoch: {} startOffset: {}", e.epoch, e.start))
         }
         Kind::TopicId => {
             let id = partition_metadata::decode(&text).map(partition_metadata::encode_id);
-            writeln!(out, "topicId: {}", id.unwrap_or_default())
+            writeln!(dump.out, "topicId: {}", id.unwrap_or_default())
         }
-        _ => writeln!(out, "logStartOffset: {}", log_start(&text).unwrap_or_default()),
+        _ => writeln!(dump.out, "logStartOffset: {}", log_start(&text).unwrap_or_default()),
     }
 }
 

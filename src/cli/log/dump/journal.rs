@@ -1,13 +1,14 @@
 //! Journal files: a line for each frame, and for each entry in it.
 
-use super::{Options, segment};
+use super::Dump;
+use super::segment;
 use bytes::Bytes;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
 use coreline_formats::log::journal::{Entry, FrameHeader, Lap, decode_frame};
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::partition_state::PartitionState;
-use std::io::{self, Write};
+use std::io;
 
 /// Formats a lap as its number and its random part.
 pub(in crate::log) fn lap_text(lap: Lap) -> String {
@@ -31,16 +32,11 @@ pub(in crate::log) fn frames(file: &Bytes) -> (Vec<(usize, FrameHeader, Vec<Entr
     (found, at)
 }
 
-pub(super) fn print(
-    file: &Bytes,
-    options: &Options,
-    out: &mut impl Write,
-    problems: &mut Vec<String>,
-) -> io::Result<()> {
+pub(super) fn print(file: &Bytes, dump: &mut Dump<'_>) -> io::Result<()> {
     let (frames, end) = frames(file);
     for (position, header, entries) in &frames {
         writeln!(
-            out,
+            dump.out,
             "lap: {} sequence: {} position: {position} size: {} entries: {} bytes: {} isvalid: true",
             lap_text(header.lap),
             header.sequence,
@@ -49,17 +45,17 @@ pub(super) fn print(
             header.length
         )?;
         for entry in entries {
-            writeln!(out, "| {}", entry_text(entry))?;
+            writeln!(dump.out, "| {}", entry_text(entry))?;
             let Entry::Batches { bytes, .. } = entry else { continue };
-            if !options.with_records() {
+            if !dump.options.with_records() {
                 continue;
             }
             for found in batch::batches(bytes) {
                 match found {
                     Ok((h, range)) => {
-                        segment::print_batch(&h, range.start as u64, &bytes[range], options, out, problems)?;
+                        segment::print_batch(&h, range.start as u64, &bytes[range], dump)?;
                     }
-                    Err(e) => problems.push(format!("frame at byte {position}: {e}")),
+                    Err(e) => dump.problems.push(format!("frame at byte {position}: {e}")),
                 }
             }
         }
@@ -70,7 +66,7 @@ pub(super) fn print(
         Some(next) if frames.last().is_some_and(|(_, h, _)| h.lap == next.lap) => "a torn frame follows".to_owned(),
         Some(next) => format!("a frame of lap {} follows, from an earlier use of the file", lap_text(next.lap)),
     };
-    writeln!(out, "End of the lap at byte {end} of {}: {} frames; {why}", file.len(), frames.len())
+    writeln!(dump.out, "End of the lap at byte {end} of {}: {} frames; {why}", file.len(), frames.len())
 }
 
 pub(super) fn entry_text(entry: &Entry) -> String {

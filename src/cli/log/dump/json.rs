@@ -1,7 +1,7 @@
 //! The content of files as JSON: for each batch, entry or frame an object on a line of its own, which names the file.
 
 use super::super::batch_reader::{BatchReader, Next};
-use super::{Options, checkpoints, journal, segment};
+use super::{Dump, Options, checkpoints, journal, segment};
 use crate::internal_records::record as internal_record;
 use crate::json_records::text_or_hex;
 use crate::log::{Kind, kind_of};
@@ -32,7 +32,7 @@ pub(in crate::log) fn file(
 ) -> io::Result<()> {
     let kind = kind_of(path);
     if let Some(Kind::Partition(_, FileKind::Log)) = kind {
-        return batches(path, options, out, problems);
+        return batches(path, &mut Dump { options, out, problems });
     }
     // The other files are small: what is wrong with them is found as for the output as text.
     super::file(path, options, &mut io::sink(), problems)?;
@@ -53,25 +53,22 @@ pub(in crate::log) fn file(
 }
 
 /// Writes a line.
-fn put(path: &Path, mut item: Value, out: &mut impl Write) -> io::Result<()> {
+fn put(path: &Path, mut item: Value, out: &mut dyn Write) -> io::Result<()> {
     item["file"] = path.display().to_string().into();
     writeln!(out, "{item}")
 }
 
-fn batches(path: &Path, options: &Options, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
-    let max = options.max_bytes.unwrap_or(u64::MAX);
+fn batches(path: &Path, dump: &mut Dump<'_>) -> io::Result<()> {
+    let max = dump.options.max_bytes.unwrap_or(u64::MAX);
     let mut reader = BatchReader::open(path)?;
     loop {
         match reader.next()? {
             Next::Batch { position, bytes, .. } if position + bytes.len() as u64 > max => return Ok(()),
-            Next::Batch { header, position, bytes } => {
-                let item = of_batch(&header, position, &bytes, options, problems);
-                put(path, item, out)?;
-            }
+            Next::Batch { header, position, bytes } => put(path, of_batch(&header, position, &bytes, dump), dump.out)?,
             Next::End | Next::Padding { .. } => return Ok(()),
             Next::Invalid { position, why, .. } => {
                 if position < max {
-                    problems.push(format!("byte {position}: {why}"));
+                    dump.problems.push(format!("byte {position}: {why}"));
                 }
                 return Ok(());
             }
@@ -83,8 +80,7 @@ fn of_batch(
     header: &RecordBatchHeader,
     position: u64,
     bytes: &[u8],
-    options: &Options,
-    problems: &mut Vec<String>,
+    Dump { options, problems, .. }: &mut Dump<'_>,
 ) -> Value {
     let valid = batch::check_crc(header, bytes);
     let mut fields = Map::from_iter(

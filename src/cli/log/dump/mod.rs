@@ -105,6 +105,13 @@ impl Decoder {
     }
 }
 
+/// What is printed of a file and where to, and the defects that were found in it.
+struct Dump<'a> {
+    options: &'a Options,
+    out: &'a mut dyn Write,
+    problems: &'a mut Vec<String>,
+}
+
 /// Prints files, as Kafka's dump-log does or `as_json`. Returns false if one of them is damaged.
 pub(crate) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result<bool, String> {
     let mut out = BufWriter::new(std::io::stdout().lock());
@@ -135,25 +142,20 @@ pub(crate) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result
 pub(super) fn file(path: &Path, options: &Options, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
     writeln!(out, "Dumping {}", path.display())?;
     let read = || fs::read(path).map(Bytes::from);
+    let dump = &mut Dump { options, out, problems };
     match kind_of(path) {
-        Some(Kind::Partition(base, FileKind::Log)) => segment::print(path, base, options, out, problems),
-        Some(Kind::Partition(base, FileKind::OffsetIndex)) => {
-            indexes::print_offset_index(path, base, options, out, problems)
-        }
-        Some(Kind::Partition(base, FileKind::TimeIndex)) => {
-            indexes::print_time_index(path, base, options, out, problems)
-        }
-        Some(Kind::Partition(base, FileKind::TxnIndex)) => indexes::print_txn_index(path, base, out, problems),
-        Some(Kind::Partition(_, FileKind::Snapshot)) => producer_snapshot::print(path, out, problems),
-        Some(Kind::Journal) => journal::print(&read()?, options, out, problems),
-        Some(Kind::MetadataLog) => metadata::print_log(&read()?, out, problems),
-        Some(Kind::MetadataSnapshot) => metadata::print_snapshot(read()?, out, problems),
-        Some(Kind::Placement) => placements::print(&read()?, out, problems),
-        Some(kind @ (Kind::LeaderEpochs | Kind::TopicId | Kind::LogStart)) => {
-            checkpoints::print(&read()?, kind, out, problems)
-        }
+        Some(Kind::Partition(base, FileKind::Log)) => segment::print(path, base, dump),
+        Some(Kind::Partition(base, FileKind::OffsetIndex)) => indexes::print_offset_index(path, base, dump),
+        Some(Kind::Partition(base, FileKind::TimeIndex)) => indexes::print_time_index(path, base, dump),
+        Some(Kind::Partition(base, FileKind::TxnIndex)) => indexes::print_txn_index(path, base, dump),
+        Some(Kind::Partition(_, FileKind::Snapshot)) => producer_snapshot::print(path, dump),
+        Some(Kind::Journal) => journal::print(&read()?, dump),
+        Some(Kind::MetadataLog) => metadata::print_log(&read()?, dump),
+        Some(Kind::MetadataSnapshot) => metadata::print_snapshot(read()?, dump),
+        Some(Kind::Placement) => placements::print(&read()?, dump),
+        Some(kind @ (Kind::LeaderEpochs | Kind::TopicId | Kind::LogStart)) => checkpoints::print(&read()?, kind, dump),
         None => {
-            problems.push("unknown file type: the file name is not recognized".to_owned());
+            dump.problems.push("unknown file type: the file name is not recognized".to_owned());
             Ok(())
         }
     }

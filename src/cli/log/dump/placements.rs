@@ -1,9 +1,10 @@
 //! Prints a file of `replica-placement/`, which records the log directory of each replica.
 
+use super::Dump;
 use coreline_cluster::disks::placement_file::{Placement, PlacementFile};
 use coreline_formats::ids::PartitionId;
 use serde_json::{Value, json};
-use std::io::{self, Write};
+use std::io;
 
 fn entries(file: &PlacementFile) -> Vec<(PartitionId, &str, u64)> {
     let entry = |(id, Placement { disk, number }): (PartitionId, Placement)| {
@@ -14,12 +15,16 @@ fn entries(file: &PlacementFile) -> Vec<(PartitionId, &str, u64)> {
     all
 }
 
-pub(super) fn print(bytes: &[u8], out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
+pub(super) fn print(bytes: &[u8], dump: &mut Dump<'_>) -> io::Result<()> {
     match PlacementFile::decode(bytes) {
-        Err(error) => problems.push(error.to_string()),
+        Err(error) => dump.problems.push(error.to_string()),
         Ok(file) => {
             for (id, directory, number) in entries(&file) {
-                writeln!(out, "topicId: {} partition: {} number: {number} logDir: {directory}", id.topic, id.index)?;
+                writeln!(
+                    dump.out,
+                    "topicId: {} partition: {} number: {number} logDir: {directory}",
+                    id.topic, id.index
+                )?;
             }
         }
     }

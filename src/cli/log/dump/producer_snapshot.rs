@@ -1,13 +1,14 @@
 //! Snapshots of the producers' state: a line for each producer, as Kafka's dump-log prints them.
 
+use super::Dump;
 use coreline_formats::log::producer_state::snapshot_entries;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
-pub(super) fn print(path: &Path, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
+pub(super) fn print(path: &Path, dump: &mut Dump<'_>) -> io::Result<()> {
     let Some(entries) = snapshot_entries(&fs::read(path)?) else {
-        problems.push("the snapshot is corrupt: its version, length or checksum is invalid".to_owned());
+        dump.problems.push("the snapshot is corrupt: its version, length or checksum is invalid".to_owned());
         return Ok(());
     };
     for e in entries {
@@ -16,14 +17,14 @@ pub(super) fn print(path: &Path, out: &mut impl Write, problems: &mut Vec<String
             None => "OptionalLong.empty".to_owned(),
         };
         write!(
-            out,
+            dump.out,
             "producerId: {} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {txn} lastTimestamp: {}",
             e.id, e.epoch, e.coordinator_epoch, e.last_timestamp
         )?;
         if e.batch.last_offset.0 >= 0 {
             let b = e.batch;
             write!(
-                out,
+                dump.out,
                 " firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} timestamp: {}",
                 b.first_sequence(),
                 b.last_sequence,
@@ -32,7 +33,7 @@ pub(super) fn print(path: &Path, out: &mut impl Write, problems: &mut Vec<String
                 b.timestamp
             )?;
         }
-        writeln!(out)?;
+        writeln!(dump.out)?;
     }
     Ok(())
 }

@@ -1,37 +1,32 @@
 //! Segments: a line for each batch and for each record, as Kafka's dump-log prints them.
 
 use super::super::batch_reader::{BatchReader, Next};
+use super::Dump;
 use super::{Decoder, Options};
 use crate::internal_records::{InternalTopic, Undecoded, record as internal_record};
 use coreline_formats::log::batch::{self, Compression, Record, RecordBatchHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
-pub(super) fn print(
-    path: &Path,
-    base: i64,
-    options: &Options,
-    out: &mut impl Write,
-    problems: &mut Vec<String>,
-) -> io::Result<()> {
-    writeln!(out, "Log starting offset: {base}")?;
-    let max = options.max_bytes.unwrap_or(u64::MAX);
+pub(super) fn print(path: &Path, base: i64, dump: &mut Dump<'_>) -> io::Result<()> {
+    writeln!(dump.out, "Log starting offset: {base}")?;
+    let max = dump.options.max_bytes.unwrap_or(u64::MAX);
     let mut reader = BatchReader::open(path)?;
     loop {
         match reader.next()? {
             Next::Batch { position, bytes, .. } if position + bytes.len() as u64 > max => return Ok(()),
-            Next::Batch { header, position, bytes } => print_batch(&header, position, &bytes, options, out, problems)?,
+            Next::Batch { header, position, bytes } => print_batch(&header, position, &bytes, dump)?,
             Next::End => return Ok(()),
             Next::Padding { position, .. } | Next::Invalid { position, .. } if position >= max => return Ok(()),
             Next::Padding { position, bytes } => {
-                writeln!(out, "Found {bytes} bytes of padding at byte {position}")?;
+                writeln!(dump.out, "Found {bytes} bytes of padding at byte {position}")?;
                 return Ok(());
             }
             Next::Invalid { position, bytes, why } => {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
-                writeln!(out, "Found {bytes} invalid bytes at the end of {name}")?;
-                problems.push(format!("byte {position}: {why}"));
+                writeln!(dump.out, "Found {bytes} invalid bytes at the end of {name}")?;
+                dump.problems.push(format!("byte {position}: {why}"));
                 return Ok(());
             }
         }
@@ -57,9 +52,7 @@ pub(super) fn print_batch(
     header: &RecordBatchHeader,
     position: u64,
     bytes: &[u8],
-    options: &Options,
-    out: &mut impl Write,
-    problems: &mut Vec<String>,
+    dump: &mut Dump<'_>,
 ) -> io::Result<()> {
     let valid = batch::check_crc(header, bytes);
     let horizon = match header.delete_horizon_ms() {
@@ -67,7 +60,7 @@ pub(super) fn print_batch(
         Some(time) => format!("OptionalLong[{time}]"),
     };
     writeln!(
-        out,
+        dump.out,
         "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
          partitionLeaderEpoch: {} isTransactional: {} isControl: {} deleteHorizonMs: {horizon} position: {position} \
          {}: {} size: {} magic: 2 compresscodec: {} crc: {} isvalid: {}",
@@ -89,19 +82,19 @@ pub(super) fn print_batch(
         valid.is_ok(),
     )?;
     if let Err(e) = valid {
-        problems.push(format!("byte {position}: {e}"));
+        dump.problems.push(format!("byte {position}: {e}"));
     }
-    if !options.with_records() {
+    if !dump.options.with_records() {
         return Ok(());
     }
     let mut written = Ok(());
     let read = batch::for_each_record(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
         if written.is_ok() {
-            written = print_record(header, record, options, out);
+            written = print_record(header, record, dump);
         }
     });
     if let Err(e) = read {
-        problems.push(format!("batch at byte {position}: {e}"));
+        dump.problems.push(format!("batch at byte {position}: {e}"));
     }
     written
 }
@@ -114,20 +107,15 @@ fn sequence_of(header: &RecordBatchHeader, record: &Record<'_>) -> i64 {
     if sequence > i64::from(i32::MAX) { sequence - i64::from(i32::MAX) - 1 } else { sequence }
 }
 
-fn print_record(
-    header: &RecordBatchHeader,
-    record: &Record<'_>,
-    options: &Options,
-    out: &mut impl Write,
-) -> io::Result<()> {
+fn print_record(header: &RecordBatchHeader, record: &Record<'_>, dump: &mut Dump<'_>) -> io::Result<()> {
     let size = |field: Option<&[u8]>| field.map_or(-1, |f| f.len() as i64);
     let text = |field: &[u8]| String::from_utf8_lossy(field).into_owned();
     let mut separator = "| ";
-    if !options.skip_record_metadata {
+    if !dump.options.skip_record_metadata {
         let keys = record.header_keys().unwrap_or_default();
         let keys: Vec<String> = keys.into_iter().map(text).collect();
         write!(
-            out,
+            dump.out,
             "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]",
             record.offset,
             timestamp_type(header),
@@ -138,20 +126,20 @@ fn print_record(
             keys.join(","),
         )?;
         if header.is_control() {
-            write!(out, " {}", marker(record))?;
+            write!(dump.out, " {}", marker(record))?;
         }
         separator = " ";
     }
-    if options.with_data() && !header.is_control() {
-        let (key, payload) = key_and_payload(record, options);
+    if dump.options.with_data() && !header.is_control() {
+        let (key, payload) = key_and_payload(record, dump.options);
         if let Some(key) = key {
-            write!(out, "{separator}key: {key}")?;
+            write!(dump.out, "{separator}key: {key}")?;
         }
         if let Some(payload) = payload {
-            write!(out, " payload: {payload}")?;
+            write!(dump.out, " payload: {payload}")?;
         }
     }
-    writeln!(out)
+    writeln!(dump.out)
 }
 
 /// Returns the texts of a record's key and value.
