@@ -4,10 +4,11 @@ use super::CommonArgs;
 use super::kafka::Failure;
 use super::kafka::acls::bindings::{check_flags, entries_by_resource, parse_principals, resources};
 use super::kafka::acls::{EntryFlags, ResourceFlags};
-use super::table::table;
+use super::table::{joined, table};
 use crate::dry_run::DryRun;
 use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
 use coreline_client::error_reason;
+use coreline_client::in_words::not_found;
 use coreline_connection::Client;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -152,8 +153,10 @@ fn remove(client: &mut Client, wanted: &Bindings, dry_run: DryRun) -> Result<Bin
         }
     }
     if removed.is_empty() {
+        let (resource, entries) = wanted.first_key_value().expect("the flags name a resource");
+        let row = joined(entries.first().into_iter().flat_map(Entry::names).chain(resource.names()), " ");
         return Err(
-            "no ACL matches: operation, host and pattern type must be those that 'coreline acl list' shows".into()
+            not_found("ACL", row) + ": operation, host and pattern type must be those that 'coreline acl list' shows"
         );
     }
     Ok(removed)

@@ -2,7 +2,7 @@
 
 use super::CommonArgs;
 use crate::dry_run::DryRun;
-use coreline_client::in_words::not_hosted;
+use coreline_client::in_words::{not_found, not_hosted};
 use coreline_client::{call_coreline, error_reason};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
@@ -74,14 +74,17 @@ pub fn run(args: &PartitionArgs) -> Result<String, String> {
             not_hosted("partition", format!("{topic}-{partition}"))
         });
     }
+    // Also a refusal has the number of cores, unless a permission is missing.
+    if let Action::Move { to_core, .. } = args.action
+        && (1..=i32::from(to_core)).contains(&found.cores)
+    {
+        return Err(format!("{}: the broker has cores 0 to {}", not_found("core", to_core), found.cores - 1));
+    }
     if found.error_code != 0 {
         return Err(error_reason(found.error_code, found.error_message.as_deref()));
     }
     let mut verb = "is";
     if let Action::Move { to_core, dry_run: DryRun { is_on: true }, .. } = args.action {
-        if i32::from(to_core) >= found.cores {
-            return Err(format!("core {to_core} does not exist: the broker has cores 0 to {}", found.cores - 1));
-        }
         found.partitions.iter_mut().for_each(|placed| placed.core = to_core.into());
         verb = "would be";
     }

@@ -12,6 +12,8 @@ mod recover;
 use super::CommonArgs;
 use crate::config::node_settings::NodeFile;
 use crate::dry_run::DryRun;
+use crate::table::joined;
+use coreline_client::in_words::not_found;
 use coreline_client::quorum::{Quorum, Replica, add_voter, progress_in_words, remove_voter};
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -88,7 +90,8 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
             let mut client = connect()?;
             let quorum = Quorum::describe(&mut client)?;
             let voter = quorum.voters.iter().find(|voter| voter.id == *node);
-            let voter = voter.ok_or_else(|| format!("node {node} is not a voter: {}", voters_in_words(&quorum)))?;
+            let voters = joined(quorum.voters.iter().map(|voter| voter.id), ", ");
+            let voter = voter.ok_or_else(|| format!("{}: the voters are {voters}", not_found("voter", node)))?;
             if quorum.voters.len() == 1 {
                 return Err(format!("node {node} is the only voter: add another voter first"));
             }
@@ -112,11 +115,6 @@ fn changed(node: i32, votes: bool, note: Option<&str>, dry_run: DryRun, as_json:
             dry_run.words("is no longer a voter", "would no longer be a voter")
         }
     )
-}
-
-fn voters_in_words(quorum: &Quorum) -> String {
-    let ids: Vec<String> = quorum.voters.iter().map(|voter| voter.id.to_string()).collect();
-    format!("the voters are {}", ids.join(", "))
 }
 
 fn to_text(quorum: &Quorum) -> String {

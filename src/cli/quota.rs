@@ -4,7 +4,7 @@ use super::CommonArgs;
 use super::kafka::configs::Changes;
 use super::kafka::configs::clients::{alter_quotas, part, quotas_of};
 use super::kafka::configs::entities::{Entities, EntityType};
-use super::table::table;
+use super::table::{joined, table};
 use crate::dry_run::DryRun;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
 use coreline_client::in_words::not_found;
@@ -132,7 +132,8 @@ fn delete(client: &mut Client, entity: &Entities, keys: &[QuotaKey], dry_run: Dr
     }
     values.retain(|(known, _)| keys.is_empty() || keys.iter().any(|key| key.name() == known));
     if values.is_empty() {
-        return Err("this entity has no quotas; 'coreline quota list' shows all quotas".to_owned());
+        let names = joined(entity.names.iter().map(|name| if name.is_empty() { "(default)" } else { name }), ", ");
+        return Err(not_found("quota entity", names) + "; 'coreline quota list' shows all quotas");
     }
     let delete = values.iter().map(|(key, _)| key.clone()).collect();
     alter_quotas(client, entity, &Changes { set: Default::default(), delete }, dry_run.mode())?;
