@@ -81,6 +81,8 @@ pub struct SharedRegistry {
     memory: ParsingMemory,
     /// See [`Self::for_topic`].
     topic: Option<Arc<str>>,
+    /// See [`Self::without_changes`].
+    is_dry_run: bool,
 }
 
 fn in_words(user: &User, access: Access, topic: &str) -> String {
@@ -135,7 +137,14 @@ impl SharedRegistry {
     /// connect before somebody needs a schema.
     pub fn new(access: ClusterAccess, known: KnownSchemas) -> Self {
         let [changes, decisions] = [1, DECISIONS_MAX].map(|count| Arc::new(Semaphore::new(count)));
-        Self { replica: Replica::new(access, known), changes, decisions, memory: ParsingMemory::new(None), topic: None }
+        Self {
+            replica: Replica::new(access, known),
+            changes,
+            decisions,
+            memory: ParsingMemory::new(None),
+            topic: None,
+            is_dry_run: false,
+        }
     }
 
     /// Limits the memory for parsed schemas, if the node has a plan.
@@ -153,6 +162,12 @@ impl SharedRegistry {
     #[must_use]
     pub fn for_topic(&self, topic: &str) -> Self {
         Self { topic: Some(topic.into()), ..self.clone() }
+    }
+
+    /// Returns the same registry for a dry run: it answers a change as if it had made it, and writes nothing.
+    #[must_use]
+    pub fn without_changes(&self) -> Self {
+        Self { is_dry_run: true, ..self.clone() }
     }
 
     /// Answers a request of the REST interface, if `user` may do what it asks for.
@@ -173,6 +188,7 @@ impl SharedRegistry {
         }
         match decided.map_err(|denied| refuse(&request.user, &denied))? {
             Decision::Answer(answer) => Ok(answer),
+            Decision::Write { answer, .. } if self.is_dry_run => Ok(answer),
             Decision::Write { .. } => self.change(request).await,
         }
     }

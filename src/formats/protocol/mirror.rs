@@ -211,6 +211,10 @@ pub enum Action {
     RewindOffsets = 9,
     /// Respond with one number for each core: the bytes per second that it needs of the throttle. Brokers ask each other.
     ReportDemand = 10,
+    /// Make the checks of `Create`, and change nothing. It is no flag, because older brokers would ignore that.
+    CheckCreate = 11,
+    /// Make the checks of `Reverse`, and name the topics that it would take over.
+    CheckReverse = 12,
 }
 
 impl Action {
@@ -230,6 +234,8 @@ impl Action {
             A::Reverse,
             A::RewindOffsets,
             A::ReportDemand,
+            A::CheckCreate,
+            A::CheckReverse,
         ];
         all.into_iter().find(|action| *action as i8 == number)
     }

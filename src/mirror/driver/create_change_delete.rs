@@ -79,12 +79,15 @@ impl<H: MirrorHost> Mirrors<H> {
             self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
             caller.check_waits()?;
         }
-        if !matches!(action, Action::Create | Action::Plan | Action::Reverse) {
+        if !matches!(
+            action,
+            Action::Create | Action::CheckCreate | Action::Plan | Action::Reverse | Action::CheckReverse
+        ) {
             // Also here, because a controller of an older version could not say what is wrong.
             find_link(&host.image(), name)?;
         }
         match action {
-            Action::Create => self.create(name, link_of(&request), caller).await,
+            Action::Create | Action::CheckCreate => self.create(name, link_of(&request), action, caller).await,
             Action::Plan => {
                 let link = link_of(&request);
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
@@ -104,6 +107,7 @@ impl<H: MirrorHost> Mirrors<H> {
             Action::Promote => self.promote(&request, caller).await,
             Action::Delete => self.delete(name, request.flags & flag::DELETE_TOPICS != 0).await,
             Action::Reverse => self.reverse(&request, caller).await,
+            Action::CheckReverse => self.begin_reversal(&request, caller).await,
             Action::ReportDemand => Ok(self.demands(name).await.iter().map(u64::to_string).collect()),
             Action::CopyOffsets | Action::RewindOffsets => self.commit_on_node(&request).await.map_err(invalid),
         }
@@ -151,13 +155,22 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok((source, cluster))
     }
 
-    async fn create(&self, name: &str, mut link: Link, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
+    async fn create(
+        &self,
+        name: &str,
+        mut link: Link,
+        action: Action,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
         check_new_link(&self.host.image(), name)?;
         // Only links of earlier versions may have a syntax whose cost has no limit.
         Pattern::new(&link.topics)
             .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
         let (source, cluster) = self.connect(name, &mut link).await?;
         let warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+        if action == Action::CheckCreate {
+            return Ok(warnings);
+        }
         caller.check_waits()?;
         submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         // The link exists now, and tries again by itself.

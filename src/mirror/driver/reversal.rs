@@ -9,7 +9,7 @@ use crate::host::MirrorHost;
 use crate::topic_selection::Selection;
 use crate::{first_few, reversal};
 use coreline_cluster::controller::CommandError;
-use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_cluster::controller::commands::{MirrorCommand, check_new_link};
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
@@ -61,8 +61,8 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok(messages)
     }
 
-    /// Returns why some topics are left out.
-    async fn begin_reversal(
+    /// Returns why some topics are left out. [`Action::CheckReverse`] begins nothing, and names the others, too.
+    pub(super) async fn begin_reversal(
         &self,
         request: &AlterMirrorRequest,
         caller: Caller<'_>,
@@ -79,6 +79,16 @@ impl<H: MirrorHost> Mirrors<H> {
             && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
         if !topics.is_empty() {
             self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+            if request.action == Action::CheckReverse as i8 {
+                if image.mirrors.links.get(name).is_none_or(|known| known.source_cluster_id != cluster.id) {
+                    check_new_link(&image, name)?;
+                }
+                let topics = topics.iter().filter_map(|topic| image.topic_by_id(topic.id));
+                return Ok(topics
+                    .map(|topic| format!("Would reverse topic {}.", topic.name))
+                    .chain(refusals)
+                    .collect());
+            }
             caller.check_waits()?;
             submit(&*self.host, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
         } else if !has_begun && !refusals.is_empty() {
