@@ -2,6 +2,7 @@
 
 use super::client_security::ConfigArgs;
 use super::json_records::{text_or_hex, write_line};
+use crate::dry_run::has_groups;
 use crate::record_printer::{Limits, Source, Stop, print_records};
 use clap::ValueEnum;
 use coreline_admin::registry::SharedRegistry;
@@ -9,10 +10,12 @@ use coreline_client::ClusterAccess;
 use coreline_client::fetched_records::{Fetched, Record};
 use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
 use coreline_client::group_reader::{COMMIT_INTERVAL, GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
+use coreline_client::groups::share::SHARE;
 use coreline_client::groups::share_reader::ShareReader;
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::in_words::parse_time;
 use coreline_client::leaders::{Leaders, Topics};
+use coreline_client::offset_reset::{Offsets, committed};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_connection::OffsetSpec;
 use coreline_formats::log::schema_ids::KnownSchemas;
@@ -88,6 +91,9 @@ pub struct ConsumeArgs {
     /// are printed unchanged.
     #[arg(long)]
     pub decode: bool,
+    /// With --group or --share, print the records from the group's offsets on, but do not join it, and commit or accept nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Decodes keys and values, if the user wants that.
@@ -178,36 +184,36 @@ pub fn run(args: &ConsumeArgs) -> Result<String, String> {
         reset: if matches!(start, Start::Offset(_)) { None } else { Some(OffsetSpec::Earliest) },
         partition_bytes: PARTITION_BYTES,
     };
-    let (mut source, stop) = match (&args.group, &args.share) {
-        (_, Some(group)) => {
-            let Start::Spec(start) = start else {
-                return Err(format!("--offset {}: with --share, expected beginning, end or @TIME", args.offset));
+    let (mut source, stop) = match args.group.as_ref().or(args.share.as_ref()) {
+        Some(group) => {
+            let Start::Spec(otherwise) = start else {
+                let flag = if args.share.is_some() { "--share" } else { "--group" };
+                return Err(format!("--offset {}: with {flag}, expected beginning, end or @TIME", args.offset));
             };
-            let groups = Groups::connect(&args.bootstrap_server, connection)?;
-            let reader = ShareReader::new(groups, leaders, (group, &args.topic), start)?;
-            (
-                Source::Share(Box::new(reader), Box::new(|_| AcknowledgeType::Accept)),
-                Stop::on_signals_and_closed_output()?,
-            )
+            let mut groups = Groups::connect(&args.bootstrap_server, connection)?;
+            let source = if args.dry_run {
+                let mut reader = Reader::new(leaders, options);
+                reader.resume(partitions, offsets_of(&mut groups, group, args.share.is_some())?, otherwise)?;
+                reader.follow(topics);
+                Source::Partitions(Box::new(reader))
+            } else if args.share.is_some() {
+                let reader = ShareReader::new(groups, leaders, (group, &args.topic), otherwise)?;
+                Source::Share(Box::new(reader), Box::new(|_| AcknowledgeType::Accept))
+            } else {
+                let (member, reader) =
+                    (GroupMember::new(groups, group, SESSION_TIMEOUT_MS), Reader::new(leaders, options));
+                let options = GroupOptions { otherwise, commit_interval: Some(COMMIT_INTERVAL) };
+                Source::Group(Box::new(GroupReader::new(member, reader, topics, options)))
+            };
+            (source, Stop::on_signals_and_closed_output()?)
         }
-        (None, None) => {
+        None => {
             let mut reader = Reader::new(leaders, options);
             reader.assign(partitions, start);
             if args.partition.is_empty() {
                 reader.follow(topics);
             }
             (Source::Partitions(Box::new(reader)), Stop::on_closed_output())
-        }
-        (Some(group), None) => {
-            let reader = Reader::new(leaders, options);
-            let Start::Spec(otherwise) = start else {
-                return Err(format!("--offset {}: with --group, expected beginning, end or @TIME", args.offset));
-            };
-            let member =
-                GroupMember::new(Groups::connect(&args.bootstrap_server, connection)?, group, SESSION_TIMEOUT_MS);
-            let options = GroupOptions { otherwise, commit_interval: Some(COMMIT_INTERVAL) };
-            let reader = GroupReader::new(member, reader, topics, options);
-            (Source::Group(Box::new(reader)), Stop::on_signals_and_closed_output()?)
         }
     };
     let limits = Limits {
@@ -221,6 +227,21 @@ pub fn run(args: &ConsumeArgs) -> Result<String, String> {
     };
     print_records(&mut source, limits, &stop, &mut write, &mut 0)?;
     Ok(String::new())
+}
+
+/// Returns the offsets at which a group would go on, without joining it.
+fn offsets_of(groups: &mut Groups, group: &str, is_share: bool) -> Result<Offsets, String> {
+    if !has_groups(groups)? {
+        return Ok(Offsets::new());
+    }
+    match groups.find(group)? {
+        Some(found) if (found.kind == SHARE) != is_share => Err(format!(
+            "group {group} has the type {}: use {}",
+            found.kind,
+            if is_share { "--group" } else { "--share" }
+        )),
+        _ => Ok(committed(groups, group)?),
+    }
 }
 
 /// Returns the partitions that `--partition` names, or all.

@@ -1,6 +1,60 @@
-//! `--dry-run`, the flag of every command that changes something.
+//! `--dry-run`, the flag of every command that changes something. A dry run refuses what the command would refuse, as far
+//! as it can know that, and names the rest.
 
+use crate::terminal::note;
+use coreline_client::Trouble;
+use coreline_client::groups::Groups;
+use coreline_client::mirrors::describe;
 use coreline_client::topic_changes::Mode;
+use coreline_cluster::controller::mirrors::read_only_message;
+use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+
+/// What the dry runs of commands cannot check, because the API has no way to validate a request, or because only the change
+/// itself shows it. The first entry with which a command begins applies. A test lists the commands that need none.
+const NOT_CHECKED: &[(&str, &str)] = &[
+    ("acl add", "the Alter permission on the cluster, and whether the broker accepts the names and hosts"),
+    ("acl remove", "the Alter permission on the cluster"),
+    ("bench", "whether the cluster accepts the load"),
+    (
+        "consume",
+        "the Read permission on a group, and what its other members take; a share group skips finished records",
+    ),
+    ("group", "the permission to change the group, and subscriptions without assigned partitions"),
+    ("import", "the checksums of records, and whether the directories can be written"),
+    ("log compact", "the permission to compact the topic"),
+    ("log", "whether the directory can be written"),
+    ("mirror alter", "the Alter permission on the cluster, and a new address with its credentials"),
+    ("mirror promote", "the Alter permission on the cluster, and whether the source responds and is quiet"),
+    ("mirror pause", "the Alter permission on the cluster"),
+    ("mirror resume", "the Alter permission on the cluster"),
+    ("mirror delete", "the Alter permission on the cluster, and delete.topic.enable"),
+    ("partition move", "the Alter permission on the cluster, and whether the other replicas allow a move now"),
+    (
+        "produce",
+        "the Write permission, the sizes, timestamps and schemas of records, and whether a topic may be created",
+    ),
+    ("quorum recover", "whether the directory can be written"),
+    ("quorum", "the Alter permission on the cluster, and whether the controllers are ready for the change"),
+    ("reassignment", "the permissions for the change, and whether the controller accepts it"),
+    ("restore", "the checksums of records, and whether the directories and the object store can be written"),
+    ("schema", "whether the change can be written to the topic _schemas"),
+    ("storage", "whether the directories can be written"),
+    ("tier", "whether the object store can be written"),
+    ("tls", "whether the directory can be written"),
+    ("topic alter", "the permission to reassign partitions, which only --replication-factor needs"),
+    ("topic delete-records", "the Delete permission on the topic"),
+    ("topic delete", "the Delete permission on the topic, and delete.topic.enable"),
+    ("transaction", "the permission to abort the transaction"),
+    ("tune", "whether the kernel accepts the values"),
+    ("user", "the Alter permission on the cluster, and whether the broker accepts the credential"),
+];
+
+/// Returns what the dry run of a command, such as `topic delete`, does not check.
+pub(crate) fn not_checked(command: &str) -> Option<&'static str> {
+    NOT_CHECKED.iter().find(|(words, _)| format!("{command} ").starts_with(&format!("{words} "))).map(|(_, what)| *what)
+}
 
 /// Makes a command print what it would do. It wins over `--execute`, `--yes` and `--apply`, so that it can be added to any
 /// command line.
@@ -25,5 +79,37 @@ impl DryRun {
     /// Makes a change, unless this is a dry run.
     pub(crate) fn or_else<E>(self, change: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         if self.is_on { Ok(()) } else { change() }
+    }
+}
+
+/// Returns false if the cluster has no groups yet. A dry run must then ask for no coordinator: that creates the offsets topic.
+pub(crate) fn has_groups(groups: &mut Groups) -> Result<bool, Trouble> {
+    // A user may see groups, but not their topic.
+    Ok(groups.partitions(OFFSETS_TOPIC)?.is_some() || !groups.list(&[], &[])?.is_empty())
+}
+
+/// Refuses the topics of coordinators, whose records clients cannot change.
+pub(crate) fn check_not_internal(topic: &str) -> Result<(), Trouble> {
+    if ![OFFSETS_TOPIC, STATE_TOPIC].contains(&topic) {
+        return Ok(());
+    }
+    Err(Trouble::with_reason(ErrorCode::InvalidTopicException.code(), Some(&format!("{topic} is an internal topic."))))
+}
+
+/// Refuses a topic whose records cannot be written or deleted. It takes the connection, because a broker without mirrors closes it.
+pub(crate) fn check_writable(mut client: Client, topic: &str) -> Result<(), Trouble> {
+    check_not_internal(topic)?;
+    let mirrors = describe(&mut client, "").unwrap_or_else(|why| {
+        note(format_args!("Not checked: whether a mirror keeps {topic} read-only: {why}"));
+        Vec::new()
+    });
+    match mirrors
+        .iter()
+        .find(|mirror| mirror.topics.iter().any(|row| row.name == topic && crate::mirror::is_read_only(row)))
+    {
+        Some(mirror) => {
+            Err(Trouble::with_reason(ErrorCode::PolicyViolation.code(), Some(&read_only_message(topic, &mirror.name))))
+        }
+        None => Ok(()),
     }
 }

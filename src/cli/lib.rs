@@ -208,16 +208,20 @@ pub fn main() -> ExitCode {
     let matches = command_tree::tree().try_get_matches_from(command_tree::with_new_names(words));
     let matches = matches.unwrap_or_else(|error| with_tip(error).exit());
     let code = run(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command);
-    if is_dry_run(&matches) {
+    if let Some(command) = dry_run_of(&matches) {
+        if let Some(what) = dry_run::not_checked(&command).filter(|_| code == ExitCode::SUCCESS) {
+            terminal::note(format_args!("Not checked: {what}."));
+        }
         terminal::note("Dry run: nothing was changed.");
     }
     code
 }
 
-fn is_dry_run(matches: &ArgMatches) -> bool {
+/// Returns the words that name the command, each followed by a blank, if it has `--dry-run`.
+fn dry_run_of(matches: &ArgMatches) -> Option<String> {
     match matches.subcommand() {
-        Some((_, below)) => is_dry_run(below),
-        None => matches.try_get_one("dry_run").is_ok_and(|is_on| is_on == Some(&true)),
+        Some((name, below)) => dry_run_of(below).map(|rest| format!("{name} {rest}")),
+        None => matches.try_get_one("dry_run").is_ok_and(|is_on| is_on == Some(&true)).then(String::new),
     }
 }
 

@@ -1,7 +1,7 @@
 //! `coreline partition`: prints the core of each partition, and moves partitions to other cores of the same broker.
 
 use super::CommonArgs;
-use crate::dry_run::DryRun;
+use crate::dry_run::{DryRun, check_not_internal};
 use coreline_client::in_words::{not_found, not_hosted};
 use coreline_client::{call_coreline, error_reason};
 use coreline_formats::error_code::ErrorCode;
@@ -84,8 +84,14 @@ pub fn run(args: &PartitionArgs) -> Result<String, String> {
         return Err(error_reason(found.error_code, found.error_message.as_deref()));
     }
     let mut verb = "is";
-    if let Action::Move { to_core, dry_run: DryRun { is_on: true }, .. } = args.action {
-        found.partitions.iter_mut().for_each(|placed| placed.core = to_core.into());
+    if let Action::Move { ref topic, partition, to_core, dry_run: DryRun { is_on: true } } = args.action {
+        check_not_internal(topic)?;
+        let placed =
+            found.partitions.first_mut().ok_or_else(|| format!("{topic}-{partition} has no replica on this broker"))?;
+        if placed.core == i32::from(to_core) {
+            return Err(format!("{topic}-{partition} is already on core {to_core}"));
+        }
+        placed.core = to_core.into();
         verb = "would be";
     }
     Ok(if args.common.json { to_json(&found) } else { to_text(&found, verb) })

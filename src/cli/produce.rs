@@ -1,7 +1,9 @@
 //! `coreline produce`: sends each line of standard input to a topic.
 
 use super::CommonArgs;
+use super::dry_run::check_writable;
 use super::json_records::parse_line;
+use super::kafka::configs::cleanup_policy;
 use super::kafka::console_producer::acks;
 use super::line_sender::{LINE_BYTES_MAX, Parsed, send_lines, split_once};
 use super::text_input::{Lines, LoneCr};
@@ -12,6 +14,7 @@ use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_config::utf8_or_latin1;
 use coreline_connection::{Compression, NewRecord};
+use coreline_formats::protocol::topic_name;
 use serde_json::json;
 use std::time::Duration;
 
@@ -131,12 +134,20 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
 fn preview(args: &ProduceArgs) -> Result<String, String> {
     let (topic, mut client) = (&args.topic, args.common.connect(TIMEOUT)?);
     let partitions = client.metadata(None)?.topics.get(topic).map(|found| found.leaders.len());
+    topic_name::check(topic).map_err(|why| format!("{topic}: {why}"))?;
+    // A producer needs no permission to read the settings.
+    let needs_keys =
+        partitions.is_some() && cleanup_policy(&mut client, topic).is_ok_and(|policy| policy.contains("compact"));
+    check_writable(client, topic)?;
     let mut lines = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, LoneCr::EndsLineWithoutLf);
     let (mut number, mut records) = (0_u64, 0_u64);
     while let Some(line) = lines.next().map_err(|cause| format!("standard input: {cause}"))? {
         number += 1;
         let failed = |why: String| format!("line {number} of standard input: {why}");
-        let Some((index, _)) = parse(args, &line).map_err(failed)? else { continue };
+        let Some((index, record)) = parse(args, &line).map_err(failed)? else { continue };
+        if needs_keys && record.key.is_none() {
+            return Err(failed(format!("{topic} is compacted, so each record needs a key")));
+        }
         if let (Some(index), Some(count)) = (index.or(args.partition), partitions)
             && !usize::try_from(index).is_ok_and(|index| index < count)
         {

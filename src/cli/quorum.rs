@@ -14,7 +14,7 @@ use crate::config::node_settings::NodeFile;
 use crate::dry_run::DryRun;
 use crate::table::joined;
 use coreline_client::in_words::not_found;
-use coreline_client::quorum::{Quorum, Replica, add_voter, progress_in_words, remove_voter};
+use coreline_client::quorum::{NewVoter, Quorum, Replica, add_voter, progress_in_words, remove_voter};
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use serde_json::{Value, json};
@@ -72,18 +72,11 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
         }
         Action::Add { file, dry_run } => {
             let voter = new_controller::read(file.path().expect("clap requires it"))?;
-            if dry_run.is_on {
-                let quorum = Quorum::describe(&mut connect()?)?;
-                let has =
-                    |all: &[Replica]| all.iter().any(|node| (node.id, node.directory) == (voter.id, voter.directory));
-                let note = match (has(&quorum.voters), has(&quorum.observers)) {
-                    (true, _) => Some("it is a voter already"),
-                    (false, true) => None,
-                    (false, false) => Some("it does not follow the quorum yet: start it first"),
-                };
-                return Ok(changed(voter.id, true, note, *dry_run, as_json));
-            }
-            let note = add_voter(&mut connect()?, &voter)?;
+            let note = if dry_run.is_on {
+                check_new_voter(&Quorum::describe(&mut connect()?)?, &voter).map(|()| None)?
+            } else {
+                add_voter(&mut connect()?, &voter)?
+            };
             Ok(changed(voter.id, true, note.as_deref(), *dry_run, as_json))
         }
         Action::Remove { node, dry_run } => {
@@ -100,6 +93,17 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
         }
         Action::Recover(args) => recover::run(args, as_json),
     }
+}
+
+/// Refuses a controller that the active one would not add.
+fn check_new_voter(quorum: &Quorum, NewVoter { id, directory, .. }: &NewVoter) -> Result<(), String> {
+    if quorum.voters.iter().any(|voter| voter.id == *id) {
+        return Err(format!("node {id} is already a voter"));
+    }
+    if !quorum.observers.iter().any(|node| (node.id, node.directory) == (*id, *directory)) {
+        return Err(format!("node {id} does not follow the quorum yet: start it first"));
+    }
+    Ok(())
 }
 
 fn changed(node: i32, votes: bool, note: Option<&str>, dry_run: DryRun, as_json: bool) -> String {

@@ -210,21 +210,6 @@ impl Registry {
         )
     }
 
-    /// Returns the version, or the list of versions, that a deletion would delete.
-    fn to_delete(&self, subject: &str, version: Option<&str>, is_permanent: bool) -> Result<Value, String> {
-        let versions = |query: &[(&str, &str)]| match version {
-            Some(version) => {
-                self.get(&["subjects", subject, "versions", version], query).map(|found| found["version"].clone())
-            }
-            None => self.get(&["subjects", subject, "versions"], query),
-        };
-        match versions(&[]) {
-            Ok(_) if is_permanent => Err(format!("{subject}: delete it without --permanent first")),
-            Err(_) if is_permanent => versions(&[("deleted", "true")]),
-            found => found,
-        }
-    }
-
     /// Registers a schema. `schema` has the fields of the REST interface. Returns the subject's version and the id.
     pub(super) fn register(&self, subject: &str, schema: &Value) -> Result<Value, String> {
         self.ask(RestMethod::Post, &["subjects", subject, "versions"], &[], Some(schema))?;
@@ -246,7 +231,13 @@ pub fn run(args: &SchemaArgs) -> ExitCode {
 fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
     let options = args.common.options(TIMEOUT)?;
     // It reads all schemas first.
-    let registry = with_clock(None, || Registry::open(&args.common.bootstrap_server, options))?;
+    let mut registry = with_clock(None, || Registry::open(&args.common.bootstrap_server, options))?;
+    if let Action::Register { dry_run, .. } | Action::Delete { dry_run, .. } | Action::Level { dry_run, .. } =
+        args.action
+        && dry_run.is_on
+    {
+        registry.shared = registry.shared.without_changes();
+    }
     let as_json = args.common.json;
     let show = |body: &Value, text: String| (if as_json { format!("{body}\n") } else { text }, true);
     // A subject may have any character.
@@ -267,13 +258,11 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
         }
         Action::Register { schema, dry_run } if dry_run.is_on => {
             let (subject, body) = (&schema.subject, schema.body()?);
+            registry.ask(RestMethod::Post, &["subjects", subject, "versions"], &[], Some(&body))?;
             if let Ok(found) = registry.ask(RestMethod::Post, &["subjects", subject], &[], Some(&body)) {
                 return Ok(line(&found, format!("already in {subject} as version {}", found["version"])));
             }
-            let found = registry.check(subject, &body)?;
-            if found["is_compatible"] != true {
-                return Err(problems(&found).trim_end().to_owned());
-            }
+
             Ok(line(&json!({ "subject": subject }), format!("would register a new version in {subject}")))
         }
         Action::Register { schema, .. } => {
@@ -294,17 +283,13 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
                 None => vec!["subjects", subject],
             };
             let query: &[(&str, &str)] = if *permanent { &[("permanent", "true")] } else { &[] };
-            let deleted = if dry_run.is_on {
-                registry.to_delete(subject, version.as_deref(), *permanent)?
-            } else {
-                registry.ask(RestMethod::Delete, &path, query, None)?
-            };
+            let deleted = registry.ask(RestMethod::Delete, &path, query, None)?;
             Ok(line(&deleted, format!("{} from {subject}: {deleted}", dry_run.words("deleted", "would delete"))))
         }
         Action::Level { subject, level, dry_run } => {
             let (subject, level) = subject_and_level(subject.as_deref(), *level);
             let path: Vec<&str> = std::iter::once("config").chain(subject).collect();
-            if let Some(level) = level.filter(|_| !dry_run.is_on) {
+            if let Some(level) = level {
                 registry.ask(RestMethod::Put, &path, &[], Some(&json!({ "compatibility": level.name() })))?;
             }
             let found = registry.get(&path, &[("defaultToGlobal", "true")])?;

@@ -1,6 +1,7 @@
 //! `coreline tls`: makes the certificates of a cluster, for people who have no authority of their own.
 
 use crate::dry_run::DryRun;
+use crate::kafka::repeated;
 use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
 use coreline_config::Endpoint;
@@ -94,21 +95,23 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
             file.display()
         ));
     }
-    if args.dry_run.is_on && !args.json {
-        let authority = ["ca.pem", "ca-key.pem"].map(|name| directory.join(name));
-        let files = authority.iter().filter(|file| !file.exists()).chain(owners().map(|owner| &owner.file));
-        return Ok(files.map(|file| format!("would write {}\n", file.display())).collect());
+    if let Some(file) = repeated(owners().map(|owner| owner.file.display().to_string())).first() {
+        return Err(format!("{file}: two of the names would have this file"));
     }
+    let files = ["ca.pem", "ca-key.pem"].map(|name| directory.join(name));
+    let existing = read_authority(&files)?;
     if args.dry_run.is_on {
-        return Ok(files_json(&directory.join("ca.pem"), &nodes, &clients));
+        let new = files.iter().filter(|_| existing.is_none()).chain(owners().map(|owner| &owner.file));
+        let text = new.map(|file| format!("would write {}\n", file.display())).collect();
+        return Ok(if args.json { files_json(&files[0], &nodes, &clients) } else { text });
     }
     fs::create_dir_all(&directory).map_err(|cause| format!("{}: {cause}", directory.display()))?;
-    let authority = authority(&directory, now)?;
+    let authority = existing.map_or_else(|| create_authority(&files, now), Ok)?;
     for Owner { name, hosts, file } in owners() {
         write_new(file, &authority.issue(name, hosts.clone(), valid(now, args.days))?, KEY_MODE)?;
     }
     let describe = if args.json { files_json } else { settings };
-    Ok(describe(&directory.join("ca.pem"), &nodes, &clients))
+    Ok(describe(&files[0], &nodes, &clients))
 }
 
 /// Returns the time for which a certificate is valid. It begins an hour ago, because clocks differ.
@@ -128,28 +131,28 @@ fn owner<'a>(directory: &Path, text: &'a str, is_node: bool) -> Result<Owner<'a>
     Ok(Owner { name, hosts, file: directory.join(format!("{}.pem", name.replace('*', "_"))) })
 }
 
-/// Returns the authority of a directory. Makes one if there is none.
-fn authority(directory: &Path, now: SystemTime) -> Result<Authority, String> {
-    let files = [directory.join("ca.pem"), directory.join("ca-key.pem")];
-    let [certificate_file, key_file] = &files;
+/// Reads the certificate and the key of an authority; `None` if neither is there.
+fn read_authority(files @ [certificate_file, key_file]: &[PathBuf; 2]) -> Result<Option<Authority>, String> {
+    let unread = |file: &Path, cause| {
+        format!("{}: {cause}; expected both the certificate and the key of the CA, or neither", file.display())
+    };
     match files.each_ref().map(fs::read_to_string) {
         [Ok(certificate), Ok(key)] => Authority::read(&certificate, &key)
+            .map(Some)
             .map_err(|why| format!("{} and {}: {why}", certificate_file.display(), key_file.display())),
         [Err(first), Err(second)] if [&first, &second].iter().all(|cause| cause.kind() == io::ErrorKind::NotFound) => {
-            let (authority, key) = Authority::create("Coreline private authority", valid(now, AUTHORITY_DAYS))?;
-            write_new(key_file, &key, KEY_MODE)?;
-            write_new(certificate_file, authority.certificate(), CERTIFICATE_MODE)?;
-            Ok(authority)
+            Ok(None)
         }
-        [certificate, key] => {
-            let (file, cause) = match certificate {
-                Err(cause) => (certificate_file, Some(cause)),
-                Ok(_) => (key_file, key.err()),
-            };
-            let cause = cause.expect("one of the files cannot be read");
-            Err(format!("{}: {cause}; expected both the certificate and the key of the CA, or neither", file.display()))
-        }
+        [Err(cause), _] => Err(unread(certificate_file, cause)),
+        [_, Err(cause)] => Err(unread(key_file, cause)),
     }
+}
+
+fn create_authority([certificate_file, key_file]: &[PathBuf; 2], now: SystemTime) -> Result<Authority, String> {
+    let (authority, key) = Authority::create("Coreline private authority", valid(now, AUTHORITY_DAYS))?;
+    write_new(key_file, &key, KEY_MODE)?;
+    write_new(certificate_file, authority.certificate(), CERTIFICATE_MODE)?;
+    Ok(authority)
 }
 
 /// Writes a file that must not exist.

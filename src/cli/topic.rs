@@ -4,8 +4,9 @@ mod replication_factor;
 
 use super::CommonArgs;
 use super::terminal::note;
-use crate::dry_run::DryRun;
-use crate::kafka::configs::{Kind, described, is_set_on_entity, key_and_value};
+use crate::dry_run::{DryRun, check_writable};
+use crate::kafka::configs::{Kind, cleanup_policy, described, is_set_on_entity, key_and_value};
+use crate::kafka::repeated;
 use crate::table::{joined, lines};
 use crate::units::setting;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
@@ -145,7 +146,9 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
         Action::DeleteRecords { name, before, partitions, dry_run } => {
             let servers = &args.common.bootstrap_server;
             let starts = if dry_run.is_on {
-                starts_after_deletion(&mut Groups::connect(servers, options)?, name, *before, partitions)?
+                let starts = starts_after_deletion(&mut Groups::connect(servers, options)?, name, *before, partitions)?;
+                check_deletable(client, name)?;
+                starts
             } else {
                 delete_records(&mut Leaders::connect(servers, options)?, name, *before, partitions)?
             };
@@ -396,6 +399,23 @@ fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, dry_run: DryRun, as_json:
         .collect()
 }
 
+/// Refuses a topic whose records the broker would not delete.
+fn check_deletable(mut client: Client, name: &str) -> Result<(), String> {
+    match cleanup_policy(&mut client, name) {
+        Ok(policy) if policy.contains("compact") && !policy.contains("delete") => {
+            return Err(refusal(
+                name,
+                ErrorCode::PolicyViolation.code(),
+                Some(&"its cleanup.policy is only compact".into()),
+            ));
+        }
+        Ok(_) => {}
+        // The deletion needs no permission to read the settings.
+        Err(why) => note(format_args!("Not checked: the cleanup.policy of {name}: {why}")),
+    }
+    Ok(check_writable(client, name)?)
+}
+
 /// Returns where the logs would start if the records before an offset were deleted.
 fn starts_after_deletion(
     cluster: &mut Groups,
@@ -421,6 +441,9 @@ fn starts_after_deletion(
 }
 
 fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRun) -> Result<Changes, String> {
+    if let Some(name) = repeated(names.iter().cloned()).first().filter(|_| dry_run.is_on) {
+        return Err(refusal(name, ErrorCode::InvalidRequest.code(), Some(&"Duplicate topic name.".into())));
+    }
     let results: Vec<_> = if dry_run.is_on {
         let found = client.call(&metadata_request(names))?.topics;
         found.into_iter().map(|topic| (topic.name, topic.error_code, None)).collect()

@@ -10,6 +10,7 @@ use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
 use coreline_client::{Trouble, now_ms};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -212,6 +213,13 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
             Ok(show(args.common.json, &PRODUCERS, &producer_rows(&found)))
         }
         Action::Abort { id: Some(id), dry_run, .. } => {
+            // To ask for a coordinator would create its topic. A user may see transactions, but not that topic.
+            if dry_run.is_on
+                && cluster.partitions(Some(STATE_TOPIC), None).is_err()
+                && cluster.list(&Filter::default())?.is_empty()
+            {
+                return Err(not_found("transactional id", id));
+            }
             let known = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
             known.ok_or_else(|| not_found("transactional id", id))?;
             dry_run.or_else(|| cluster.abort_and_fence(id)).map_err(|e| format!("{id}: {e}"))?;

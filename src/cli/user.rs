@@ -105,6 +105,9 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
         Action::Delete { name, mechanism, dry_run } => {
             let known = credentials(&mut client, name)?.ok_or_else(|| unknown(name))?;
             let deleted = chosen(mechanism, &known);
+            if let Some(hash) = deleted.iter().find(|hash| known.iter().all(|(known, _)| *known != Some(**hash))) {
+                return Err(format!("{} for user {}", not_found("credential", hash.name()), printable(name)));
+            }
             dry_run.or_else(|| delete_credentials(&mut client, name, &deleted))?;
             (name, dry_run.words("Deleted", "Would delete"), deleted)
         }

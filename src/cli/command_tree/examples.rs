@@ -25,6 +25,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "produce orders --key-separator :",
     "consume orders --offset -10 --exit",
     "consume orders --group billing --json",
+    "consume orders --group billing --max-messages 5 --dry-run",
     "group list --state Stable",
     "group describe billing",
     "group members billing --verbose",

@@ -11,8 +11,11 @@ const READ_ONLY: &str = "acl list, backup list, bench page, bench table, broker 
     storage feature-dependencies, storage info, storage random-uuid, storage version-mapping, tier set-aside, tier status, \
     tier verify, top, topic describe, topic list, transaction describe, transaction find-hanging, transaction list, \
     transaction producers, user list";
-/// Servers, commands that only write their result to files, and `consume`, which commits only as a member of a group.
-const WITHOUT_PREVIEW: [&str; 6] = ["start", "demo", "registry", "debug-bundle", "manual", "consume"];
+/// Servers, and commands that only write their result to files.
+const WITHOUT_PREVIEW: [&str; 5] = ["start", "demo", "registry", "debug-bundle", "manual"];
+/// The commands whose dry runs the brokers validate in full.
+const VALIDATED: &str = "broker decommission, broker maintenance, cluster balance, feature downgrade, feature upgrade, \
+    log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, setting set, topic create";
 
 /// Returns all commands that do something, each with the words that name it.
 fn commands() -> Vec<(String, Command)> {
@@ -68,6 +71,14 @@ fn every_command_that_changes_something_takes_dry_run() {
     }
     for line in ["group reset g --all-topics --to-latest --execute", "tune --undo", "cluster balance --cancel"] {
         assert!(parse(&format!("{line} --dry-run")).is_ok(), "{line}");
+    }
+}
+
+#[test]
+fn every_dry_run_is_validated_or_says_what_it_has_not_checked() {
+    for (path, _) in commands().into_iter().filter(|(_, command)| has_flag(command, "dry-run")) {
+        let is_validated = VALIDATED.split(", ").any(|known| known == path);
+        assert_eq!(crate::dry_run::not_checked(&path).is_none(), is_validated, "{path}: add it to NOT_CHECKED");
     }
 }
 

@@ -8,12 +8,13 @@ use super::CommonArgs;
 use super::kafka::consumer_groups::describe::{self, Section};
 use super::kafka::consumer_groups::named_partitions;
 use super::table::{Layout, fit, fixed, lines};
-use crate::dry_run::DryRun;
+use crate::dry_run::{DryRun, has_groups};
 use coreline_client::error_reason;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_formats::error_code::ErrorCode;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -115,6 +116,9 @@ fn explained(groups: &mut Groups, name: &str, why: impl std::fmt::Display) -> St
 
 /// Returns the error code with which the coordinator refuses to change a group because of its members; 0 if it has none.
 fn code_for_members(groups: &mut Groups, name: &str) -> Result<i16, String> {
+    if !has_groups(groups)? {
+        return Err(not_found("group", name));
+    }
     let group = groups.describe(name).map_err(|why| explained(groups, name, why))?;
     Ok(if group.members.is_empty() { 0 } else { ErrorCode::NonEmptyGroup.code() })
 }
@@ -194,18 +198,30 @@ fn delete_offsets(
     dry_run: DryRun,
     as_json: bool,
 ) -> Result<String, String> {
-    if groups.is_share_group(group)? {
+    let may_exist = !dry_run.is_on || has_groups(groups)?;
+    if may_exist && groups.is_share_group(group)? {
         return delete_share_offsets(groups, group, topics, dry_run, as_json);
     }
     let (partitions, unknown) = named_partitions(groups, topics)?;
     if let Some(topic) = unknown.first() {
         return Err(not_hosted("topic", topic));
     }
-    let (code, codes) = if dry_run.is_on {
+    let (code, codes) = if !may_exist {
+        return Err(not_found("group", group));
+    } else if dry_run.is_on {
         let members = groups.describe(group).map_err(|why| explained(groups, group, why))?.members;
-        let is_read = |topic: &String| members.iter().any(|member| member.assignment.contains_key(topic));
-        let code = |topic: &String| if is_read(topic) { ErrorCode::GroupSubscribedToTopic.code() } else { 0 };
-        (0, partitions.iter().map(|at| (at.clone(), code(&at.0))).collect())
+        let mut codes = BTreeMap::new();
+        for (topic, index) in partitions {
+            let code = if !(0..groups.partitions(&topic)?.unwrap_or(0)).contains(&index) {
+                ErrorCode::UnknownTopicOrPartition
+            } else if members.iter().any(|member| member.assignment.contains_key(&topic)) {
+                ErrorCode::GroupSubscribedToTopic
+            } else {
+                ErrorCode::None
+            };
+            codes.insert((topic, index), code.code());
+        }
+        (0, codes)
     } else {
         groups.delete_offsets(group, &partitions)?
     };

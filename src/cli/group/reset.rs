@@ -1,6 +1,6 @@
 //! `coreline group reset`: changes the committed offsets of a group without members, and prints them.
 
-use crate::dry_run::DryRun;
+use crate::dry_run::{DryRun, has_groups};
 use crate::kafka::consumer_groups::reset::{Scope, Target, export, plan, table};
 use clap::ArgGroup;
 use coreline_client::groups::{Groups, TopicPartition};
@@ -35,13 +35,13 @@ pub(super) struct ResetArgs {
 }
 
 pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Result<String, String> {
-    let group = &args.group;
-    if let Some(state) = state_with_members(groups, group)? {
+    let (group, is_done) = (&args.group, args.execute && !args.dry_run.is_on);
+    let is_new = !is_done && !has_groups(groups)?;
+    if !is_new && let Some(state) = state_with_members(groups, group)? {
         return Err(format!("{group}: offsets can only be reset while the group has no members; its state is {state}"));
     }
-    let scope = Scope { topics: &args.topic, all_topics: args.all_topics };
+    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new };
     let offsets = plan(groups, &args.target, scope, group, true)?;
-    let is_done = args.execute && !args.dry_run.is_on;
     if is_done {
         apply(groups, group, &offsets)?;
     }

@@ -191,7 +191,7 @@ fn print(out: &str) {
 }
 
 /// Returns the items that occur more than once, each once.
-fn repeated(items: impl Iterator<Item = String>) -> Vec<String> {
+pub(super) fn repeated(items: impl Iterator<Item = String>) -> Vec<String> {
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for item in items {
         if !seen.insert(item.clone()) {

@@ -209,8 +209,13 @@ fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
         note(format_args!("Share group '{}' is not empty.", printable(name)));
         return Err(String::new());
     }
-    let plan =
-        reset::plan(groups, &args.target, Scope { topics: &args.topic, all_topics: args.all_topics }, name, true)?;
+    let plan = reset::plan(
+        groups,
+        &args.target,
+        Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false },
+        name,
+        true,
+    )?;
     if args.execute {
         groups.alter_share_offsets(name, &plan)?;
     }

@@ -19,7 +19,7 @@ use coreline_client::in_words::not_found;
 use coreline_client::mirrors::{alter, describe};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, SecuritySettings, flag};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, TopicRow, flag};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -294,6 +294,11 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
     Ok(output::messages(&messages, common.json))
 }
 
+/// Returns true if clients cannot write to a topic of a mirror.
+pub(crate) fn is_read_only(topic: &TopicRow) -> bool {
+    !["promoted", "reversed"].contains(&topic.state.as_str())
+}
+
 fn missing(name: &str) -> String {
     not_found("mirror", name) + "; 'coreline mirror list' shows all mirrors"
 }
@@ -306,7 +311,7 @@ fn explained(name: &str, why: Trouble) -> String {
     }
 }
 
-fn describe_one(client: &mut Client, name: &str) -> Result<coreline_formats::protocol::mirror::MirrorRow, String> {
+fn describe_one(client: &mut Client, name: &str) -> Result<MirrorRow, String> {
     let found = describe(client, name).map_err(|why| explained(name, why))?;
     found.into_iter().find(|mirror| mirror.name == name).ok_or_else(|| missing(name))
 }

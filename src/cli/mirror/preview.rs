@@ -1,40 +1,35 @@
-//! What `coreline mirror --dry-run` prints. Only a new mirror can be validated by the brokers, so the other actions are
-//! checked against the description of the mirror.
+//! What `coreline mirror --dry-run` prints. The brokers validate a new mirror and a reversal. The other actions
+//! are checked against the description of the mirror.
 
-use super::describe_one;
+use super::{describe_one, is_read_only};
 use coreline_client::in_words::not_found;
-use coreline_client::mirrors::{alter, describe};
+use coreline_client::mirrors::alter;
 use coreline_connection::Client;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, TopicRow, flag};
 
 /// Returns what a request would do.
 pub(super) fn of(client: &mut Client, action: Action, request: AlterMirrorRequest) -> Result<Vec<String>, String> {
-    let (name, source) = (request.name.clone(), &request.source);
-    if !matches!(action, Action::Create | Action::Reverse) {
-        return of_existing(&describe_one(client, &name)?, action, &request);
-    }
-    let exists = describe(client, "")?.iter().any(|mirror| mirror.name == name);
-    if action == Action::Reverse {
-        return Ok(vec![format!(
-            "Would {} mirror {name}. The topics matching {} that {source} has promoted would become read-only here, and their \
-             records that were never mirrored would be set aside. The dry run has not contacted {source}.",
-            if exists { "reuse" } else { "create" },
-            request.pattern
-        )]);
-    }
-    if exists {
-        return Err(format!("Mirror '{name}' already exists."));
-    }
-    let mut plan = alter(client, &AlterMirrorRequest { action: Action::Plan as i8, name: String::new(), ..request })?;
-    plan.push(format!("Would create mirror {name}."));
-    Ok(plan)
+    let name = &request.name;
+    let mut ask = |action: Action| alter(client, &AlterMirrorRequest { action: action as i8, ..request.clone() });
+    let (mut lines, last) = match action {
+        Action::Create => {
+            (ask(Action::CheckCreate).and_then(|_| ask(Action::Plan))?, format!("Would create mirror {name}."))
+        }
+        Action::Reverse => {
+            let effect = "become read-only here, and their records that were never mirrored would be set aside";
+            (ask(Action::CheckReverse)?, format!("The reversed topics of mirror {name} would {effect}."))
+        }
+        _ => return of_existing(&describe_one(client, name)?, action, &request),
+    };
+    lines.push(last);
+    Ok(lines)
 }
 
 fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
     let name = &mirror.name;
     let is_chosen = |topic: &&TopicRow| request.topics.is_empty() || request.topics.contains(&topic.name);
-    let read_only = mirror.topics.iter().filter(|topic| !["promoted", "reversed"].contains(&topic.state.as_str()));
-    let read_only: Vec<&TopicRow> = read_only.filter(is_chosen).collect();
+    let read_only: Vec<&TopicRow> =
+        mirror.topics.iter().filter(|topic| is_read_only(topic)).filter(is_chosen).collect();
     if let Some(other) = request.topics.iter().find(|name| mirror.topics.iter().all(|topic| topic.name != **name)) {
         return Err(format!("{} in mirror {name}", not_found("topic", other)));
     }
@@ -48,6 +43,7 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
             Err(format!("Mirror '{name}' is paused. Resume it, or use --force."))
         }
         Action::Promote => {
+            read_only.iter().try_for_each(|topic| check_promotion(topic, request.flags))?;
             let line = |topic: &&TopicRow| {
                 let note = topic.note.as_ref().map(|note| format!(" Note: {note}")).unwrap_or_default();
                 format!("Would promote {}, which is {} with a lag of {}.{note}", topic.name, topic.state, topic.lag().0)
@@ -68,9 +64,37 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
     }
 }
 
+/// Refuses a topic that the brokers would not promote with these flags.
+fn check_promotion(TopicRow { name, state, note, .. }: &TopicRow, flags: i32) -> Result<(), String> {
+    match (state.as_str(), note) {
+        ("rewinding", _) => Err(format!("Topic {name} is still being rewound. See `coreline mirror describe`.")),
+        _ if flags & flag::FORCE != 0 => Ok(()),
+        ("stopped", Some(why)) => {
+            Err(format!("Topic {name} has stopped: {why}. Delete it here, or promote it with --force."))
+        }
+        ("copying" | "mirroring", Some(why)) if flags & flag::IGNORE_WARNINGS == 0 => {
+            Err(format!("Topic {name} has a warning: {why}, or use --ignore-warnings."))
+        }
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_promotion_needs_the_flag_for_what_is_wrong_with_a_topic() {
+        let passes = |state: &str, note: Option<&str>| {
+            let topic = TopicRow { state: state.to_owned(), note: note.map(str::to_owned), ..TopicRow::default() };
+            [0, flag::IGNORE_WARNINGS, flag::FORCE].map(|flags| check_promotion(&topic, flags).is_ok())
+        };
+        assert_eq!(passes("mirroring", None), [true; 3]);
+        assert_eq!(passes("promoting", Some("run it again")), [true; 3]);
+        assert_eq!(passes("mirroring", Some("it differs")), [false, true, true]);
+        assert_eq!(passes("stopped", Some("a gap")), [false, false, true]);
+        assert_eq!(passes("rewinding", None), [false; 3]);
+    }
 
     #[test]
     fn only_read_only_topics_would_be_promoted_or_deleted() {

@@ -224,11 +224,10 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
     // A restore goes on even if its plan cannot be printed.
     crate::finish(Ok((if args.json { survey.json(&restore) } else { survey.text(&restore) }, true)));
-    if args.dry_run.is_on {
-        return Ok(());
-    }
     if !args.execute {
-        note("\nNothing was changed. To restore, repeat the command with --execute on each node.");
+        if !args.dry_run.is_on {
+            note("\nNothing was changed. To restore, repeat the command with --execute on each node.");
+        }
         return Ok(());
     }
     let paths: Vec<&PathBuf> = [&config.data_dir].into_iter().chain(config.other_dirs()).collect();
@@ -248,10 +247,15 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
             return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
         }
-        if patiently(async || archive.put_head(&restore.head, Some(version.clone())).await).await?.is_none() {
+        if !args.dry_run.is_on
+            && patiently(async || archive.put_head(&restore.head, Some(version.clone())).await).await?.is_none()
+        {
             // Usually, another node has just stored the same plan.
             restore = read().await?;
         }
+    }
+    if args.dry_run.is_on {
+        return Ok(());
     }
     // Files of another restore must not be taken for this one's.
     let marker = format!("{}-restore-{}", restore.new.cluster_id, restore.plan.directory(node).simple());

@@ -48,13 +48,15 @@ pub(crate) struct Target {
 pub(crate) struct Scope<'a> {
     pub topics: &'a [String],
     pub all_topics: bool,
+    /// True if the group is known not to exist, so that its coordinator is not asked.
+    pub is_new: bool,
 }
 
 pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
     if !args.execute && !args.dry_run {
         note("WARN: No action will be performed as the --execute option is missing.");
     }
-    let scope = Scope { topics: &args.topic, all_topics: args.all_topics };
+    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false };
     let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
     for name in names {
         if let Some(state) = state_with_members(groups, name).map_err(failed)? {
@@ -139,7 +141,7 @@ pub(crate) fn plan(
         let wanted = parse_csv(&read_file(path)?, group, only).map_err(|e| format!("{}: {e}", path.display()))?;
         within_logs(groups, &wanted)?
     } else {
-        let committed = offset_reset::committed(groups, group)?;
+        let committed = if scope.is_new { Offsets::new() } else { offset_reset::committed(groups, group)? };
         let partitions = partitions_to_reset(groups, scope, &committed)?;
         offset_reset::plan(groups, target.parse()?, &partitions, &committed)?
     };
