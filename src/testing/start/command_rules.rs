@@ -151,7 +151,9 @@ fn a_dry_run_changes_nothing_and_predicts_the_command() {
         ("schema delete s", "schema list"),
     ] {
         let (before, planned) = (run(observer), run(&format!("{change} --json --dry-run")));
-        let planned = planned.strip_suffix("Dry run: nothing was changed.\n").expect(change).to_owned();
+        let planned = planned.strip_suffix("Dry run: nothing was changed.\n").expect(change);
+        let (planned, not_checked) = planned.split_once("Not checked: ").unwrap_or((planned, ""));
+        assert!(!change.starts_with("topic delete") || not_checked.starts_with("the Delete permission"), "{change}");
         assert_eq!(run(observer), before, "{change}");
         let done = run(&format!("{change} --json"));
         assert_ne!(run(observer), before, "{change}");
@@ -159,10 +161,25 @@ fn a_dry_run_changes_nothing_and_predicts_the_command() {
         let sorted =
             |text: &str| text.split(['[', '{', '}', ']']).map(str::to_owned).collect::<std::collections::BTreeSet<_>>();
         let may_differ = change.starts_with("schema register") || change.starts_with("group reset");
-        assert!(may_differ || sorted(&planned) == sorted(&done), "{change}: {planned} {done}");
+        assert!(may_differ || sorted(planned) == sorted(&done), "{change}: {planned} {done}");
     }
+    run("topic create compacted --config cleanup.policy=compact");
+    run("user create bob --mechanism SCRAM-SHA-256");
     for refused in [
         "topic create t",
+        "topic delete t t",
+        "topic delete-records compacted --before 0",
+        "produce compacted",
+        "produce __consumer_offsets",
+        "produce a/b",
+        &format!("partition move --topic t --partition 0 --to-core {other_core}"),
+        "partition move --topic __consumer_offsets --partition 0 --to-core 0",
+        "partition move --topic __consumer_offsets --partition 0 --to-core 1",
+        "group delete-offsets g --topic t:9",
+        "consume t --share g --exit",
+        "user delete bob --mechanism SCRAM-SHA-512",
+        &format!("schema register __GLOBAL {}", schema.display()),
+        "schema level __GLOBAL FULL",
         "topic alter t --config retention.ms=soon",
         "topic delete-records t --before 99",
         "partition move --topic t --partition 0 --to-core 2",
@@ -180,6 +197,76 @@ fn a_dry_run_changes_nothing_and_predicts_the_command() {
         );
     }
     node.stop();
+}
+
+#[test]
+fn a_dry_run_creates_no_internal_topics() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &SETTINGS);
+    let schema = dir.path().join("schema.avsc");
+    std::fs::write(&schema, "\"long\"").expect("written");
+    node.ok(&["produce", "t"], &lines(0..3));
+    for (line, succeeds) in [
+        ("consume t --group g --exit --decode", true),
+        ("consume t --share s --exit", true),
+        ("group reset g --topic t --to-latest --execute", true),
+        ("group delete g", false),
+        ("group delete-offsets g --topic t", false),
+        ("transaction abort x", false),
+        (&format!("schema register s {}", schema.display()), true),
+        ("schema level s FULL", true),
+        ("schema delete s", false),
+    ] {
+        let (has_succeeded, said) = said(&node, dir.path(), &format!("{line} --dry-run"));
+        assert!(has_succeeded == succeeds && (succeeds || said.contains("does not exist")), "{line}: {said}");
+        assert_eq!(node.ok(&["topic", "list"], ""), "t\n", "{line}");
+    }
+    node.stop();
+}
+
+#[test]
+fn a_dry_run_of_consume_reads_from_the_offsets_of_the_group_and_leaves_them() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &SETTINGS);
+    let printed = |line: &str| with_words(line, |words| node.ok(words, ""));
+    node.ok(&["produce", "t"], &lines(0..9));
+    for group in ["--group g", "--share s"] {
+        assert_eq!(printed(&format!("consume t {group} -n 4")), lines(0..4));
+        assert_eq!(printed(&format!("consume t {group} --exit --dry-run")), lines(4..9));
+        assert_eq!(printed(&format!("consume t {group} -n 5")), lines(4..9));
+    }
+    assert_eq!(printed("consume t --group new --exit --dry-run"), lines(0..9));
+    assert_eq!(printed("consume t --group new --exit --offset end --dry-run"), "");
+    assert_eq!(printed("group list"), "g\ns\n");
+    node.stop();
+}
+
+#[test]
+fn dry_runs_know_the_rules_of_mirrors() {
+    let dirs = [directory(), directory()];
+    let [old, new] = dirs.each_ref().map(|dir| Node::start(dir.path(), &SETTINGS));
+    let (from_old, from_new) = (format!("--from {}", old.address), format!("--from {}", new.address));
+    let run = |node: &Node, line: &str| ok(node, dirs[0].path(), line);
+    let both_refuse = |node: &Node, line: &str, why: &str| {
+        for flag in [" --dry-run", ""] {
+            let (has_succeeded, said) = said(node, dirs[0].path(), &format!("{line}{flag}"));
+            assert!(!has_succeeded && said.contains(why), "{line}{flag}: {said}");
+        }
+    };
+    run(&old, "produce t");
+    both_refuse(&new, &format!("mirror create a/b {from_old}"), "The name of a mirror");
+    both_refuse(&new, &format!("mirror create m {from_old} --replication-factor 2"), "replication factor");
+    assert!(run(&new, &format!("mirror create m {from_old} --dry-run")).contains("Would create mirror m."));
+    run(&new, &format!("mirror create m {from_old}"));
+    both_refuse(&new, &format!("mirror create m {from_old}"), "already exists");
+    run(&new, "mirror verify m");
+    both_refuse(&new, "topic delete-records t --before 0", "POLICY_VIOLATION");
+    both_refuse(&new, "produce t", "read-only");
+    both_refuse(&old, &format!("mirror reverse back {from_new}"), "the source has not promoted it");
+    run(&new, "mirror promote m --force");
+    both_refuse(&old, &format!("mirror reverse a/b {from_new}"), "The name of a mirror");
+    assert!(run(&old, &format!("mirror reverse back {from_new} --dry-run")).contains("Would reverse topic t."));
+    assert_eq!(run(&old, "mirror list --json"), "[]\n");
 }
 
 #[test]
@@ -205,6 +292,7 @@ fn a_dry_run_writes_no_files() {
 fn what_does_not_exist_has_one_wording() {
     let dir = directory();
     let node = Node::start(dir.path(), &SETTINGS);
+    node.ok(&["topic", "create", "t"], "");
     for (kind, commands) in [
         ("topic", "topic describe 7, topic delete 7, topic delete 7 --dry-run, topic alter 7 --partitions 2"),
         (
@@ -221,6 +309,12 @@ fn what_does_not_exist_has_one_wording() {
         ("broker", "top --broker 7, setting list --broker 7"),
         ("setting", "setting list 7"),
         ("feature", "feature upgrade 7=1"),
+        ("voter", "quorum remove 7, quorum remove 7 --dry-run"),
+        ("quota entity", "quota delete --user 7"),
+        (
+            "core",
+            "partition move --topic t --partition 0 --to-core 7, partition move --topic t --partition 0 --to-core 7 --dry-run",
+        ),
     ] {
         for command in commands.split(", ") {
             let (has_succeeded, said) = said(&node, dir.path(), command);

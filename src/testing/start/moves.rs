@@ -50,7 +50,7 @@ fn a_partition_is_moved_between_cores_while_it_is_written() {
     let values = (0..sent).map(|n| format!("value {n:06}"));
     assert!(node.values("t").into_iter().eq(values), "not all of the {sent} values are there once and in order");
     for (arguments, why) in [
-        (["--topic", "t", "--partition", "0", "--to-core", "2"], "core 2 does not exist"),
+        (["--topic", "t", "--partition", "0", "--to-core", "2"], "core \"2\" does not exist"),
         (["--topic", "t", "--partition", "1", "--to-core", "0"], "partition \"t-1\" does not exist"),
         (["--topic", "x", "--partition", "0", "--to-core", "0"], "partition \"x-0\" does not exist"),
     ] {

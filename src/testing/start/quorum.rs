@@ -19,7 +19,7 @@ fn a_single_node_is_its_own_quorum() {
     let found = node.json(&["quorum", "describe", "--json"]);
     assert_eq!((&found["leader"], &found["voters"][0]["answers"]), (&1.into(), &true.into()), "{found}");
     let refused = node.fails(&["quorum", "remove", "7"], "");
-    assert!(refused.contains("node 7 is not a voter: the voters are 1"), "{refused}");
+    assert!(refused.contains("voter \"7\" does not exist: the voters are 1"), "{refused}");
     let refused = node.fails(&["quorum", "remove", "1"], "");
     assert!(refused.contains("node 1 is the only voter"), "{refused}");
     let data = dir.path().join("data");

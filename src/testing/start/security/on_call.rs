@@ -62,7 +62,8 @@ fn users_and_acls_take_effect() {
                   User:bob   10.0.0.1  DENY        READ       GROUP     LITERAL  g\n";
     assert_eq!(admin.ok(&node, &words("acl list --group g")), listed);
     assert!(admin.fails(&node, &words("acl remove --group g")).contains("--all"));
-    assert!(admin.fails(&node, &words("acl remove --group g --deny-principal User:bob")).contains("no ACL matches"));
+    let missing = admin.fails(&node, &words("acl remove --group g --deny-principal User:bob"));
+    assert!(missing.contains("ACL \"User:bob * DENY ALL GROUP LITERAL g\" does not exist"), "{missing}");
     assert!(Client::of(dir.path(), "alice").fails(&node, &words("acl list")).contains("CLUSTER_AUTHORIZATION_FAILED"));
     assert_eq!((json(&format!("acl remove {producer}")), topics_of("second").as_str()), (added, ""));
     assert_eq!((&json("acl remove --group g --all")[0]["host"], json("acl list")), (&json!("10.0.0.1"), json!([])));
@@ -96,7 +97,7 @@ fn quotas_are_those_of_kafka_configs() {
         ("quota set producer_byte_rate=1", "name the entity"),
         ("quota set --ip 10.0.0.1 producer_byte_rate=1", "producer_byte_rate"),
         ("quota delete --user alice producer_byte_rate", "quota \"producer_byte_rate\" does not exist"),
-        ("quota delete --default-user", "no quotas"),
+        ("quota delete --default-user", "quota entity \"(default)\" does not exist"),
     ] {
         assert!(node.fails(&words(wrong), "").contains(expected), "{wrong}");
     }
