@@ -10,6 +10,17 @@ pub const INTERVAL: &str = "coreline.backup.interval.ms";
 /// How long the objects of replaced backups stay.
 pub const DELETE_DELAY: &str = "coreline.backup.delete.delay.ms";
 
+/// The topic setting that marks a topic while `coreline restore --topic` fills it. Its value names the backup and the topic there.
+pub const RESTORING_FROM: &str = "coreline.restoring.from";
+pub(super) const RESTORING_DOC: &str = "Set by coreline restore --topic until the topic is complete. While it is not empty, clients can neither read nor write the topic, and nothing expires.";
+
+/// Returns true if a topic with these settings of its own is not completely restored.
+#[inline]
+#[must_use]
+pub fn is_restoring(own: &std::collections::BTreeMap<String, String>) -> bool {
+    own.get(RESTORING_FROM).is_some_and(|source| !source.is_empty())
+}
+
 pub(super) const KEYS: &[Definition] = &[
     key(
         INTERVAL,

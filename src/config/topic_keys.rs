@@ -1,5 +1,6 @@
 //! The configuration keys of topics: all those of Kafka 4.4, and Coreline's own, with their defaults and descriptions.
 
+use super::backup::{RESTORING_DOC, RESTORING_FROM};
 use super::general_broker_keys::{
     CLEANUP_POLICIES, COMPRESSION_DOC, COMPRESSION_TYPES, DECOMPRESSED_DOC, DELETE_RETENTION_DOC, DURABILITY, GZIP_DOC,
     KEY_SCHEMA_DOC, LOCAL_BYTES_DOC, LOCAL_MS_DOC, LZ4_DOC, LZ4_LEVELS, MAX, MAX_LAG_DOC, MIN_IN_SYNC_DOC, MIN_LAG_DOC,
@@ -259,4 +260,5 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         &[("coreline.value.schema.validation", 1)],
         VALUE_SCHEMA_DOC,
     ),
+    topic(RESTORING_FROM, Kind::String, "", Rule::Any, &[], RESTORING_DOC),
 ];

@@ -183,6 +183,7 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("AlterBalance", O::Alter, R::Cluster, Refused),
     needs("DescribeMirror", O::Describe, R::Cluster, Refused),
     needs("AlterMirror", O::Alter, R::Cluster, Refused),
+    needs("RestoreRecords", O::Alter, R::Cluster, Refused),
     needs("BackupCall", O::ClusterAction, R::Cluster, Refused),
     needs("ShareCall", O::ClusterAction, R::Cluster, Refused),
     needs("PaceMoves", O::ClusterAction, R::Cluster, Refused),

@@ -460,6 +460,7 @@ impl<R: Runtime> Handlers<R> {
             | ApiKey::ShareCall
             | ApiKey::DescribeMirror
             | ApiKey::AlterMirror
+            | ApiKey::RestoreRecords
             | ApiKey::BackupCall
             | ApiKey::DescribeBalance
             | ApiKey::AlterBalance

@@ -133,6 +133,8 @@ pub enum ApiKey {
     /// Coreline's own API, see [`super::mirror`].
     AlterMirror = OWN_KEYS_FROM + 21,
     /// Coreline's own API, see [`super::backup`].
+    RestoreRecords = OWN_KEYS_FROM + 23,
+    /// Coreline's own API, see [`super::backup`].
     BackupCall = OWN_KEYS_FROM + 24,
     /// Coreline's own API, see [`super::share::call`].
     ShareCall = OWN_KEYS_FROM + 25,
@@ -243,6 +245,7 @@ impl ApiKey {
             Self::DescribeConnections => "DescribeConnections",
             Self::DescribeMirror => "DescribeMirror",
             Self::AlterMirror => "AlterMirror",
+            Self::RestoreRecords => "RestoreRecords",
             Self::BackupCall => "BackupCall",
             Self::ShareCall => "ShareCall",
         }
@@ -393,6 +396,7 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeConnections, 0, 0, 1, schema::DESCRIBE_CONNECTIONS),
     api(ApiKey::DescribeMirror, 0, 0, 1, schema::mirror::DESCRIBE_MIRROR),
     api(ApiKey::AlterMirror, 0, 0, 1, schema::mirror::ALTER_MIRROR),
+    api(ApiKey::RestoreRecords, 0, 0, 1, schema::RESTORE_RECORDS),
     api(ApiKey::BackupCall, 0, 0, 1, schema::BACKUP_CALL),
     api(ApiKey::ShareCall, 0, 0, 1, schema::share_groups::SHARE_CALL),
 ];

@@ -117,6 +117,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         | ApiKey::ReadShareGroupStateSummary => unsupported_groups::refuse(request, &body).is_ok(),
         ApiKey::DescribeMirror => by_codec::<super::mirror::DescribeMirrorRequest>(request, body),
         ApiKey::AlterMirror => by_codec::<super::mirror::AlterMirrorRequest>(request, body),
+        ApiKey::RestoreRecords => by_codec::<super::backup::RestoreRecordsRequest>(request, body),
         ApiKey::BackupCall => by_codec::<super::backup::BackupCallRequest>(request, body),
         ApiKey::ShareCall => by_codec::<super::share::call::ShareCallRequest>(request, body),
         ApiKey::CompactTopic => by_codec::<super::compact_topic::CompactTopicRequest>(request, body),

@@ -577,6 +577,15 @@ pub(super) const DESCRIBE_BALANCE: Schema = &[int8("scope"), int32("broker"), in
 
 pub(super) const ALTER_BALANCE: Schema = &[int8("action"), int32("broker"), int8("validate_only")];
 
+pub(super) const RESTORE_RECORDS: Schema = &[
+    uuid("topic"),
+    int32("partition"),
+    int64("after"),
+    field("records", Kind::Blob),
+    int64("log_start"),
+    int64("log_end"),
+];
+
 pub(super) const BACKUP_CALL: Schema = &[field("payload", Kind::Blob)];
 
 pub(super) const REPLICA_LOADS: Schema =
