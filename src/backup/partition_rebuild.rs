@@ -9,6 +9,7 @@ use crate::committed_offset_clamping::Limits;
 use crate::format::Chain;
 use crate::restore_plan::Plan;
 use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::settings::is_restoring;
 use coreline_coordinators::groups::records::GroupMetadataValue;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
@@ -34,7 +35,7 @@ pub struct Rebuild {
     label: String,
     has_groups: bool,
     limits: Limits,
-    /// The source of a mirror ends its transactions, and its next record must get the next offset.
+    /// The source of a mirror, or of a topic that is being restored, ends its transactions, and its next record must get the next offset.
     is_mirrored: bool,
     epoch: LeaderEpoch,
     time_ms: i64,
@@ -58,7 +59,8 @@ impl Rebuild {
             label: format!("{topic} {}", id.index),
             has_groups: topic == OFFSETS_TOPIC,
             limits: Limits::default(),
-            is_mirrored: image.mirrors.read_only(id.topic).is_some(),
+            is_mirrored: image.mirrors.read_only(id.topic).is_some()
+                || image.topic_by_id(id.topic).is_some_and(|topic| is_restoring(image, topic)),
             epoch: plan.epoch,
             time_ms: plan.time_ms,
             start: chain.start,

@@ -36,5 +36,16 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
         // Only the source decides what expires: the mirror moves the log start when the source does.
         (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
     }
+    if is_restoring(image, topic) {
+        // Like a mirror, it takes only batches that have their offsets, and nothing expires.
+        (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
+    }
     (log, min_in_sync)
+}
+
+/// Returns true while `coreline restore --topic` has not completed a topic. Released versions do not know that state.
+#[inline]
+#[must_use]
+pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
+    coreline_config::backup::is_restoring(&topic.configs) && !topic.internal && image.features.has_recorded_decisions()
 }
