@@ -9,6 +9,8 @@ use std::time::Duration;
 pub const INTERVAL: &str = "coreline.backup.interval.ms";
 /// How long the objects of replaced backups stay.
 pub const DELETE_DELAY: &str = "coreline.backup.delete.delay.ms";
+/// How long earlier backups are kept.
+pub const KEEP: &str = "coreline.backup.keep.ms";
 
 /// The topic setting that marks a topic while `coreline restore --topic` fills it. Its value names the backup and the topic there.
 pub const RESTORING_FROM: &str = "coreline.restoring.from";
@@ -36,6 +38,13 @@ pub(super) const KEYS: &[Definition] = &[
         Rule::AtLeast(0),
         "How long the objects of a backup stay after a newer one has replaced it. A copy of the bucket that takes less time has a whole backup.",
     ),
+    key(
+        KEEP,
+        Kind::Long,
+        Some("86400000"),
+        Rule::AtLeast(0),
+        "How long earlier backups are kept for coreline restore --at, with the tiered records that they need. Older ones are thinned out. A change applies to new backups. 0 keeps none.",
+    ),
 ];
 
 impl BrokerConfig {
@@ -49,6 +58,12 @@ impl BrokerConfig {
     #[must_use]
     pub fn backup_delete_delay(&self) -> Duration {
         Duration::from_millis(self.integer(DELETE_DELAY).unsigned_abs())
+    }
+
+    /// Returns how long earlier backups are kept; 0 if backups are disabled.
+    #[must_use]
+    pub fn backup_keep(&self) -> Duration {
+        Duration::from_millis(self.backup_interval().map_or(0, |_| self.integer(KEEP).unsigned_abs()))
     }
 
     /// Checks that backups, if they are enabled, have an object store.
