@@ -158,7 +158,7 @@ impl<R: Runtime> Brokers<R> {
             }
             let brokers = self.sessions.borrow().expired(&replica.image(), self.node.now());
             if !brokers.is_empty() {
-                tracing::warn!(?brokers, "fencing brokers: no heartbeat within broker.session.timeout.ms");
+                tracing::warn!(target: "coreline_broker::controller::periodic_tasks", ?brokers, "fencing brokers: no heartbeat within broker.session.timeout.ms");
                 drop(self.commands.commit(Command::FenceBrokers { brokers }, None).await);
             }
             if replica.writer.has_room()

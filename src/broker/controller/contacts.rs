@@ -185,7 +185,7 @@ impl<R: Runtime> Contacts<R> {
     /// Logs that a controller refuses this node. The node goes on asking, several times a second.
     pub(super) fn warn_once(&self, address: &Endpoint, why: &str) {
         if self.refusals.borrow_mut().insert(address.to_string()) {
-            tracing::warn!(%address, "another controller rejected this node: {why}");
+            tracing::warn!(target: "coreline_broker::controller::submit", %address, "another controller rejected this node: {why}");
         }
     }
 

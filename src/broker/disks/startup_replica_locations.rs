@@ -299,7 +299,7 @@ impl<R: Runtime> Locator<'_, R> {
         let misplaced = self.misplaced_after_drain().await?;
         for (id, disk) in &misplaced {
             let (name, dir) = (self.image.partition_name(*id), &self.disks.dir(*disk).name);
-            tracing::info!("the directory {name} is now in {dir}");
+            tracing::info!(target: "coreline_broker::disks::locate", "the directory {name} is now in {dir}");
         }
         self.place(misplaced);
         Ok(true)

@@ -68,6 +68,7 @@ impl<R: Runtime> Repairs<R> {
             for (id, why) in refusals.iter().filter(|(id, why)| told.get(*id) != Some(*why)) {
                 let name = self.shard.image().partition_name(*id);
                 tracing::warn!(
+                    target: "coreline_broker::replication::damaged",
                     partition = %name,
                     "failed to replace a corrupt replica from another broker; will retry: {why}"
                 );
@@ -95,12 +96,14 @@ impl<R: Runtime> Repairs<R> {
         match elected {
             Ok(()) => {
                 tracing::warn!(
+                    target: "coreline_broker::replication::damaged",
                     partition = %name,
                     "failed to serve corrupt records to a follower; leadership moved to another broker"
                 )
             }
             Err(error) => {
                 tracing::warn!(
+                    target: "coreline_broker::replication::damaged",
                     partition = %name,
                     "failed to serve corrupt records to a follower, and failed to move leadership: {error}"
                 );

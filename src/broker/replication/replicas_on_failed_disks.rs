@@ -105,7 +105,7 @@ impl<R: Runtime> SickDisks<R> {
                 let pause = backoff.next_pause();
                 hand_overs.insert(disk, (now, pause, backoff));
                 let why = disks.disks.dir(disk).describe(trouble);
-                tracing::warn!(partitions = led.len(), "moving leadership to other brokers: {why}");
+                tracing::warn!(target: "coreline_broker::replication::sick_disks", partitions = led.len(), "moving leadership to other brokers: {why}");
             }
             for partitions in led.chunks(CHANGES_MAX) {
                 let election = Election::InPlaceOf(self.shard.node_id());
@@ -138,7 +138,7 @@ impl<R: Runtime> SickDisks<R> {
                 (Absence::Removed | Absence::Lost, false) => disks.make_again(id),
                 (Absence::Lost, true) if self.shard.config.quorum.is_alone() => {
                     let name = image.partition_name(id);
-                    tracing::warn!("the records of {name} are lost with the replaced disk; it begins again, empty");
+                    tracing::warn!(target: "coreline_broker::replication::sick_disks", "the records of {name} are lost with the replaced disk; it begins again, empty");
                     disks.make_again(id);
                 }
                 (Absence::Lost, true) => lost.push(id),
@@ -160,6 +160,7 @@ impl<R: Runtime> SickDisks<R> {
                 disks.make_again(*id);
                 if image.partition(*id).is_some_and(|before| before.isr.len() + before.eligible.len() == 1) {
                     tracing::warn!(
+                        target: "coreline_broker::replication::sick_disks",
                         "{} has no leader, because its only complete replica was on the replaced disk; to continue \
                          without the lost records, run kafka-leader-election --election-type unclean",
                         image.partition_name(*id)
@@ -177,7 +178,7 @@ impl<R: Runtime> SickDisks<R> {
             Ok(Outcome::Partitions(results)) => Some(results.iter().map(Result::is_ok).collect()),
             Ok(other) => unreachable!("expected the outcome of partitions, got {other:?}"),
             Err(error) => {
-                tracing::debug!("the replicas of a troubled disk stay as they are: {error}");
+                tracing::debug!(target: "coreline_broker::replication::sick_disks", "the replicas of a troubled disk stay as they are: {error}");
                 None
             }
         }

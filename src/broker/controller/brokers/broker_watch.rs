@@ -155,7 +155,7 @@ impl<R: Runtime> Brokers<R> {
         self.sessions.borrow_mut().stopped(id);
         let fenced = self.commands.commit(Command::FenceBrokers { brokers: vec![(id, epoch)] }, None).await;
         if fenced.is_ok() && !self.node.image().is_active(id) {
-            tracing::warn!(broker = id.0, "fencing broker: its process has exited");
+            tracing::warn!(target: "coreline_broker::controller::broker_watch", broker = id.0, "fencing broker: its process has exited");
         }
     }
 }

@@ -73,7 +73,7 @@ impl<R: Runtime> Brokers<R> {
             .borrow_mut()
             .judge(&View { sessions: &self.sessions, image: &self.node.image() }, self.node.now());
         for (node, cause) in new {
-            tracing::warn!("demoting node {node}: {cause}");
+            tracing::warn!(target: "coreline_broker::controller::demotions", "demoting node {node}: {cause}");
         }
         if !self.verdicts.borrow().demoted().is_empty() {
             self.demotions_due.notify_all();

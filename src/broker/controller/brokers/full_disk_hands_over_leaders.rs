@@ -33,6 +33,7 @@ impl<R: Runtime> Brokers<R> {
             match self.commands.commit(command, None).await {
                 Ok(_) => {
                     tracing::warn!(
+                        target: "coreline_broker::controller::full_disk_hands_over_leaders",
                         "moving leadership of {count} partitions, because the disks of their leaders are full"
                     )
                 }

@@ -41,7 +41,7 @@ impl<R: Runtime> Brokers<R> {
                 if count > 0 && self.commands.commit(command, None).await.is_ok() {
                     elected += count;
                 } else if elected > 0 {
-                    tracing::info!("elected the preferred leader for {} partitions", std::mem::take(&mut elected));
+                    tracing::info!(target: "coreline_broker::controller::preferred_leaders", "elected the preferred leader for {} partitions", std::mem::take(&mut elected));
                 }
                 self.node.runtime.sleep(PAUSE).await;
             }
@@ -55,7 +55,7 @@ impl<R: Runtime> Brokers<R> {
             let partitions = led_in_maintenance(&self.node.image(), broker, &|id| self.disk_of(id), HAND_OVER_STEP);
             let (count, election) = (partitions.len(), Election::InPlaceOf(broker));
             if count > 0 && self.commands.commit(Command::ElectLeaders { election, partitions }, None).await.is_ok() {
-                tracing::info!("moved leadership of {count} partitions off broker {broker}, which is in maintenance");
+                tracing::info!(target: "coreline_broker::controller::preferred_leaders", "moved leadership of {count} partitions off broker {broker}, which is in maintenance");
             }
         }
     }

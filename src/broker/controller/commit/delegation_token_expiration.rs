@@ -16,7 +16,7 @@ impl<R: Runtime> Committer<R> {
             let now_ms = self.node.runtime.wall_ms();
             let ended = self.node.image().security.tokens.iter().filter(|(_, token)| token.has_ended(now_ms)).count();
             if ended > 0 && self.node.replica().raft(RaftNode::may_decide) {
-                tracing::info!(target: "coreline_broker::controller::commit", "removed {ended} expired delegation tokens");
+                tracing::info!(target: "coreline_broker::controller::periodic_tasks", "removed {ended} expired delegation tokens");
                 let command = Command::Security(SecurityCommand::RemoveEndedTokens { now_ms });
                 drop(self.commands.commit(command, None).await);
             }

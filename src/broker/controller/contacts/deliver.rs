@@ -59,11 +59,11 @@ impl<R: Runtime> Contacts<R> {
                 false
             }
             Ok((other, _)) => {
-                tracing::debug!(%address, "Raft's messages were not accepted: {other:?}");
+                tracing::debug!(target: "coreline_broker::controller::deliver", %address, "Raft's messages were not accepted: {other:?}");
                 false
             }
             Err(error) => {
-                tracing::debug!(%address, "Raft's messages were not sent: {error}");
+                tracing::debug!(target: "coreline_broker::controller::deliver", %address, "Raft's messages were not sent: {error}");
                 // A node that has taken the request is there, and only slow. Its certificate may lack the other
                 // address, and after such a failure, this node does not connect to it at all for a moment.
                 if !matches!(error, PeerError::Lost(_)) {

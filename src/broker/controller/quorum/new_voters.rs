@@ -144,7 +144,9 @@ impl<R: Runtime> Quorum<R> {
         }
         let replaced = change.remove.len();
         match self.commands.change_voters(change.add, change.remove).await {
-            Ok(_) => tracing::info!(replaced, "added nodes {nodes} as voters of the metadata quorum"),
+            Ok(_) => {
+                tracing::info!(target: "coreline_broker::controller::quorum", replaced, "added nodes {nodes} as voters of the metadata quorum")
+            }
             Err(why) => tracing::warn!("failed to add nodes {nodes} as voters; will retry: {why:?}"),
         }
     }

@@ -114,6 +114,7 @@ impl<R: Runtime> Leader<R> {
             let partitions = changes.iter().filter(removes).count();
             if partitions > 0 {
                 tracing::warn!(
+                    target: "coreline_broker::replication::stalled_followers",
                     partitions,
                     "removing broker {follower} from the ISR: it acknowledges records much later than the other replicas"
                 );
