@@ -231,12 +231,16 @@ pub fn run(args: &ConsumeArgs) -> Result<String, String> {
 
 /// Returns the offsets at which a group would go on, without joining it.
 fn offsets_of(groups: &mut Groups, group: &str, is_share: bool) -> Result<Offsets, String> {
+    if group.is_empty() {
+        return Err("the group id is empty (INVALID_GROUP_ID)".to_owned());
+    }
     if !has_groups(groups)? {
         return Ok(Offsets::new());
     }
     match groups.find(group)? {
         Some(found) if (found.kind == SHARE) != is_share => Err(format!(
-            "group {group} has the type {}: use {}",
+            "group {} has the type {}: use {}",
+            coreline_client::in_words::printable(group),
             found.kind,
             if is_share { "--group" } else { "--share" }
         )),

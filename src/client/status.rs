@@ -347,9 +347,9 @@ fn lagging_groups(
     let mut lagging = Vec::new();
     // Share groups have no committed offsets.
     for Listed { group, state, .. } in all.iter().filter(|group| group.kind != "Share") {
-        let topics = lags
-            .get(group)
-            .ok_or_else(|| format!("{group}: failed to fetch the committed offsets from the coordinator"))?;
+        let topics = lags.get(group).ok_or_else(|| {
+            format!("{}: failed to fetch the committed offsets from the coordinator", crate::in_words::printable(group))
+        })?;
         let lag: i64 = topics.values().sum();
         if lag > 0 {
             lagging.push(LaggingGroup { name: group.clone(), state: state.clone(), lag });

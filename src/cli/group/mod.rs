@@ -253,9 +253,9 @@ fn delete_share_offsets(
     }
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     let results = if !dry_run.is_on {
-        groups.delete_share_offsets(group, topics).map_err(|why| format!("{group}: {why}"))?
+        groups.delete_share_offsets(group, topics).map_err(|why| format!("{}: {why}", printable(group)))?
     } else if let code @ 1.. = code_for_members(groups, group)? {
-        return Err(format!("{group}: {}", error_reason(code, None)));
+        return Err(format!("{}: {}", printable(group), error_reason(code, None)));
     } else {
         let found = |topic: &String| {
             Ok((topic.clone(), groups.partitions(topic)?.map(drop).ok_or_else(|| not_hosted("topic", topic).into())))

@@ -38,6 +38,7 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Resul
     let (group, is_done) = (&args.group, args.execute && !args.dry_run.is_on);
     let is_new = !is_done && !has_groups(groups)?;
     if !is_new && let Some(state) = state_with_members(groups, group)? {
+        let group = coreline_client::in_words::printable(group);
         return Err(format!("{group}: offsets can only be reset while the group has no members; its state is {state}"));
     }
     let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new };

@@ -42,6 +42,7 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
         Action::Promote if mirror.state == "paused" && request.flags & flag::FORCE == 0 => {
             Err(format!("Mirror '{name}' is paused. Resume it, or use --force."))
         }
+        Action::Promote if read_only.is_empty() => Ok(vec!["No topic is left to promote.".to_owned()]),
         Action::Promote => {
             read_only.iter().try_for_each(|topic| check_promotion(topic, request.flags))?;
             let line = |topic: &&TopicRow| {

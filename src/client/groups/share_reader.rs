@@ -2,6 +2,7 @@
 
 use super::Groups;
 use crate::fetched_records::Fetched;
+use crate::in_words::printable;
 use crate::leaders::{Leaders, Topics, trouble};
 use crate::{Outage, Trouble, error_message};
 use coreline_connection::{FetchedBatches, Member, Membership, OffsetSpec};
@@ -70,7 +71,7 @@ impl ShareReader {
             if let Err(why) = groups.alter_share_offsets(group, &offsets)
                 && groups.share_offsets(group)?.keys().all(|(name, _)| name != topic)
             {
-                return Err(format!("{group}: {why}"));
+                return Err(format!("{}: {why}", printable(group)));
             }
         }
         Ok(Self::joining(groups, leaders, (group, topic)))
@@ -149,7 +150,8 @@ impl ShareReader {
     fn heartbeat(&mut self) -> Result<(), Trouble> {
         let (request, group) = (self.member.share_heartbeat(&self.topic), self.member.group());
         let response = self.groups.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
-        let why = format!("{group}: {}", error_message(response.error_code, response.error_message.as_ref()));
+        let why =
+            format!("{}: {}", printable(group), error_message(response.error_code, response.error_message.as_ref()));
         match self.member.advanced(response.error_code, response.member_epoch) {
             Ok(Membership::Member) => {}
             Ok(Membership::Rejoin) => return Err(Trouble::Passing(why)),
