@@ -86,7 +86,7 @@ class Topic:
         create = lambda: once(ADDRESS, "CreateTopics", 7, Topics=[wanted], timeoutMs=30000)["Topics"][0]
         self.id = eventually("a new topic", create, lambda made: made["ErrorCode"] == 0)["TopicId"]
         describe = lambda: once(ADDRESS, "Metadata", 12, Topics=[{"Name": name}], AllowAutoTopicCreation=False)
-        is_led = lambda got: got["Topics"][0]["TopicId"] == self.id and got["Topics"][0]["Partitions"][0]["LeaderId"] >= 0
+        is_led = lambda got: got["Topics"][0]["TopicId"] == self.id and any(found["LeaderId"] >= 0 for found in got["Topics"][0]["Partitions"][:1])
         found = eventually("a leader", describe, is_led)
         leader = found["Topics"][0]["Partitions"][0]["LeaderId"]
         [self.leader] = [f"{each['Host']}:{each['Port']}" for each in found["Brokers"] if each["NodeId"] == leader]
