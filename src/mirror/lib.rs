@@ -2,7 +2,7 @@
 //! [`coreline_cluster::controller::mirrors`].
 //!
 //! [`driver`] runs them on a shard, which it reaches through [`host`]. [`handlers`] has their APIs, and [`metrics`] their metrics.
-//! The other files are decisions without I/O:
+//! [`topic_restore`] uses the same way of appending to restore a topic from a backup. The other files are decisions without I/O:
 //!
 //! | file | job |
 //! | --- | --- |
@@ -41,6 +41,7 @@ pub mod reversal;
 pub mod source_response_parsing;
 #[cfg(test)]
 mod tests;
+pub mod topic_restore;
 pub mod topic_selection;
 pub mod verify;
 

@@ -12,6 +12,7 @@ mod mirror;
 mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
+mod topic_restore;
 
 pub(crate) use feature_trait::{Call, Feature, Waits};
 
@@ -44,6 +45,7 @@ impl<R: Runtime> Features<R> {
             balancer::plug(&host),
             telemetry::plug(&host),
             tiering::plug(&host),
+            topic_restore::plug(&host),
         ])
     }
 

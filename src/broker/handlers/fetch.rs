@@ -17,6 +17,7 @@ use crate::net::timeline::RequestTimeline;
 use crate::net::{Close, RequestContext};
 use bytes::Bytes;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_cluster::settings::is_restoring;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, TopicId};
 use coreline_formats::protocol::fetch::{self, Encoder, FetchedPartition, FetchedTopic};
@@ -411,6 +412,10 @@ impl<R: Runtime> FetchHandler<R> {
                 topic
             }
         };
+        if is_restoring(image, topic) {
+            // Consumers try again after this error, and do not take a part of the topic for all of it.
+            return Err(ErrorCode::ReplicaNotAvailable);
+        }
         let found = if limits.from_followers {
             replica_of(&self.shard, topic, partition.index)
         } else {

@@ -23,6 +23,7 @@ use crate::net::{Close, Handled, RequestContext, TimedResponse};
 use bytes::BytesMut;
 use coreline_cluster::controller::mirrors::{TopicState, read_only_message};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_cluster::settings::is_restoring;
 use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::TopicMap;
@@ -30,6 +31,7 @@ use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
 use coreline_formats::protocol::{self, ApiKey, ResponseFrame};
 use coreline_io::{Monotonic, Runtime};
+use coreline_mirror::topic_restore::incomplete_message;
 use coreline_monitoring::latency::{Flush, Stage, Timeline};
 use coreline_security::acl_binding::Operation;
 use coreline_security::time_quota::TimeQuota;
@@ -317,6 +319,9 @@ impl<R: Runtime> ProduceHandler<R> {
             let is_due = mirrored.state == TopicState::Promoting;
             let code = if is_due { ErrorCode::NotEnoughReplicas } else { ErrorCode::PolicyViolation };
             return Err((code, Some(read_only_message(&topic.name, &mirrored.link))));
+        }
+        if is_restoring(image, topic) {
+            return Err((ErrorCode::PolicyViolation, Some(incomplete_message(&topic.name))));
         }
         if checks.acks == ACKS_ALL {
             let wanted = usize::try_from(min_in_sync).unwrap_or(1);
