@@ -14,6 +14,7 @@ use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
+use coreline_tiering::rehearsal::production_of;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -112,6 +113,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         "reachable": true,
         "healthy": status.is_healthy(),
         "cluster_id": status.cluster_id,
+        "rehearsal_of": production_of(&status.cluster_id),
         "controllers": controllers.and_then(Result::ok).map(super::quorum::to_json),
         "controllers_error": controllers.and_then(Result::err),
         "brokers": status.brokers.iter().map(broker).collect::<Vec<_>>(),
@@ -132,6 +134,11 @@ fn to_text(status: &Status, colours: bool) -> String {
     let good = |text: &str| paint(text, Colour::Green, colours);
     let bad = |text: &str| paint(text, Colour::Red, colours);
     let mut out = format!("cluster     {}\n", status.cluster_id);
+    if let Some(production) = production_of(&status.cluster_id) {
+        let what =
+            format!("of cluster {production}: it only reads the object store, takes no backups and runs no mirrors");
+        let _ = writeln!(out, "rehearsal   {}", paint(&what, Colour::Yellow, colours));
+    }
     match &status.controllers {
         None => {}
         Some(Err(why)) => drop(writeln!(out, "controllers {}", bad(why))),

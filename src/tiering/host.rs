@@ -101,6 +101,10 @@ pub trait LocalLogs {
     fn exists(&self, topic: TopicId) -> bool;
     /// Returns true if this shard should clean up after deleted topics. It is safe if several do.
     fn cleans_up(&self) -> bool;
+    /// Returns the log start offset that a partition of a rehearsal has in the backup.
+    fn start_in_backup(&self, _id: PartitionId) -> Option<i64> {
+        None
+    }
     /// Describes a log, and what `policy` would delete of it.
     fn facts(
         &self,

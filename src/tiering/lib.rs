@@ -35,7 +35,8 @@
 //! | `missing_objects` | finds the objects that a manifest names and the store lacks, and lets readers skip them |
 //! | `manifest_rewind` | takes a manifest back to the state of a backup, and forward again |
 //! | `set_aside` | lists and reads the records that are set aside |
-//! | `verify` | checks all objects of a partition |
+//! | `verify`, `whole_object_reads` | checks all objects of a partition; reads them for a tool |
+//! | `rehearsal` | a restored cluster that only reads the store of production |
 
 mod bucket;
 mod cache;
@@ -54,6 +55,7 @@ mod object_format;
 mod orphaned_objects;
 mod owner;
 mod ownership_check;
+pub mod rehearsal;
 mod remote_reads;
 mod request_timeouts_and_quotas;
 mod retention;
@@ -61,6 +63,7 @@ mod set_aside;
 mod shard;
 mod upload;
 mod verify;
+mod whole_object_reads;
 
 #[cfg(test)]
 mod tests;

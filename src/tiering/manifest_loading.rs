@@ -55,6 +55,9 @@ fn is_in_use(stored: &Manifest, leadership: &Leadership) -> Result<bool, TierErr
 impl<R: Runtime> Tiers<R> {
     /// See the [module](self). The caller holds the lock.
     pub(crate) async fn view(&self, led: &Led) -> Result<View, TierError> {
+        if self.is_rehearsal() {
+            return self.rehearsed_view(led).await;
+        }
         let (stored, version) = self.bucket.manifest(led.id).await?.unzip();
         let (standing, me) = (self.standing().await?, self.logs.identity().incarnation);
         if standing == Standing::Elsewhere {

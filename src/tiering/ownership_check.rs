@@ -161,16 +161,23 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// Checks that this broker sees the cluster's store, that this incarnation owns it, and that it enforces conditional writes.
-    /// It takes a store that is not used. Each call makes a request, because the store can be unmounted or taken over.
+    /// It takes a store that is not used. A rehearsal only checks that it sees the store.
+    /// Each call makes a request, because the store can be unmounted or taken over.
     ///
     /// # Errors
     /// [`TierError::Blocked`] or [`ObjectError::Refused`] if the store must not be used; any other error if that is not known.
     pub async fn check(&self) -> Result<(), TierError> {
+        if self.is_rehearsal() {
+            return self.check_production().await;
+        }
         self.prove(self.standing().await?).await.map(drop)
     }
 
     /// As [`Self::check`], with the result of its first request. Returns the owner.
     pub(crate) async fn prove(&self, mut standing: Standing) -> Result<Option<Owner>, TierError> {
+        if self.is_rehearsal() {
+            return Err(crate::rehearsal::refusal());
+        }
         for _ in 0..STEPS_MAX {
             let Identity { incarnation: me, is_recorded, .. } = self.logs.identity();
             if is_recorded && me.lineage.is_none() {
@@ -228,6 +235,9 @@ impl<R: Runtime> Tiers<R> {
         let Identity { incarnation: me, location, is_recorded } = self.logs.identity();
         let has_used = location.is_some() || self.options.has_tiered_topics || has_topics && !is_recorded;
         let check = async {
+            if self.is_rehearsal() {
+                return self.check_production().await.map(|()| None);
+            }
             let standing = self.standing().await?;
             let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) else {
                 return self.test_writes().await.map(|()| None);

@@ -7,6 +7,7 @@ use crate::host::{LocalLogs, Term};
 use crate::manifest::{Manifest, Name};
 use crate::manifest_rebuild::Summary;
 use crate::ownership_check::Proof;
+use crate::rehearsal::{production_of, read_only};
 use crate::remote_reads::Readers;
 use crate::request_timeouts_and_quotas::{Metered, Requests, admit};
 use bytes::Bytes;
@@ -211,6 +212,7 @@ pub struct Tiers<R: Runtime> {
     pub(crate) cleanup_fails: Cell<bool>,
     pub(crate) cleanup_job: Job,
     pub(crate) proof: Proof,
+    is_rehearsal: bool,
     jobs: Jobs,
     metered: Rc<Metered<R>>,
     led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
@@ -225,7 +227,7 @@ impl<R: Runtime> std::fmt::Debug for Tiers<R> {
 }
 
 impl<R: Runtime> Tiers<R> {
-    /// Creates the state of a shard, without a request.
+    /// Creates the state of a shard, without a request. All requests of a broker go through it, so a rehearsal can make no write.
     pub fn new(
         rt: R,
         store: Rc<dyn ObjectStore>,
@@ -234,8 +236,10 @@ impl<R: Runtime> Tiers<R> {
         jobs: Jobs,
         options: Options,
     ) -> Rc<Self> {
+        let production = production_of(cluster_id);
+        let store = if production.is_some() { read_only(store) } else { store };
         let metered = Rc::new(Metered::new(rt.clone(), store, options.timeout));
-        let bucket = Bucket::new(metered.clone(), cluster_id);
+        let bucket = Bucket::new(metered.clone(), production.unwrap_or(cluster_id));
         let for_indexes = options.cache_bytes / 8;
         let for_blocks = options.cache_bytes - for_indexes;
         Rc::new(Self {
@@ -247,6 +251,7 @@ impl<R: Runtime> Tiers<R> {
             cleanup_fails: Cell::new(false),
             cleanup_job: jobs.track(Kind::Tiering, "cleanup").with_patience(options.timeout),
             proof: Proof::default(),
+            is_rehearsal: production.is_some(),
             led: RefCell::default(),
             loads: Semaphore::new(LOADS_MAX),
             backoff: RefCell::new(Backoff::new(RETRY_AFTER, BACKOFF_MAX)),
@@ -272,7 +277,7 @@ impl<R: Runtime> Tiers<R> {
         let cleaning = async {
             loop {
                 self.rt.sleep(self.options.interval).await;
-                self.clean_up().await;
+                if self.is_rehearsal { self.forget_deleted_topics() } else { self.clean_up().await }
             }
         };
         futures_util::future::join3(uploading, cleaning, self.watch_store()).await;
@@ -309,7 +314,11 @@ impl<R: Runtime> Tiers<R> {
             self.rt.yield_if_due().await;
             let Ok(led) = self.led(id) else { return false };
             led.job.working();
-            let result = self.work_on(&led).await;
+            let result = if self.is_rehearsal {
+                self.watch_rehearsed(&led).await.map(|()| false)
+            } else {
+                self.work_on(&led).await
+            };
             self.note(&led, result.as_ref().err());
             if let Err(TierError::Store(ObjectError::Unavailable(_))) = result {
                 let pause = self.backoff.borrow_mut().next_pause();
@@ -429,6 +438,12 @@ impl<R: Runtime> Tiers<R> {
             led.is_loading.set(false);
             led.loaded.notify_all();
         }));
+    }
+
+    /// Returns true if the cluster is a [rehearsal](crate::rehearsal).
+    #[must_use]
+    pub const fn is_rehearsal(&self) -> bool {
+        self.is_rehearsal
     }
 
     /// Returns the object store, with timeouts.

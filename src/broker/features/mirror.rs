@@ -21,6 +21,7 @@ use coreline_mirror::handlers::{alter_mirror, describe_mirror};
 use coreline_mirror::host::{Connection, Connections, FetchFailure, MirrorHost};
 use coreline_security::settings::ClientSecurity;
 use coreline_store::{Acks, Append, AppendError, AppendOrigin, Appended, MirroredBatches, ProducerInfo, ReadError};
+use coreline_tiering::rehearsal::production_of;
 use futures_util::future::{LocalBoxFuture, TryFutureExt};
 use kafka_protocol::protocol::Request;
 use std::ops::Range;
@@ -74,7 +75,9 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
     type Connections = Source<R>;
 
     fn connections(&self, security: ClientSecurity, client_id: String) -> Source<R> {
-        Source(Peers::foreign(self.shard.runtime.clone(), self.shard.helpers.clone(), security, client_id))
+        let is_rehearsal = production_of(&self.shard.image().cluster_id).is_some();
+        let connect = || Peers::foreign(self.shard.runtime.clone(), self.shard.helpers.clone(), security, client_id);
+        Source((!is_rehearsal).then(connect))
     }
 
     fn is_moving(&self, id: PartitionId) -> bool {
@@ -134,8 +137,16 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
     }
 }
 
-/// The connections to the source of a mirror.
-pub(super) struct Source<R: Runtime>(Rc<Peers<R>>);
+/// The connections to the source of a mirror. A rehearsal has none: it has the credentials of production, and must not use them.
+pub(super) struct Source<R: Runtime>(Option<Rc<Peers<R>>>);
+
+impl<R: Runtime> Source<R> {
+    fn peers(&self) -> Result<&Rc<Peers<R>>, NoResponse> {
+        self.0
+            .as_ref()
+            .ok_or_else(|| NoResponse("this cluster is a rehearsal, which contacts no other cluster".to_owned()))
+    }
+}
 
 impl<R: Runtime> Connections for Source<R> {
     type Own = peers::Connection<R>;
@@ -147,11 +158,11 @@ impl<R: Runtime> Connections for Source<R> {
         request: &Q,
         timeout: Duration,
     ) -> Result<Q::Response, NoResponse> {
-        Ok(self.0.call(to, version, request, timeout).await?)
+        Ok(self.peers()?.call(to, version, request, timeout).await?)
     }
 
     async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Self::Own, NoResponse> {
-        Ok(self.0.open(to, timeout).await?)
+        Ok(self.peers()?.open(to, timeout).await?)
     }
 }
 

@@ -15,7 +15,7 @@ use coreline_io::{Runtime, TaskGroup, within};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::{
-    BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers,
+    BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers, rehearsal,
 };
 use futures_util::future::{LocalBoxFuture, join, select};
 use std::cell::RefCell;
@@ -113,6 +113,9 @@ pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(),
         };
     }
     match checked {
+        Ok(None) if tiers.is_rehearsal() => {
+            tracing::info!(target: LOGGER, "this cluster is a rehearsal: it reads the object store, and never changes it");
+        }
         Ok(None) => tracing::info!(target: LOGGER, "tiered storage is available"),
         Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
         Err(error) => tracing::warn!(target: LOGGER, "tiered storage is not available yet; will retry: {error}"),
@@ -258,6 +261,10 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
 
     fn exists(&self, topic: TopicId) -> bool {
         self.shard.upgrade().is_none_or(|shard| shard.image().topic_by_id(topic).is_some())
+    }
+
+    fn start_in_backup(&self, id: PartitionId) -> Option<i64> {
+        rehearsal::start_in_backup(&self.shard.upgrade()?.image(), id)
     }
 
     fn cleans_up(&self) -> bool {

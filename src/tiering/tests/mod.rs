@@ -5,6 +5,7 @@ mod formats;
 mod ownership;
 mod reads;
 mod recovery;
+mod rehearsal;
 mod simulation;
 
 use crate::{
