@@ -38,7 +38,10 @@ const NOT_CHECKED: &[(&str, &str)] = &[
     ("quorum recover", "whether the directory can be written"),
     ("quorum", "the Alter permission on the cluster, and whether the controllers are ready for the change"),
     ("reassignment", "the permissions for the change, and whether the controller accepts it"),
-    ("restore", "the checksums of records, and whether the directories and the object store can be written"),
+    (
+        "restore",
+        "the checksums of records, and whether the directories, the object store or the new topic can be written",
+    ),
     ("schema", "whether the change can be written to the topic _schemas"),
     ("storage", "whether the directories can be written"),
     ("tier", "whether the object store can be written"),

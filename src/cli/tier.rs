@@ -6,6 +6,7 @@ mod ownership;
 mod set_aside;
 
 use crate::config::node_settings::NodeSettings;
+use crate::log::data_dir::properties_of_any;
 use crate::table::{joined, table};
 use backup::BackupReport;
 use coreline_backup::Archive;
@@ -13,8 +14,8 @@ use coreline_client::in_words::{bytes, counted, not_found, printable};
 use coreline_config::BrokerConfig;
 use coreline_config::tiering::URL;
 use coreline_formats::ids::PartitionId;
-use coreline_io::objects::SharedObjectStore;
-use coreline_tiering::{Bucket, Manifest, Owner, TierError, Verified, verify};
+use coreline_io::objects::ObjectStore;
+use coreline_tiering::{Bucket, Manifest, Owner, TierError, Verified, rehearsal, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use std::process::ExitCode;
@@ -56,15 +57,22 @@ impl StoreSettings {
         self.node.load()?.config.map_err(|errors| joined(errors, "; "))
     }
 
-    fn store(config: &BrokerConfig) -> Result<Rc<SharedObjectStore>, String> {
-        let store = coreline_buckets::open(config)?.map(Rc::new);
-        store.ok_or_else(|| {
+    /// Opens the store. With the settings of a node of a rehearsal, no command can change it.
+    pub(crate) fn store(config: &BrokerConfig) -> Result<Rc<dyn ObjectStore>, String> {
+        let store = Rc::new(coreline_buckets::open(config)?.ok_or_else(|| {
             format!("{URL} is not set: pass a broker's configuration file with --config, or use --override")
-        })
+        })?);
+        let mut found =
+            config.log_dirs().iter().chain([&config.data_dir]).filter_map(|path| properties_of_any(path).ok()?);
+        let is_rehearsal = found.any(|found| rehearsal::production_of(&found.cluster_id).is_some());
+        Ok(if is_rehearsal { rehearsal::read_only(store) } else { store })
     }
 
     pub(crate) async fn open(config: &BrokerConfig) -> Result<(Bucket, Archive), String> {
-        let store = Self::store(config)?;
+        Self::contents(Self::store(config)?).await
+    }
+
+    pub(crate) async fn contents(store: Rc<dyn ObjectStore>) -> Result<(Bucket, Archive), String> {
         let bucket = Bucket::of_owner(store.clone()).await.map_err(|error| error.to_string())?;
         Ok((bucket.ok_or("no cluster has used this object store")?, Archive::new(store)))
     }

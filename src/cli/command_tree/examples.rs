@@ -105,6 +105,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "tier discard --config server.properties --topic-id 5c1f0b0e-7d2a-4c55-9a51-0e6f3b8d2c47",
     "backup list --config server.properties",
     "restore --config server.properties --execute",
+    "restore --config rehearsal.properties --rehearse",
+    "restore --config server.properties --topic orders --as orders-restored --execute",
     "self-test --only disks --seconds 1m",
     "bench produce --record-size 1KiB --seconds 1m",
     "bench suite --compare kafka-1:9092 --seconds 30s",

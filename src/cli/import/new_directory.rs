@@ -39,7 +39,7 @@ impl NewDirectory {
 
     /// Checks that a directory is new or empty, or that this cluster was being imported into it. Returns the id of the
     /// cluster; one whose id nobody knows gets a new one.
-    pub(super) fn check(path: &Path, cluster_id: Option<String>) -> Result<String, String> {
+    pub(crate) fn check(path: &Path, cluster_id: Option<String>) -> Result<String, String> {
         let shown = path.display();
         let failed = |e: io::Error| format!("{shown}: {e}");
         let properties = read_if_there(&path.join(META_PROPERTIES)).map_err(failed)?;
@@ -74,13 +74,18 @@ impl NewDirectory {
     /// As [`Self::begin`], for a directory without the metadata. These are finished first, so an interrupted import may
     /// have finished it already. `marker` names the import, as the cluster id of [`Self::begin`] does.
     pub(crate) fn begin_other(path: &Path, marker: &str, cluster_id: &str) -> Result<Self, String> {
-        let found = properties_of_any(path).ok().flatten();
-        let is_unused = !path.join(METADATA_LINK).exists() && !path.join(METADATA).exists();
-        if is_unused && found.is_some_and(|found| found.is_one_of_several && found.cluster_id == cluster_id) {
+        if Self::is_finished_other(path, cluster_id) {
             let written = write_file(&path.join(META_PROPERTIES), unfinished_import(marker).as_bytes());
             written.map_err(|e| format!("{}: {e}", path.display()))?;
         }
         Self::begin(path, Some(marker.to_owned()))
+    }
+
+    /// Returns true if [`Self::finish_other`] has formatted a directory for this cluster, and no node has used it.
+    pub(crate) fn is_finished_other(path: &Path, cluster_id: &str) -> bool {
+        let found = properties_of_any(path).ok().flatten();
+        let is_unused = !path.join(METADATA_LINK).exists() && !path.join(METADATA).exists();
+        is_unused && found.is_some_and(|found| found.is_one_of_several && found.cluster_id == cluster_id)
     }
 
     /// Formats a directory without the metadata.

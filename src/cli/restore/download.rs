@@ -1,6 +1,6 @@
 //! Writes the replicas of a node. `partition.metadata` comes last in each, so a repeated run knows which are complete.
 
-use super::{Restore, patiently};
+use super::Restore;
 use crate::log::data_dir::{names, sync_dir, write_file};
 use coreline_backup::{Archive, Chain, Files, Limits, Rebuild};
 use coreline_client::in_words::bytes;
@@ -94,7 +94,7 @@ impl Download<'_> {
         fs::create_dir(&directory).map_err(failed)?;
         let (image, archive) = (&self.restore.new, self.archive);
         let mut rebuild = Rebuild::new(&self.restore.plan, image, id, chain).with_limits(self.limits.clone());
-        let read = async |chunk| (chunk, patiently(async || archive.chunk(chunk).await).await);
+        let read = async |chunk| (chunk, archive.chunk(chunk).await);
         let mut chunks = stream::iter(&chain.chunks).map(read).buffered(CHUNKS_AT_ONCE);
         while let Some((chunk, read)) = chunks.next().await {
             let offsets = || format!("{}: offsets {} to {}", image.partition_name(id), chunk.base, chunk.end - 1);

@@ -7,12 +7,17 @@
 //! 4. download    writes the replicas of this node; a repeated run skips those that are complete
 //! 5. metadata    last, because it lets the node start
 //! ```
+//! A `rehearsal` leaves out the steps 2 and 3, which write to the store. `one_topic` restores a topic into a running cluster.
 
 mod backup_selection;
 mod download;
+mod one_topic;
+mod patient_store;
+mod rehearsal;
 mod restore_preview;
 mod tiered;
 
+use crate::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
@@ -27,18 +32,21 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
 use coreline_io::objects::Version;
-use coreline_tiering::{Bucket, Incarnation};
+use coreline_tiering::rehearsal::{production_of, read_only};
+use coreline_tiering::{Bucket, Incarnation, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use patient_store::Patient;
 use restore_preview::Survey;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::rc::Rc;
 pub(crate) use tiered::check_tiered;
 
 const REQUESTS_AT_ONCE: usize = 16;
-/// How often a request to the object store is tried, a second apart.
-const ATTEMPTS: usize = 10;
+const WOULD_LOSE: &str =
+    "the restore would lose records, as the plan shows. To continue without them, add --accept-loss";
 
-/// Restore a cluster from its backup in the object store.
+/// Restore a cluster or one topic from a backup in the object store.
 ///
 /// Run it on each new node, with that node's configuration, and then start the nodes. Without --execute, it only prints
 /// the plan. If the command is interrupted, run it again to resume.
@@ -55,18 +63,29 @@ pub(crate) struct RestoreArgs {
     /// Restore this backup instead of the last complete one. The plan names a partial or an earlier backup if that has more records.
     #[arg(long, value_name = "NAME", value_parser = parse_backup)]
     backup: Option<Name>,
-    /// Carry out the plan. The old cluster can then no longer use the object store.
+    /// Build a cluster that serves the backup, and only reads the object store. Production keeps running.
+    #[arg(long)]
+    rehearse: bool,
+    /// Restore only this topic, into the running cluster at --bootstrap-server. Run the command once, on any machine.
+    #[arg(long, value_name = "NAME", requires = "new_name", conflicts_with_all = ["rehearse", "brokers", "controllers", "force"])]
+    topic: Option<String>,
+    /// The name of the new topic, which must not exist.
+    #[arg(long = "as", value_name = "NAME", requires = "topic")]
+    new_name: Option<String>,
+    /// A setting in which the new topic differs from the old one, such as retention.ms=-1; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE", requires = "topic")]
+    set: Vec<String>,
+    /// Carry out the plan. Without --rehearse or --topic, the old cluster can then no longer use the object store.
     #[arg(long)]
     execute: bool,
-    /// Begin even if the old cluster may still be running, or a restore to other nodes has begun.
+    /// Begin even if the old cluster may still be running, a restore to other nodes has begun, or a rehearsal has an address of production.
     #[arg(long)]
     force: bool,
     /// Continue without records that are corrupt or missing. Transactions may then be restored in part.
     #[arg(long)]
     accept_loss: bool,
-    /// Print the plan as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    common: CommonArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -124,24 +143,13 @@ impl RestoreArgs {
     }
 }
 
-/// Repeats a request until it succeeds, a limited number of times.
-async fn patiently<T, E: ToString>(request: impl AsyncFn() -> Result<T, E>) -> Result<T, String> {
-    for _ in 1..ATTEMPTS {
-        if let Ok(result) = request().await {
-            return Ok(result);
-        }
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    }
-    request().await.map_err(|error| error.to_string())
-}
-
 /// A restore, as far as the object store and the command line define it.
 struct Restore {
     node: BrokerId,
-    /// The head with the plan; it is stored unless `replaces` is set.
+    /// The head with the plan; it is stored unless `replaces` is set, or this is a rehearsal.
     head: Head,
     replaces: Option<Version>,
-    /// Why a new restore needs `--force`.
+    /// Why a new restore or a rehearsal needs `--force`.
     obstacle: Option<String>,
     plan: Plan,
     backup: Backup,
@@ -190,6 +198,10 @@ impl Restore {
         Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
     }
 
+    fn is_rehearsal(&self) -> bool {
+        production_of(&self.new.cluster_id).is_some()
+    }
+
     /// Notes in the head that this node is complete, and checks that no other restore has replaced this one.
     async fn note_finished(&self, archive: &Archive) -> Result<(), String> {
         loop {
@@ -211,22 +223,31 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<String, String> {
 
 async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let config = args.settings.config()?;
-    let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
-    let (bucket, archive) = StoreSettings::open(&config).await?;
-    let read_once = async || Restore::read((&archive, &bucket), &nodes, &config, args.backup).await;
-    // Without a backup, waiting does not help.
-    let head = patiently(async || archive.head().await).await?;
-    if head.is_none_or(|(head, _)| head.latest.is_none() && args.backup.is_none()) {
-        return read_once().await.map(drop);
+    let store = Rc::new(Patient(StoreSettings::store(&config)?));
+    let store = if args.rehearse || args.topic.is_some() { read_only(store) } else { store };
+    if let Some(names) = args.topic.as_deref().zip(args.new_name.as_deref()) {
+        let (bucket, archive) = StoreSettings::contents(store).await?;
+        return one_topic::run(args, names, (&bucket, &archive)).await;
     }
-    let read = async || patiently(&read_once).await;
-    let mut restore = read().await?;
+    let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
+    let (bucket, archive) = StoreSettings::contents(store).await?;
+    let read = async || Restore::read((&archive, &bucket), &nodes, &config, args.backup).await;
+    let mut restore = if args.rehearse {
+        let (head, _) = archive.head().await?.ok_or(backup_selection::NO_BACKUP)?;
+        rehearsal::plan(Choice::make(&archive, &head, args.backup).await?, &nodes, &config)?
+    } else {
+        read().await?
+    };
+    // The backups of production go on, so each run could choose another one.
+    let same_backup = if args.rehearse { format!("--backup {} ", restore.choice.latest.index) } else { String::new() };
     let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
     // A restore goes on even if its plan cannot be printed.
-    crate::finish(Ok((if args.json { survey.json(&restore) } else { survey.text(&restore) }, true)));
+    crate::finish(Ok((if args.common.json { survey.json(&restore) } else { survey.text(&restore) }, true)));
     if !args.execute {
         if !args.dry_run.is_on {
-            note("\nNothing was changed. To restore, repeat the command with --execute on each node.");
+            note(format_args!(
+                "\nNothing was changed. To restore, repeat the command with {same_backup}--execute on each node."
+            ));
         }
         return Ok(());
     }
@@ -237,9 +258,15 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         return Ok(());
     }
     if !survey.losses.is_empty() && !args.accept_loss {
-        return Err(
-            "the restore would lose records, as the plan shows. To continue without them, add --accept-loss".into()
-        );
+        return Err(WOULD_LOSE.to_owned());
+    }
+    if args.rehearse && args.backup.is_none() && nodes.ids().len() > 1 {
+        return Err(format!("all nodes of a rehearsal must restore the same backup: add {same_backup}on each of them"));
+    }
+    if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| args.rehearse && !args.force) {
+        return Err(format!(
+            "{obstacle}. Give the rehearsal addresses of its own, or add --force if it is in another network"
+        ));
     }
     // A mistake on this node must not fence a cluster.
     while let Some(version) = restore.replaces.take() {
@@ -247,36 +274,33 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
             return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
         }
-        if !args.dry_run.is_on
-            && patiently(async || archive.put_head(&restore.head, Some(version.clone())).await).await?.is_none()
-        {
+        if !args.dry_run.is_on && archive.put_head(&restore.head, Some(version)).await?.is_none() {
             // Usually, another node has just stored the same plan.
             restore = read().await?;
         }
     }
-    if args.dry_run.is_on {
-        return Ok(());
-    }
     // Files of another restore must not be taken for this one's.
     let marker = format!("{}-restore-{}", restore.new.cluster_id, restore.plan.directory(node).simple());
+    if args.dry_run.is_on {
+        let is_checked = |(at, path): &(usize, &&PathBuf)| {
+            *at == 0 || !NewDirectory::is_finished_other(path, &restore.new.cluster_id)
+        };
+        let mut checked = paths.iter().enumerate().filter(is_checked);
+        return checked.try_for_each(|(_, path)| NewDirectory::check(path, Some(marker.clone())).map(drop));
+    }
     let begin = |(at, path): (usize, &&PathBuf)| match at {
         0 => NewDirectory::begin(path, Some(marker.clone())),
         _ => NewDirectory::begin_other(path, &marker, &restore.new.cluster_id),
     };
     let directories: Vec<NewDirectory> = paths.iter().enumerate().map(begin).collect::<Result<_, _>>()?;
-    let new = Incarnation::of(&restore.new);
-    if let Some(previous) = patiently(async || bucket.take_for_restore(new, now_ms()).await).await?.previous {
-        note(format_args!(
-            "\nTo give the object store back, run `coreline tier take-over` with `--incarnation {previous}`."
-        ));
-    }
-    rewind_manifests(&restore, &bucket, args.accept_loss).await?;
-    for id in &survey.lacking_objects {
-        patiently(async || bucket.skip_missing(*id).await).await?;
+    if !args.rehearse {
+        take_store(&restore, &survey, &bucket, args.accept_loss).await.map_err(|error| error.to_string())?;
     }
     let lost = download::replicas(&restore, &archive, config.log_dirs(), args.accept_loss).await?;
     lost.iter().for_each(|loss| note(format_args!("lost: {}", printable(loss))));
-    patiently(async || restore.note_finished(&archive).await).await?;
+    if !args.rehearse {
+        restore.note_finished(&archive).await?;
+    }
     let (files, mut properties) = restore.plan.node_files(&restore.new, node);
     properties.is_one_of_several = paths.len() > 1;
     for (directory, path) in directories.iter().zip(&paths).skip(1) {
@@ -287,16 +311,30 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     Ok(())
 }
 
+/// Gives the store to the restored cluster, with the tiered records of the backup.
+async fn take_store(restore: &Restore, survey: &Survey, bucket: &Bucket, accepts_loss: bool) -> Result<(), TierError> {
+    if let Some(previous) = bucket.take_for_restore(Incarnation::of(&restore.new), now_ms()).await?.previous {
+        note(format_args!(
+            "\nTo give the object store back, run `coreline tier take-over` with `--incarnation {previous}`."
+        ));
+    }
+    rewind_manifests(restore, bucket, accepts_loss).await?;
+    for id in &survey.lacking_objects {
+        bucket.skip_missing(*id).await?;
+    }
+    Ok(())
+}
+
 /// Each node does this for all partitions, so that no old leader writes once any new node runs.
-async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool) -> Result<(), String> {
+async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool) -> Result<(), TierError> {
     let Plan { epoch, metadata_index, .. } = restore.plan;
     let backup_index = incarnation_index(&restore.old);
     let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
-    let rewinds = stream::iter(tiered).map(|(id, chain)| {
-        patiently(async move || match bucket.rewind(*id, (backup_index, chain.start), epoch, metadata_index).await {
-            Err(coreline_tiering::TierError::Corrupt(_)) if accepts_loss => Ok(()),
+    let rewinds = stream::iter(tiered).map(async |(id, chain)| {
+        match bucket.rewind(*id, (backup_index, chain.start), epoch, metadata_index).await {
+            Err(TierError::Corrupt(_)) if accepts_loss => Ok(()),
             result => result,
-        })
+        }
     });
     rewinds.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
 }

@@ -1,8 +1,8 @@
 //! What a restore would do, and what it cannot bring back.
 
+use super::Restore;
 use super::backup_selection::{earlier_backup, when};
 use super::tiered::Manifests;
-use super::{Restore, patiently};
 use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details, incarnation_index};
@@ -50,7 +50,7 @@ impl Survey {
         archive: &Archive,
     ) -> Result<Self, String> {
         let Restore { new, backup, choice, .. } = restore;
-        let (mut survey, names) = (Self::default(), patiently(async || archive.names().await).await?);
+        let (mut survey, names) = (Self::default(), archive.names().await?);
         for (id, chunk) in
             backup.chunks().filter(|(id, chunk)| new.partition(*id).is_some() && !names.contains(&chunk.name))
         {
@@ -66,7 +66,7 @@ impl Survey {
             })
         };
         if !survey.losses.is_empty()
-            && let Some((other, _)) = patiently(async || earlier_backup(archive, &names, &is_whole).await).await?
+            && let Some((other, _)) = earlier_backup(archive, &names, is_whole).await?
         {
             let (time, name) = (when(other.time_ms), other.index);
             survey
@@ -138,7 +138,14 @@ impl Survey {
         }
     }
 
-    fn add_metadata(&mut self, Restore { old, plan, .. }: &Restore) {
+    fn add_metadata(&mut self, restore: &Restore) {
+        let Restore { old, plan, .. } = restore;
+        if restore.is_rehearsal() {
+            self.warnings.push(
+                "a rehearsal takes no backups, its mirrors are paused, and what is written to its tiered topics stays on its disks"
+                    .to_owned(),
+            );
+        }
         let deleted = plan.deleted.iter().filter_map(|id| old.topic_by_id(*id));
         self.notes.extend(deleted.map(|topic| format!("topic {}, which was deleted after the backup", topic.name)));
         for (broker, settings) in old.broker_configs.iter().filter_map(|(id, settings)| Some(((*id)?, settings))) {
@@ -163,15 +170,23 @@ impl Survey {
     }
 
     pub(super) fn text(&self, restore: &Restore) -> String {
-        let Restore { new, plan, node, choice, .. } = restore;
+        let Restore { old, new, plan, node, choice, .. } = restore;
         let (rows, security) = (Self::rows(restore), &new.security);
         let time = when(choice.latest.time_ms);
 
         let mut text = format!(
             "Cluster {} has a backup of {time}. Later writes are lost.\nBrokers: {}\n",
-            printable(&new.cluster_id),
+            printable(&old.cluster_id),
             joined(plan.nodes.brokers.keys(), ", ")
         );
+        if restore.is_rehearsal() {
+            let _ = writeln!(
+                text,
+                "Rehearsal: backup {} becomes cluster {}",
+                choice.latest.index,
+                printable(&new.cluster_id)
+            );
+        }
         if !plan.nodes.controllers.is_empty() {
             let _ = writeln!(text, "Controllers: {}", joined(plan.nodes.controllers.keys(), ", "));
         }
@@ -212,7 +227,7 @@ impl Survey {
         let plan = json!({
             "cluster_id": restore.new.cluster_id, "backup_time_ms": restore.choice.latest.time_ms, "node_id": restore.node.0,
             "backup": restore.choice.latest.index.to_string(), "is_partial": restore.backup.is_partial(),
-            "kept_settings": restore.head.additions.kept_defaults, "advice": self.warnings,
+            "is_rehearsal": restore.is_rehearsal(), "kept_settings": restore.head.additions.kept_defaults, "advice": self.warnings,
             "brokers": Vec::from_iter(nodes.brokers.keys()), "controllers": Vec::from_iter(nodes.controllers.keys()),
             "topics": Vec::from_iter(Self::rows(restore).into_iter().map(topic)),
             "left_out": self.notes, "lost": self.losses, "warning": restore.obstacle,

@@ -1,7 +1,7 @@
 //! Compares a backup with what tiered storage has now.
 
 use super::restore_preview::Survey;
-use super::{REQUESTS_AT_ONCE, Restore, patiently};
+use super::{REQUESTS_AT_ONCE, Restore};
 use coreline_backup::Chain;
 use coreline_client::in_words::{bytes, counted};
 use coreline_formats::ids::{Offset, PartitionId, TopicId};
@@ -70,9 +70,9 @@ impl Manifests {
                 if let Ok(manifest) = &found { bucket.missing_offsets(id, manifest).await? } else { Vec::new() };
             Ok::<_, TierError>((id, (found, missing)))
         };
-        let ids = patiently(async || bucket.partitions().await).await?;
-        let reads = stream::iter(ids).map(async |id| patiently(async || read(id).await).await);
-        reads.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await.map(Self)
+        let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
+        let reads = stream::iter(ids).map(read);
+        reads.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await.map(Self).map_err(|error| error.to_string())
     }
 
     fn of(&self, id: PartitionId) -> Result<&Manifest, &str> {

@@ -1,0 +1,174 @@
+//! The new topic in the running cluster. All calls block.
+
+use super::Settings;
+use coreline_client::in_words::{not_hosted, printable};
+use coreline_client::leaders::Leaders;
+use coreline_client::settings::{TOPIC, change_settings};
+use coreline_client::topic_changes::{Mode, check, create_topics};
+use coreline_client::{ClusterAccess, Outage, Trouble, call_coreline, str_bytes};
+use coreline_config::backup::RESTORING_FROM;
+use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode as Code;
+use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// How long a partition may be without a leader, or without enough replicas.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
+const RETRY: Duration = Duration::from_millis(100);
+/// Another attempt finds the new leader, or the new end of the log.
+const PASSING: [Code; 9] = [
+    Code::NotLeaderOrFollower,
+    Code::LeaderNotAvailable,
+    Code::FencedLeaderEpoch,
+    Code::UnknownTopicId,
+    Code::UnknownTopicOrPartition,
+    Code::OffsetOutOfRange,
+    Code::NotEnoughReplicasAfterAppend,
+    Code::RequestTimedOut,
+    Code::KafkaStorageError,
+];
+
+pub(super) struct Target {
+    access: ClusterAccess,
+    name: String,
+    /// Nil until the topic exists. A topic that takes its name later must not get its records.
+    id: Uuid,
+    brokers: usize,
+}
+
+fn checked(response: RestoreRecordsResponse) -> Result<RestoreRecordsResponse, Trouble> {
+    match (response.error_code, Trouble::with_reason(response.error_code, response.error_message.as_deref())) {
+        (0, _) => Ok(response),
+        (code, trouble) if PASSING.iter().any(|passing| passing.code() == code) => {
+            Err(Trouble::Passing(trouble.into()))
+        }
+        (_, trouble) => Err(trouble),
+    }
+}
+
+/// Repeats a call during an outage of the cluster.
+fn patiently<T>(mut call: impl FnMut() -> Result<T, Trouble>) -> Result<T, String> {
+    let mut outage = Outage::default();
+    loop {
+        match call() {
+            Err(Trouble::Passing(why)) if outage.duration() < OUTAGE_MAX => outage.note(&why),
+            result => return Ok(result?),
+        }
+        std::thread::sleep(RETRY);
+    }
+}
+
+impl Target {
+    /// Checks that the cluster can restore topics, and that the user may.
+    pub(super) fn connect(access: ClusterAccess, name: &str) -> Result<Self, String> {
+        let mut client = Client::connect(&access.servers, &access.options)?;
+        checked(call_coreline(&mut client, &RestoreRecordsRequest::default())?)?;
+        let cluster = client.metadata(Some(&[name]))?;
+        let id = cluster.topics.get(name).filter(|topic| topic.error_code == 0).map_or(Uuid::nil(), |topic| topic.id);
+        Ok(Self { access, name: name.to_owned(), id, brokers: cluster.nodes.len() })
+    }
+
+    fn client(&self) -> Result<Client, Trouble> {
+        Ok(Client::connect(&self.access.servers, &self.access.options)?)
+    }
+
+    /// Returns the effective settings of the topic.
+    pub(super) fn settings(&self) -> Result<Settings, String> {
+        let resource = DescribeConfigsResource::default().with_resource_type(TOPIC).with_configuration_keys(None);
+        let resources = vec![resource.with_resource_name(str_bytes(&self.name))];
+        let response = self.client()?.call(&DescribeConfigsRequest::default().with_resources(resources))?;
+        let found = response.results.first().ok_or_else(|| not_hosted("topic", &self.name))?;
+        check(&self.name, found.error_code, found.error_message.as_ref())?;
+        Ok(found
+            .configs
+            .iter()
+            .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())))
+            .collect())
+    }
+
+    /// Returns what an earlier run has begun to restore into the topic; `None` if it does not exist.
+    pub(super) fn begun_from(&self) -> Result<Option<String>, String> {
+        if self.id.is_nil() {
+            return Ok(None);
+        }
+        let exists = || {
+            format!("topic {} already exists, and is complete. Choose another name with --as", printable(&self.name))
+        };
+        self.settings()?.remove(RESTORING_FROM).filter(|mark| !mark.is_empty()).map(Some).ok_or_else(exists)
+    }
+
+    /// Creates the topic with these numbers of partitions and replicas, as far as there are brokers. Returns its effective settings.
+    pub(super) fn create(
+        &mut self,
+        (partitions, replicas): (usize, usize),
+        settings: &Settings,
+        mode: Mode,
+    ) -> Result<Settings, String> {
+        let shape = (
+            i32::try_from(partitions).unwrap_or(i32::MAX),
+            i16::try_from(replicas.min(self.brokers)).unwrap_or(i16::MAX),
+        );
+        let settings = settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let created = create_topics(&mut self.client()?, std::slice::from_ref(&self.name), shape, settings, mode)?;
+        let created = created.first().ok_or("the broker has not created the topic")?;
+        check(&self.name, created.error_code, created.error_message.as_ref())?;
+        if mode == Mode::Apply {
+            self.id = created.topic_id;
+        }
+        let all = created.configs.iter().flatten();
+        Ok(all.filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string()))).collect())
+    }
+
+    /// Opens connections for one thread.
+    pub(super) fn sender(&self) -> Result<Sender, String> {
+        let leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
+        Ok(Sender { leaders, name: self.name.clone(), id: self.id, is_current: false })
+    }
+
+    /// Lets clients use the topic.
+    pub(super) fn finish(&self) -> Result<(), String> {
+        // Settings are changed by name, and the topic may have been replaced.
+        self.sender()?.end_of(0)?;
+        patiently(|| {
+            let change = [(RESTORING_FROM, None)].into_iter();
+            let refused = change_settings(&mut self.client()?, TOPIC, &self.name, change, Mode::Apply)?;
+            refused.map_or(Ok(()), |refused| check(&self.name, refused.error_code, refused.error_message.as_ref()))
+        })
+    }
+}
+
+/// Sends requests to the leaders of the topic.
+pub(super) struct Sender {
+    leaders: Leaders,
+    name: String,
+    id: Uuid,
+    /// False if the leaders may have changed.
+    is_current: bool,
+}
+
+impl Sender {
+    pub(super) fn send(&mut self, request: RestoreRecordsRequest) -> Result<RestoreRecordsResponse, String> {
+        let request = RestoreRecordsRequest { topic: self.id, ..request };
+        patiently(|| {
+            if !std::mem::take(&mut self.is_current) {
+                self.leaders.refresh(Some(&[&self.name]))?;
+            }
+            let leader = self.leaders.of(&self.name, request.partition)?;
+            let response = checked(self.leaders.call(leader, |client| client.call_version(&request, 0))?)?;
+            self.is_current = true;
+            Ok(response)
+        })
+    }
+
+    /// Returns the committed end of a partition.
+    pub(super) fn end_of(&mut self, partition: i32) -> Result<i64, String> {
+        Ok(self.send(append(partition, -1, bytes::Bytes::new()))?.log_end)
+    }
+}
+
+pub(super) const fn append(partition: i32, after: i64, records: bytes::Bytes) -> RestoreRecordsRequest {
+    RestoreRecordsRequest { topic: Uuid::nil(), partition, after, records, log_start: -1, log_end: -1 }
+}
