@@ -59,7 +59,8 @@ impl ShardCall for Step {
 
 pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactions<R>>) -> Rc<dyn Feature<R>> {
     let shard = &host.shard;
-    Rc::new(Backups(shard.config.backup_interval().zip(shard.store.tiers()).map(|(interval, tiers)| {
+    let writable = shard.store.tiers().filter(|tiers| !tiers.is_rehearsal());
+    Rc::new(Backups(shard.config.backup_interval().zip(writable).map(|(interval, tiers)| {
         let (runtime, archive) = (&shard.runtime, Archive::new(tiers.store()));
         let logs = Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
         let worker = Worker::new(runtime.clone(), archive.clone(), Rc::new(logs));
