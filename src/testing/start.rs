@@ -49,6 +49,8 @@ mod quorum;
 mod registry;
 #[path = "start/released.rs"]
 mod released;
+#[path = "start/restore.rs"]
+mod restore;
 #[path = "start/security.rs"]
 mod security;
 #[path = "start/settings.rs"]
