@@ -1,5 +1,5 @@
 //! Removes the objects of topics that were deleted or are no longer tiered.
-//! The records of a topic that the cluster does not know are kept and reported.
+//! They stay while a kept backup needs them. The records of a topic that the cluster does not know are kept and reported.
 
 use crate::TierError;
 use crate::cleanup_round::DISCARD;
@@ -42,6 +42,9 @@ impl<R: Runtime> Tiers<R> {
     }
 
     pub(crate) async fn remove(&self, id: PartitionId, unknown: &mut BTreeSet<PartitionId>) -> Result<(), TierError> {
+        if self.is_in_kept_backup(id) && self.logs.fate(id.topic) == Fate::Deleted {
+            return Ok(());
+        }
         let stored = match self.bucket.manifest(id).await {
             Err(TierError::Corrupt(_)) => None,
             stored => stored?,
@@ -60,6 +63,9 @@ impl<R: Runtime> Tiers<R> {
         };
         if !is_decided {
             unknown.extend((stored.is_some() || self.bucket.has_objects(id).await?).then_some(id));
+            return Ok(());
+        }
+        if self.needed_from(id, stored.as_ref().map_or(0, |(manifest, _)| manifest.metadata_index)) < i64::MAX {
             return Ok(());
         }
         self.check().await?;

@@ -20,7 +20,8 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let (mut object, name) = (ObjectBuilder::default(), Name { base: 0, sequence: 0, random: 0, is_page: false });
     object.add(&batches, 2).expect("a valid batch");
     let (entry, parts) = object.finish(name, 0).expect("not empty");
-    let manifest = Manifest { topic: "t".to_owned(), end: 2, entries: vec![entry], ..Manifest::default() };
+    let mut manifest = Manifest { topic: "t".to_owned(), end: 2, entries: vec![entry], ..Manifest::default() };
+    manifest.expire(1, 0);
     let owner = Owner { location: 1, ..Owner::default() };
     let sealed = [manifest.encode(), Entry::page_of(&[entry], 0, 0).1, parts[2].clone(), owner.encode()];
     let unsealed = sealed.iter().map(|bytes| bytes[..bytes.len() - 4].to_vec());

@@ -27,6 +27,7 @@
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
 //! | `retention` | which remote and local records are deleted |
+//! | `held_records`, `export` | hold deleted records for kept backups; copy those of one backup to another store |
 //! | `upload` | which records are uploaded, and when |
 //! | `cache`, `remote_reads` | downloads in bounded memory; reads and searches |
 //! | `cleanup_round` | runs the next two, and takes requests to discard records |
@@ -43,7 +44,9 @@ mod cache;
 mod cleanup_round;
 mod deleted_topics;
 mod encoding;
+mod export;
 mod fuzz;
+mod held_records;
 mod host;
 mod manifest;
 mod manifest_loading;
@@ -69,7 +72,9 @@ mod whole_object_reads;
 mod tests;
 
 pub use bucket::Bucket;
+pub use export::Object;
 pub use fuzz::{fuzz, fuzz_seeds};
+pub use held_records::Holds;
 pub use host::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
 pub use manifest::Manifest;
 pub use object_format::Batches;

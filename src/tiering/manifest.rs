@@ -6,6 +6,7 @@
 //! ```
 
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
+use crate::held_records::Held;
 use bytes::{BufMut, Bytes};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
@@ -170,7 +171,7 @@ pub(crate) fn bytes_of(entries: &[Entry]) -> u64 {
 }
 
 /// What the object store has of a partition. Invariant: `start ≤ end`; the entries are in order, do not overlap, and end after
-/// `start`; their levels do not increase.
+/// `start`, or after the lower start of `held`; their levels do not increase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     /// Grows with each write.
@@ -198,6 +199,27 @@ pub struct Manifest {
     pub(crate) expired_bytes: u64,
     /// Records whose offsets were used again after an unclean election or a restore. They are not served, and stay until `retention.ms` is over.
     pub(crate) set_aside: Vec<Entry>,
+    /// Deleted records that kept backups need. It is stored only if present, which is never below level 1 of `coreline.format.version`.
+    pub(crate) held: Option<Held>,
+}
+
+fn put_epochs(out: &mut Vec<u8>, epochs: &LeaderEpochs) {
+    put_list(out, epochs.entries(), |entry, out| {
+        out.put_i32(entry.epoch.0);
+        out.put_i64(entry.start.0);
+    });
+}
+
+fn get_epoch(fields: &mut Fields<'_>) -> Result<LeaderEpoch, Malformed> {
+    fields.u32().map(|epoch| LeaderEpoch(epoch.cast_signed()))
+}
+
+fn get_epochs(fields: &mut Fields<'_>) -> Result<LeaderEpochs, Malformed> {
+    let mut epochs = LeaderEpochs::default();
+    for (epoch, start) in fields.list(|fields| Ok((get_epoch(fields)?, Offset(fields.i64()?))))? {
+        epochs.note(epoch, start);
+    }
+    Ok(epochs)
 }
 
 impl Manifest {
@@ -211,21 +233,21 @@ impl Manifest {
             out.put_i64(self.closed_ms.unwrap_or(-1));
             put_list(out, self.topic.as_bytes(), |byte, out| out.put_u8(*byte));
             [self.start, self.end, self.local_start].into_iter().for_each(|offset| out.put_i64(offset));
-            put_list(out, self.epochs.entries(), |entry, out| {
-                out.put_i32(entry.epoch.0);
-                out.put_i64(entry.start.0);
-            });
+            put_epochs(out, &self.epochs);
             put_list(out, &self.entries, Entry::put);
             put_list(out, &self.set_aside, Entry::put);
+            if let Some(held) = &self.held {
+                out.put_i64(held.start);
+                put_epochs(out, &held.epochs);
+            }
         })
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut fields = unseal(MANIFEST, bytes)?;
-        let epoch = |fields: &mut Fields<'_>| fields.u32().map(|epoch| LeaderEpoch(epoch.cast_signed()));
         let mut manifest = Self {
             sequence: fields.u64()?,
-            leader_epoch: epoch(&mut fields)?,
+            leader_epoch: get_epoch(&mut fields)?,
             metadata_index: fields.u64()?,
             generation: fields.u32()?,
             expired_bytes: fields.u64()?,
@@ -234,21 +256,23 @@ impl Manifest {
             start: fields.i64()?,
             end: fields.i64()?,
             local_start: fields.i64()?,
+            epochs: get_epochs(&mut fields)?,
             ..Self::default()
         };
-        for (epoch, start) in fields.list(|fields| Ok((epoch(fields)?, Offset(fields.i64()?))))? {
-            manifest.epochs.note(epoch, start);
-        }
         (manifest.entries, manifest.set_aside) = (fields.list(Entry::get)?, fields.list(Entry::get)?);
+        if !fields.0.is_empty() {
+            manifest.held = Some(Held { start: fields.i64()?, epochs: get_epochs(&mut fields)? });
+        }
         Ok(manifest)
     }
 
     /// Checks what readers and retention rely on.
     pub(crate) fn check_invariants(&self) -> Result<(), Malformed> {
-        if self.start > self.end {
+        if self.start > self.end || self.held_start() > self.start {
             return Err("it ends before its start");
         }
-        if self.entries.iter().any(|entry| entry.end <= self.start.max(entry.name.base) || entry.end > self.end) {
+        if self.entries.iter().any(|entry| entry.end <= self.held_start().max(entry.name.base) || entry.end > self.end)
+        {
             return Err("it has an entry outside its offsets");
         }
         if self.entries.windows(2).any(|pair| pair[0].end > pair[1].name.base) {
@@ -260,7 +284,7 @@ impl Manifest {
     /// Returns the size of the uploaded batches.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        bytes_of(&self.entries).saturating_sub(self.expired_bytes)
+        bytes_of(self.live_entries()).saturating_sub(self.expired_bytes)
     }
 
     /// Returns the size of the batches that were set aside.
@@ -272,19 +296,12 @@ impl Manifest {
     /// Returns true if the object store has records of the log.
     #[must_use]
     pub fn has_records(&self) -> bool {
-        !self.entries.is_empty()
+        !self.live_entries().is_empty()
     }
 
-    /// Moves the log start offset forward.
+    /// Gives up the records before `start`, also those that are held.
     pub(crate) fn begin_at(&mut self, start: i64) {
-        self.start = self.start.max(start);
-        self.end = self.end.max(self.start);
-        if self.entries.first().is_some_and(|first| first.end <= self.start) {
-            self.expired_bytes = 0;
-        }
-        self.entries.retain(|entry| entry.end > self.start);
-        self.epochs.truncate_from_start(Offset(self.start));
-        self.epochs.truncate_from_end(Offset(self.end));
+        self.expire(start, start);
     }
 
     /// Returns true if this manifest accounts for everything before a local log that begins at `local_start`.
@@ -327,9 +344,10 @@ impl Manifest {
         // A follower may have begun at the end (KIP-1023).
         (self.local_start, self.expired_bytes) = (self.local_start.max(self.end), 0);
         self.set_aside.extend(self.entries.iter().filter(|entry| entry.end > at));
+        let (held_start, epochs) = (self.held_start(), self.all_epochs());
         (self.start, self.end) = (self.start.min(at), at);
-        self.entries =
-            self.entries.iter().filter_map(|entry| entry.before(at)).filter(|e| e.end > self.start).collect();
+        self.entries = self.entries.iter().filter_map(|entry| entry.before(at)).collect();
+        self.hold_from(held_start, epochs);
         self.epochs.truncate_from_end(Offset(at));
     }
 
@@ -338,7 +356,7 @@ impl Manifest {
     pub(crate) fn follow(&mut self, local: &LocalFacts) -> Option<Range<i64>> {
         let gap = Some(self.end..local.start).filter(|gap| !gap.is_empty())?;
         if !self.has_records() && !self.covers(local.start) {
-            self.begin_at(local.start);
+            self.expire(local.start, i64::MIN);
         }
         self.end = local.start;
         Some(gap)

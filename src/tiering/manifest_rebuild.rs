@@ -89,7 +89,7 @@ impl<R: Runtime> Tiers<R> {
         manifest.set_aside.extend(unreadable.into_iter().filter(|name| !bases.contains(&name.base)).map(stub));
         manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry).chain(given_back));
         let Some((first, _)) = own.first() else { return Ok(()) };
-        let start = manifest.start;
+        let (start, held_start) = (manifest.start, manifest.held_start());
         if is_missing {
             (manifest.start, manifest.end, manifest.leader_epoch) = (first.name.base, first.name.base, LeaderEpoch(-1));
         }
@@ -105,7 +105,7 @@ impl<R: Runtime> Tiers<R> {
             manifest.end = entry.end;
         }
         if !is_missing {
-            manifest.begin_at(start.min(manifest.end));
+            manifest.expire(start.min(manifest.end), held_start);
         }
         let in_log: BTreeSet<_> = manifest.entries.iter().map(|entry| (entry.name, entry.end)).collect();
         manifest.set_aside.retain(|entry| !in_log.contains(&(entry.name, entry.end)));

@@ -68,7 +68,22 @@ impl Bucket {
     pub async fn rewind(
         &self,
         id: PartitionId,
+        backup: (u64, i64),
+        epoch: LeaderEpoch,
+        metadata_index: u64,
+    ) -> Result<(), TierError> {
+        self.rewind_and_revive(id, backup, None, epoch, metadata_index).await
+    }
+
+    /// As [`Self::rewind`], and [moves the log start back](Manifest::revive) to `start`, if there is one.
+    ///
+    /// # Errors
+    /// The manifest cannot be read or written.
+    pub async fn rewind_and_revive(
+        &self,
+        id: PartitionId,
         (backup_index, at): (u64, i64),
+        start: Option<i64>,
         epoch: LeaderEpoch,
         metadata_index: u64,
     ) -> Result<(), TierError> {
@@ -84,6 +99,7 @@ impl Bucket {
             }
             self.save_manifest(id, &stored).await?;
             let mut manifest = self.manifest_of_backup(id, stored, backup_index).await?;
+            manifest.revive(start.unwrap_or(i64::MAX));
             if at < manifest.end {
                 manifest.cut_at(at);
             }
@@ -130,7 +146,10 @@ impl Bucket {
         let uploads: Vec<Entry> = other.all_entries().filter(|entry| !own.names(entry)).copied().collect();
         let is_aside = |entry: &&Entry| other.set_aside.iter().any(|aside| aside.name == entry.name);
         let kept_from = own.entries.iter().find(is_aside).map_or(own.end, |entry| entry.name.base);
-        own.begin_at(if other.closed_ms.is_some() { own.end } else { other.start.min(kept_from) });
+        match other.closed_ms {
+            Some(_) => own.begin_at(own.end),
+            None => own.expire(other.start.min(kept_from), other.held_start().min(kept_from)),
+        }
         // What the other one had set aside may have expired there.
         while let Some(first) = own.entries.first().copied().filter(|first| !other.names(first)) {
             if self.store.get(&self.key(id, first.name), Some(0..1)).await?.is_some() {

@@ -19,7 +19,7 @@ impl Bucket {
         for subfolder in self.subfolders(id).await? {
             names.extend(self.names(id, subfolder).await?);
         }
-        let mut walk = Walk::after(&manifest.entries, manifest.start);
+        let mut walk = Walk::after(&manifest.entries, manifest.held_start());
         while let Some(entry) = walk.next_entry() {
             if entry.name.is_page {
                 match self.entries_of(id, &entry).await {
@@ -35,7 +35,7 @@ impl Bucket {
             }
             match missing.last_mut().filter(|last| last.end == entry.name.base) {
                 Some(last) => last.end = entry.end,
-                None => missing.push(entry.name.base.max(manifest.start)..entry.end),
+                None => missing.push(entry.name.base.max(manifest.held_start())..entry.end),
             }
         }
         Ok((present, missing))

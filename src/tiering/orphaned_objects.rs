@@ -45,9 +45,8 @@ async fn compare(
     names: impl IntoIterator<Item = Name>,
 ) -> Result<Survey, TierError> {
     let mut orphans: BTreeSet<Name> = names.into_iter().filter(|name| name.sequence < manifest.sequence).collect();
-    let (mut has_records, mut covered, mut gaps) = (false, manifest.start, Vec::new());
-    for (entries, start, is_log) in [(&manifest.entries, manifest.start, true), (&manifest.set_aside, i64::MIN, false)]
-    {
+    let (mut has_records, mut covered, mut gaps) = (false, manifest.held_start(), Vec::new());
+    for (entries, start, is_log) in [(&manifest.entries, covered, true), (&manifest.set_aside, i64::MIN, false)] {
         let mut walk = Walk::after(entries, start);
         while let Some(entry) = walk.next_entry() {
             has_records |= orphans.remove(&entry.name) && is_log && !entry.name.is_page;

@@ -62,7 +62,7 @@ impl<R: Runtime> Tiers<R> {
 
     /// Returns the size of the objects that a manifest's first page still lists, although they are before the log start.
     async fn expired_bytes(&self, id: PartitionId, manifest: &Manifest) -> Result<u64, TierError> {
-        let (mut first, mut bytes) = (manifest.entries.first().copied(), 0);
+        let (mut first, mut bytes) = (manifest.live_entries().first().copied(), 0);
         while let Some(page) = first.filter(|e| e.name.is_page && e.name.base < manifest.start && e.bytes > 0) {
             let entries = self.entries_of(id, &page).await?;
             let (expired, kept) = entries.split_at(entries.partition_point(|entry| entry.end <= manifest.start));
@@ -77,13 +77,14 @@ impl<R: Runtime> Tiers<R> {
         let leadership = self.leadership(led)?;
         let local = self.logs.facts(led.id, led.term.epoch, local_policy(&leadership)).await?;
         let mut next = manifest.clone();
-        next.begin_at(self.retained_start(led, manifest, &local).await?);
+        let needed_from = self.needed_from(led.id, leadership.metadata_index);
+        next.expire(self.retained_start(led, manifest, &local).await?, needed_from);
         if !copies(&leadership) && !next.has_records() {
-            next.begin_at(local.due);
+            next.expire(local.due, needed_from);
         }
         next.expired_bytes = self.expired_bytes(led.id, &next).await?;
         let (config, now_ms) = (&leadership.config, self.rt.wall_ms());
-        if config.deletes && config.retention_ms >= 0 {
+        if config.deletes && config.retention_ms >= 0 && !self.holds_set_aside() {
             next.set_aside.retain(|entry| now_ms.saturating_sub(entry.newest_ms) <= config.retention_ms);
         }
         let boundaries = local.segments.iter().map(|(base, _)| *base).chain([local.due]);
@@ -114,7 +115,7 @@ impl<R: Runtime> Tiers<R> {
         if next != manifest || local_start.is_some() {
             if next.set_aside != manifest.set_aside {
                 led.may_have(Orphans::Anywhere);
-            } else if next.start > manifest.start {
+            } else if next.held_start() > manifest.held_start() {
                 led.may_have(Orphans::Expired);
             }
             // Even if nothing has changed: the write proves that the objects are still part of the log.
@@ -131,7 +132,7 @@ impl<R: Runtime> Tiers<R> {
         let led = self.led(id)?;
         let _lock = led.lock.acquire(1).await;
         let (mut next, local) = self.current(&led).await?;
-        next.begin_at(to);
+        next.expire(to, self.needed_from(id, self.leadership(&led)?.metadata_index));
         led.may_have(Orphans::Expired);
         self.update(&led, &mut next).await?;
         let local_start = next.start.min(local.high_watermark.max(to));

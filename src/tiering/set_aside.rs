@@ -49,7 +49,8 @@ impl Bucket {
         }
         // A page may be set aside with objects that are still part of the log.
         let lowest = objects.values().map(|entry| entry.name.base).min().unwrap_or(i64::MAX);
-        let (mut in_log, mut walk) = (BTreeMap::new(), Walk::after(&manifest.entries, lowest.max(manifest.start)));
+        let (mut in_log, mut walk) =
+            (BTreeMap::new(), Walk::after(&manifest.entries, lowest.max(manifest.held_start())));
         let highest = objects.values().map(|entry| entry.end).max().unwrap_or(i64::MIN);
         while let Some(entry) = walk.next_entry().filter(|entry| entry.name.base < highest) {
             if entry.name.is_page {

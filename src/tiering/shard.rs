@@ -3,6 +3,7 @@
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
 use crate::cache::Cache;
+use crate::held_records::Holds;
 use crate::host::{LocalLogs, Term};
 use crate::manifest::{Manifest, Name};
 use crate::manifest_rebuild::Summary;
@@ -43,6 +44,8 @@ pub struct Options {
     pub has_tiered_topics: bool,
     /// True if this shard checks the store even while it leads nothing, and reports the result for its broker.
     pub watches_store: bool,
+    /// True if the cluster keeps earlier backups. The shard then [holds](Holds) all records until it is told which they need.
+    pub keeps_backups: bool,
     /// The interval between passes.
     pub interval: Duration,
     /// The timeout of a request. The backends have shorter ones, but a hung network file system has none.
@@ -66,6 +69,7 @@ impl Default for Options {
         Self {
             has_tiered_topics: false,
             watches_store: true,
+            keeps_backups: false,
             interval: Duration::from_secs(30),
             timeout: Duration::from_secs(120),
             cache_bytes: 128 << 20,
@@ -209,6 +213,7 @@ pub struct Tiers<R: Runtime> {
     pub(crate) cleaned: RefCell<BTreeSet<PartitionId>>,
     /// Partitions of which the last cleanup has found records that the cluster knows nothing about.
     pub(crate) unknown: RefCell<BTreeSet<PartitionId>>,
+    pub(crate) holds: RefCell<Holds>,
     pub(crate) cleanup_fails: Cell<bool>,
     pub(crate) cleanup_job: Job,
     pub(crate) proof: Proof,
@@ -248,6 +253,7 @@ impl<R: Runtime> Tiers<R> {
             copy_pace: RateLimiter::new(options.copy_bytes_per_second),
             cleaned: RefCell::default(),
             unknown: RefCell::default(),
+            holds: RefCell::new(if options.keeps_backups { Holds::ALL } else { Holds::default() }),
             cleanup_fails: Cell::new(false),
             cleanup_job: jobs.track(Kind::Tiering, "cleanup").with_patience(options.timeout),
             proof: Proof::default(),

@@ -2,7 +2,7 @@
 
 use crate::TierError;
 use crate::host::Leadership;
-use crate::manifest::{Manifest, Name};
+use crate::manifest::{Manifest, Name, bytes_of};
 use crate::object_format::{BLOCKS_MAX, ObjectBuilder};
 use crate::request_timeouts_and_quotas::admit;
 use crate::shard::{Led, Orphans, Tiers};
@@ -119,9 +119,10 @@ impl<R: Runtime> Tiers<R> {
         if retained.set_aside != next.set_aside {
             led.may_have(Orphans::Anywhere);
         }
-        if retained.start > next.start {
+        if retained.held_start() > next.held_start() {
             let (since, bytes) = led.expired.get().unwrap_or((self.rt.now(), 0));
-            led.expired.set(Some((since, bytes + next.bytes().saturating_sub(retained.bytes()))));
+            let dropped = bytes_of(&next.entries).saturating_sub(bytes_of(&retained.entries));
+            led.expired.set(Some((since, bytes + dropped.max(next.bytes().saturating_sub(retained.bytes())))));
         }
         self.delete_local(led, local_start).await?;
         drop(lock);

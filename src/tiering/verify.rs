@@ -47,7 +47,8 @@ pub async fn verify(bucket: &Bucket, id: PartitionId, manifest: &Manifest) -> Re
     let Some((now, _)) = bucket.manifest(id).await?.filter(|(now, _)| now.closed_ms.is_none()) else {
         return Ok(verified);
     };
-    verified.problems = problems.into_iter().filter(|(end, _)| *end > now.start).map(|(_, problem)| problem).collect();
+    verified.problems =
+        problems.into_iter().filter(|(end, _)| *end > now.held_start()).map(|(_, problem)| problem).collect();
     if verified.problems.is_empty() {
         for subfolder in bucket.subfolders(id).await? {
             verified.orphans += survey(bucket, id, &now, subfolder).await?.orphans.len() as u64;

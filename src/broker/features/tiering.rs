@@ -65,6 +65,7 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
     let options = Options {
         has_tiered_topics: tiered.is_some(),
         watches_store: shard.id == ShardId(0),
+        keeps_backups: !shard.config.backup_keep().is_zero(),
         interval: Duration::from_millis(setting(INTERVAL)),
         cache_bytes: usize::try_from(setting(CACHE_BYTES)).unwrap_or(usize::MAX),
         copy_bytes_per_second: share_of(COPY_RATE),

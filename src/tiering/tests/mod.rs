@@ -2,6 +2,7 @@
 
 mod costs;
 mod formats;
+mod held_records;
 mod ownership;
 mod reads;
 mod recovery;

@@ -1,0 +1,135 @@
+//! Holds deleted records in the object store while a kept backup needs them.
+//!
+//! Retention and DeleteRecords move the log start as always, but the manifest goes on naming the objects before it, so no sweep
+//! deletes them. A deleted topic keeps its manifests. Neither costs a request.
+//!
+//! ```text
+//!                held.start       start                 end
+//! entries            [──────────────[────────────────────)
+//! oldest backup      [─────────────────────)
+//! clients                           [────────────────────)
+//! ```
+
+use crate::manifest::{Entry, Manifest};
+use crate::owner::restore_of;
+use crate::shard::Tiers;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_io::Runtime;
+use std::ops::Range;
+
+/// What the kept backups need of tiered storage. An outdated value only holds too much.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holds {
+    /// The lowest log start offset of each tiered partition in those backups, in the order of the partitions.
+    pub starts: Vec<(PartitionId, i64)>,
+    /// Another partition is held whole if it is tiered after this metadata index, because the next backup may have it.
+    pub all_after: Option<u64>,
+    /// True if some of the backups are of another incarnation, whose records a restore has set aside.
+    pub has_set_aside: bool,
+}
+
+impl Holds {
+    /// What a shard assumes until it is told.
+    pub(crate) const ALL: Self = Self { starts: Vec::new(), all_after: Some(0), has_set_aside: true };
+
+    fn start_of(&self, id: PartitionId) -> Option<i64> {
+        self.starts.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| self.starts[at].1)
+    }
+}
+
+/// The records of a manifest before its log start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Held {
+    pub(crate) start: i64,
+    pub(crate) epochs: LeaderEpochs,
+}
+
+impl Manifest {
+    /// Returns the first offset that the entries stand for.
+    pub(crate) fn held_start(&self) -> i64 {
+        self.held.as_ref().map_or(self.start, |held| held.start)
+    }
+
+    /// Returns the entries with records of the log.
+    pub(crate) fn live_entries(&self) -> &[Entry] {
+        &self.entries[self.entries.partition_point(|entry| entry.end <= self.start)..]
+    }
+
+    /// Returns the leader epochs from [`Self::held_start`] on.
+    pub(crate) fn all_epochs(&self) -> LeaderEpochs {
+        let Some(Held { mut epochs, .. }) = self.held.clone() else { return self.epochs.clone() };
+        for began in self.epochs.entries() {
+            epochs.note(began.epoch, began.start);
+        }
+        epochs
+    }
+
+    /// Drops the entries before `from`, and holds those between it and the log start. `epochs` covers them.
+    pub(crate) fn hold_from(&mut self, from: i64, mut epochs: LeaderEpochs) {
+        let from = from.min(self.start);
+        self.entries.retain(|entry| entry.end > from);
+        epochs.truncate_from_start(Offset(from));
+        epochs.truncate_from_end(Offset(self.start));
+        let has_any = from < self.start && self.entries.first().is_some_and(|first| first.name.base < self.start);
+        self.held = has_any.then_some(Held { start: from, epochs });
+    }
+
+    /// Moves the log start offset forward, and holds the records from `needed_from` on.
+    pub(crate) fn expire(&mut self, start: i64, needed_from: i64) {
+        let (from, epochs) = (self.held_start().max(needed_from), self.all_epochs());
+        if self.live_entries().first().is_some_and(|first| first.end <= start) {
+            self.expired_bytes = 0;
+        }
+        self.start = self.start.max(start);
+        self.end = self.end.max(self.start);
+        self.epochs.truncate_from_start(Offset(self.start));
+        self.epochs.truncate_from_end(Offset(self.end));
+        self.hold_from(from, epochs);
+    }
+
+    /// Moves the log start offset back to `start`, as far as the records are held.
+    pub fn revive(&mut self, start: i64) {
+        let (from, epochs) = (self.held_start(), self.all_epochs());
+        if start.max(from) < self.start {
+            (self.start, self.epochs, self.expired_bytes) = (start.max(from), epochs.clone(), 0);
+            self.epochs.truncate_from_start(Offset(self.start));
+            self.hold_from(from, epochs);
+        }
+    }
+
+    /// Returns true if the log has these offsets, and the last one is still that of the leader epoch `last_epoch`.
+    #[must_use]
+    pub fn has(&self, offsets: &Range<i64>, last_epoch: Option<LeaderEpoch>) -> bool {
+        let is_same =
+            || self.epochs.epoch_of(Offset(offsets.end - 1)).zip(last_epoch).is_none_or(|(now, then)| now == then);
+        offsets.is_empty() || self.start <= offsets.start && offsets.end <= self.end && is_same()
+    }
+}
+
+impl<R: Runtime> Tiers<R> {
+    /// Tells this shard what the kept backups need.
+    pub fn hold(&self, holds: Holds) {
+        self.holds.replace(holds);
+    }
+
+    /// Returns true if a kept backup is known to have a partition as tiered.
+    pub(crate) fn is_in_kept_backup(&self, id: PartitionId) -> bool {
+        self.holds.borrow().start_of(id).is_some()
+    }
+
+    /// Returns the first offset that kept backups need of a partition that was tiered at `metadata_index`; `i64::MAX` for none.
+    pub(crate) fn needed_from(&self, id: PartitionId, metadata_index: u64) -> i64 {
+        let (holds, me) = (self.holds.borrow(), self.logs.identity());
+        let is_own = me.is_recorded && restore_of(metadata_index) == me.incarnation.restore;
+        // Until it is told, a shard does not know what the backups of other incarnations have either.
+        let is_unknown = me.is_recorded && *holds == Holds::ALL;
+        let is_new = is_own && holds.all_after.is_some_and(|index| metadata_index > index);
+        holds.start_of(id).unwrap_or(if is_new || is_unknown { i64::MIN } else { i64::MAX })
+    }
+
+    /// Returns true if kept backups may need records that are set aside.
+    pub(crate) fn holds_set_aside(&self) -> bool {
+        self.holds.borrow().has_set_aside && self.logs.identity().is_recorded
+    }
+}
