@@ -5,10 +5,12 @@
 use crate::consistent_cut::{self, Cut, Mode, Participants};
 use crate::driver::Driver;
 use crate::error::BackupError;
-use crate::format::{Additions, Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, partitions, seal};
+use crate::format::{Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, SUBFOLDERS_FROM, partitions, seal};
+use crate::kept::{Kept, Point};
 use crate::messages::{Call, Step, Task};
 use crate::shard_steps::COPY_WITHIN;
 use crate::transaction_hold::HOLD_MAX;
+use crate::unused_objects::Listing;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::encode_image;
 use coreline_config::tiering::is_enabled;
@@ -37,6 +39,10 @@ pub(crate) struct Known {
     complete: Option<Name>,
     pub(crate) partial: Option<Name>,
     topics: BTreeSet<TopicId>,
+    /// The newest kept backup. Chains must not build on a backup before it.
+    newest_point: Option<Name>,
+    /// A listing has shown the chunks that were written up to this attempt.
+    checked: u64,
     /// The index and the chunks of the complete backup, and whether they all exist.
     pub(crate) complete_objects: BTreeSet<Name>,
     is_restorable: bool,
@@ -50,6 +56,16 @@ impl Known {
     /// Returns the topics of the backups that no longer exist.
     pub(crate) fn deleted(&self, image: &ClusterImage) -> Vec<TopicId> {
         self.topics.iter().copied().filter(|id| image.topic_by_id(*id).is_none()).collect()
+    }
+
+    /// Returns true if `published` has the chains of this complete backup.
+    pub(crate) fn has_chains_of(&self, index: Name) -> bool {
+        self.partial.is_none() && self.is_restorable && self.complete_objects.contains(&index)
+    }
+
+    /// Returns true if an object belongs to the complete backup, or is the index of the partial one.
+    pub(crate) fn is_in_head(&self, name: Name) -> bool {
+        self.partial == Some(name) || self.complete_objects.contains(&name)
     }
 
     /// Notes a backup that the head names.
@@ -81,8 +97,9 @@ impl<R: Runtime> Driver<R> {
         // A shard that misses this ends the attempt by itself later.
         let _ = participants.ask(Step::End, HOLD_MAX).await;
         let mut cut = taken?;
-        let names = self.archive.names().await?;
-        self.check_objects(&names, &mut cut.gaps).await;
+        let checked = self.known.borrow().checked;
+        let listing = self.list(checked).await?;
+        self.check_objects(attempt, &listing, &mut cut.gaps).await;
         let (backup, shortfall) = self.assemble(&cut);
         if let Some(why) = shortfall.as_ref().filter(|_| mode == Mode::Strict) {
             return Err(why.clone().into());
@@ -91,8 +108,12 @@ impl<R: Runtime> Driver<R> {
         self.rt.yield_if_due().await;
         let latest = Latest { index: Name::of_index(attempt, self.rt.next_u64()), time_ms: cut.time_ms };
         self.archive.put(latest.index, vec![seal(INDEX, &backup)]).await?;
-        self.publish(head, version, latest, backup, cut.image.index).await?;
-        self.clean_up(attempt, names).await?;
+        let kept = self.publish(head, version, latest, backup, &cut).await?;
+        let cleaned = self.clean_up(attempt, &kept, listing).await;
+        if cut.image.features.has_recorded_decisions() {
+            self.hold_tiered(attempt, &kept).await?;
+        }
+        cleaned?;
         Ok(shortfall.map_or(Outcome::Complete, Outcome::Partial))
     }
 
@@ -110,14 +131,22 @@ impl<R: Runtime> Driver<R> {
                 .into());
         }
         let indexes = [head.latest, head.additions.partial].map(|backup| backup.map(|backup| backup.index));
-        if indexes != [self.known.borrow().complete, self.known.borrow().partial] {
+        let newest_point = head.additions.kept.points.last().map(|point| point.index);
+        let is_known = |known: &Known| indexes == [known.complete, known.partial] && newest_point == known.newest_point;
+        if !is_known(&self.known.borrow()) {
             let mut known = self.load(indexes, head.restore.is_some() || is_superseded).await?;
             if is_superseded {
                 // These backups may have the records of another incarnation.
                 (known.published, known.is_restorable) = (BTreeMap::new(), false);
             }
-            self.known.replace(known);
+            if self.known.replace(Known { newest_point, checked: head.attempt, ..known }).checked > head.attempt {
+                // The store has gone back, so numbers of attempts are used again.
+                self.scans.take();
+            }
+            // A restore may have chosen a backup that counted as unused.
+            self.findings.take();
         }
+        head.additions.is_export = false;
         self.latest_ms.set(head.latest.filter(|_| self.known.borrow().is_restorable).map(|latest| latest.time_ms));
         if let Some(plan) = &mut head.restore {
             plan.has_started = true;
@@ -126,7 +155,7 @@ impl<R: Runtime> Driver<R> {
         head.deleted.retain(|id| image.topic_by_id(*id).is_none());
         let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
         let head = Head {
-            attempt: head.attempt + 1,
+            attempt: head.attempt.max(if image.features.has_recorded_decisions() { SUBFOLDERS_FROM } else { 0 }) + 1,
             written_ms: self.rt.wall_ms(),
             interval_ms: i64::try_from(self.schedule.interval.as_millis()).unwrap_or(i64::MAX),
             metadata_index: image.index,
@@ -155,6 +184,7 @@ impl<R: Runtime> Driver<R> {
     /// Extends all chains to the cut. Returns the partitions for which that has failed.
     async fn copy(&self, attempt: u64, Cut { image, ends, .. }: &Cut) -> Gaps {
         let mut tasks: BTreeMap<BrokerId, VecDeque<Task>> = BTreeMap::new();
+        let is_kept = self.keeps(image);
         self.known.borrow_mut().chains.retain(|id, _| image.partition(*id).is_some());
         for (id, cut) in ends {
             self.rt.yield_if_due().await;
@@ -162,7 +192,12 @@ impl<R: Runtime> Driver<R> {
             let (is_tiered, known) = (is_enabled(&topic.configs), self.known.borrow());
             let wanted = (if is_tiered { cut.stable } else { cut.start }, cut.end, cut.epoch, is_tiered);
             let chain = known.chains.get(id);
-            if chain.is_none_or(|chain| (chain.start, chain.end, chain.checked_in, chain.tiered.is_some()) != wanted) {
+            let is_current = |chain: &Chain| {
+                // Only the leader knows whether tiered records have expired. It needs no request to tell.
+                let may_expire = is_kept && !chain.tiered_offsets().is_empty();
+                (chain.start, chain.end, chain.checked_in, chain.tiered.is_some()) == wanted && !may_expire
+            };
+            if !chain.is_some_and(is_current) {
                 let task = Task { id: *id, cut: *cut, is_tiered, chain: chain.cloned().unwrap_or_default() };
                 let queue = tasks.entry(partition.leader).or_default();
                 // A log that has lost all records of the last backup may soon lose those of this one.
@@ -202,12 +237,12 @@ impl<R: Runtime> Driver<R> {
         gaps
     }
 
-    /// Adds the partitions to `gaps` whose chunks are not all among `names`. They are uploaded again next time.
-    async fn check_objects(&self, names: &BTreeSet<Name>, gaps: &mut Gaps) {
+    /// Adds the partitions to `gaps` that have lost a chunk. They are uploaded again next time.
+    async fn check_objects(&self, attempt: u64, listing: &Listing, gaps: &mut Gaps) {
         let mut chains = std::mem::take(&mut self.known.borrow_mut().chains);
         let mut broken = Vec::new();
         for (id, chain) in &chains {
-            if chain.chunks.iter().any(|chunk| !names.contains(&chunk.name)) {
+            if chain.chunks.iter().any(|chunk| listing.lacks(chunk.name)) {
                 gaps.insert(*id, CHUNK_MISSING.to_owned());
                 broken.push(*id);
             }
@@ -215,8 +250,8 @@ impl<R: Runtime> Driver<R> {
         }
         chains.retain(|id, _| broken.binary_search(id).is_err());
         let mut known = self.known.borrow_mut();
-        known.chains = chains;
-        if !known.complete_objects.is_subset(names) {
+        (known.chains, known.checked) = (chains, attempt);
+        if known.complete_objects.iter().any(|name| listing.lacks(*name)) {
             known.is_restorable = false;
             self.latest_ms.set(None);
         }
@@ -247,26 +282,38 @@ impl<R: Runtime> Driver<R> {
         (Backup { metadata: encode_image(image).into(), chains, details }, shortfall)
     }
 
-    /// Names a backup in the head that this attempt has claimed.
+    /// Returns true if new backups are kept.
+    fn keeps(&self, image: &ClusterImage) -> bool {
+        !self.schedule.keep.is_zero() && image.features.has_recorded_decisions()
+    }
+
+    /// Names a backup in the head that this attempt has claimed. Returns the kept backups.
     async fn publish(
         &self,
         mut head: Head,
         version: Version,
         latest: Latest,
         backup: Backup,
-        metadata_index: u64,
-    ) -> Result<(), BackupError> {
+        cut: &Cut,
+    ) -> Result<Kept, BackupError> {
+        let metadata_index = cut.image.index;
         assert_eq!(latest.index.attempt, head.attempt, "only the last attempt may publish a backup");
         if backup.is_partial() {
             head.additions.partial = Some(latest);
         } else {
-            head = Head {
-                latest: Some(latest),
-                deleted: Vec::new(),
-                restore: None,
-                additions: Additions::default(),
-                ..head
-            };
+            // A complete backup has gaps only in topics that were deleted meanwhile. It cannot bring those back.
+            let point = (self.keeps(&cut.image) && cut.gaps.is_empty()).then(|| Point {
+                index: latest.index,
+                time_ms: latest.time_ms,
+                keep_ms: i64::try_from(self.schedule.keep.as_millis()).unwrap_or(i64::MAX),
+                metadata_index,
+                has_tiered: backup.chains.values().any(|chain| chain.tiered.is_some()),
+                precedes_deletion: false,
+            });
+            let has_deleted_topics = !self.known.borrow().deleted(&cut.image).is_empty();
+            head.additions.reset();
+            head.additions.kept.advance(point, has_deleted_topics, self.rt.wall_ms());
+            head = Head { latest: Some(latest), deleted: Vec::new(), restore: None, ..head };
         }
         let (image, topics) = (self.cluster.image(), backup.chains.keys().map(|id| id.topic));
         let deleted: BTreeSet<_> = topics.filter(|id| image.topic_by_id(*id).is_none()).chain(head.deleted).collect();
@@ -276,7 +323,9 @@ impl<R: Runtime> Driver<R> {
         if !backup.is_partial() {
             self.latest_ms.set(Some(latest.time_ms));
         }
-        self.known.borrow_mut().add(latest.index, backup);
-        Ok(())
+        let (kept, mut known) = (head.additions.kept, self.known.borrow_mut());
+        known.add(latest.index, backup);
+        known.newest_point = kept.points.last().map(|point| point.index);
+        Ok(kept)
     }
 }

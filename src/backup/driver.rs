@@ -13,12 +13,13 @@ use crate::archive::Archive;
 use crate::attempt::{Known, Outcome};
 use crate::consistent_cut::Mode;
 use crate::error::BackupError;
-use crate::format::Name;
 use crate::messages::{Call, Report};
+use crate::tiered_holds::Scans;
+use crate::unused_objects::Findings;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
+use coreline_io::Runtime;
 use coreline_io::objects::ObjectError;
-use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::Job;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::LocalBoxFuture;
@@ -61,6 +62,8 @@ pub struct Schedule {
     pub interval: Duration,
     /// How long an object stays after the last backup that needs it was replaced.
     pub delete_delay: Duration,
+    /// How long earlier backups are kept.
+    pub keep: Duration,
 }
 
 /// Takes the backups while [`Cluster::drives`]. It lives as long as its shard.
@@ -70,8 +73,10 @@ pub struct Driver<R: Runtime> {
     pub(crate) cluster: Rc<dyn Cluster>,
     pub(crate) schedule: Schedule,
     pub(crate) known: RefCell<Known>,
-    /// The objects that no backup needs, each with the time since which that is known.
-    pub(crate) unused: RefCell<BTreeMap<Name, Monotonic>>,
+    pub(crate) findings: RefCell<Findings>,
+    pub(crate) scans: RefCell<Scans>,
+    /// The older subfolder that was listed last.
+    pub(crate) last_listed: Cell<u64>,
     /// The time of the last complete backup, unless it has lost an object.
     pub(crate) latest_ms: Cell<Option<i64>>,
     /// The attempts since the last complete backup.
@@ -88,8 +93,8 @@ impl<R: Runtime> std::fmt::Debug for Driver<R> {
 impl<R: Runtime> Driver<R> {
     /// Creates a driver, without a request.
     pub fn new(rt: R, archive: Archive, cluster: Rc<dyn Cluster>, schedule: Schedule, job: Job) -> Self {
-        let (known, unused, latest_ms, failures) = Default::default();
-        Self { rt, archive, cluster, schedule, known, unused, latest_ms, failures, job }
+        let (known, findings, scans, last_listed, latest_ms, failures) = Default::default();
+        Self { rt, archive, cluster, schedule, known, findings, scans, last_listed, latest_ms, failures, job }
     }
 
     /// Returns the age of the last complete backup, if this shard takes the backups. Without one, it counts from 1970.
@@ -109,7 +114,8 @@ impl<R: Runtime> Driver<R> {
             self.rt.sleep(POLL.min(interval)).await;
             if !self.cluster.drives() {
                 self.known.take();
-                self.unused.take();
+                self.findings.take();
+                self.scans.take();
                 self.failures.set(0);
                 self.job.idle();
                 continue;

@@ -3,6 +3,7 @@
 //!
 //! Fields that release b1b18319 lacks are [appended]. That release ignores them, and they are left out while they are empty.
 
+use crate::kept::Kept;
 use crate::restore_plan::Plan;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
@@ -35,6 +36,17 @@ pub(crate) fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>
 /// These bits of its random number mark the name of an index, so that a listing finds the backups.
 const INDEX_MARK: u64 = 0xffff << 48;
 
+/// From level 1 of `coreline.format.version` on, attempts have at least this number, and write their chunks to subfolders.
+pub(crate) const SUBFOLDERS_FROM: u64 = 1_000_000_000;
+/// How many attempts share a subfolder. This bounds the size of a listing, however many backups are kept.
+const SUBFOLDER_ATTEMPTS: u64 = 64;
+const _: () = assert!(SUBFOLDERS_FROM.is_multiple_of(SUBFOLDER_ATTEMPTS));
+
+/// Returns the first attempt of the subfolder that an attempt writes to.
+pub(crate) const fn subfolder_of(attempt: u64) -> u64 {
+    attempt - attempt % SUBFOLDER_ATTEMPTS
+}
+
 /// The name of a chunk or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Name {
@@ -62,6 +74,11 @@ impl Name {
     #[must_use]
     pub const fn is_marked_as_index(self) -> bool {
         self.random & INDEX_MARK == INDEX_MARK
+    }
+
+    /// Returns the subfolder of `backup/` that has the object, if it is in one.
+    pub(crate) fn subfolder(self) -> Option<u64> {
+        (self.attempt >= SUBFOLDERS_FROM && !self.is_marked_as_index()).then(|| subfolder_of(self.attempt))
     }
 
     /// Returns `None` for any name that this program would not have given.
@@ -116,6 +133,12 @@ pub struct Chain {
 }
 
 impl Chain {
+    /// Returns the offsets that are left to tiered storage.
+    #[must_use]
+    pub fn tiered_offsets(&self) -> std::ops::Range<i64> {
+        self.tiered.map_or(self.start, |tiered| tiered.start)..self.start
+    }
+
     /// Returns the size of the chunks.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -258,9 +281,30 @@ pub struct Additions {
     pub partial: Option<Latest>,
     /// The broker settings that the restore sets for the whole cluster, so that retention deletes no more than before.
     pub kept_defaults: BTreeMap<String, String>,
+    /// The earlier backups.
+    pub kept: Kept,
+    /// True if the restore brings back what was deleted after its backup.
+    pub is_point_in_time: bool,
+    /// True if an export has written this head, and neither a cluster nor a restore has used it since.
+    pub is_export: bool,
+}
+
+impl Head {
+    /// Returns the head of an export of `latest` that leaves these topics out. No cluster writes there, so it counts as dead.
+    #[must_use]
+    pub fn exported(&self, latest: Option<Latest>, deleted: Vec<TopicId>) -> Self {
+        let Self { attempt, interval_ms, metadata_index, .. } = *self;
+        let additions = Additions { is_export: true, ..Additions::default() };
+        Self { attempt, written_ms: 0, interval_ms, metadata_index, latest, deleted, restore: None, additions }
+    }
 }
 
 impl Additions {
+    /// Drops all but the kept backups.
+    pub(crate) fn reset(&mut self) {
+        *self = Self { kept: std::mem::take(&mut self.kept), ..Self::default() };
+    }
+
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }

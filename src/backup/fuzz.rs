@@ -2,7 +2,7 @@
 
 use crate::format::{Additions, Backup, Chain, Chunk, Details, HEAD, Head, INDEX, Name, seal, unseal};
 use crate::messages::{Call, MESSAGE, Report, Step, decode, encode};
-use crate::{Limits, Plan, Rebuild};
+use crate::{Kept, Limits, Plan, Point, Rebuild};
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::BatchBuilder;
@@ -33,7 +33,8 @@ pub fn fuzz(bytes: &[u8]) {
 /// Returns a valid input of each format for [`fuzz`].
 #[must_use]
 pub fn fuzz_seeds() -> Vec<Vec<u8>> {
-    let additions = Additions { partial: Some(Default::default()), ..Additions::default() };
+    let kept = Kept { points: vec![Point::default()], purged: [(Default::default(), 1)].into() };
+    let additions = Additions { partial: Some(Default::default()), kept, ..Additions::default() };
     let head = Head { latest: Some(Default::default()), restore: Some(Plan::default()), additions, ..Head::default() };
     let details = Some(Details { gaps: [(PartitionId::default(), "a".to_owned())].into(), ..Details::default() });
     let chain = Chain { chunks: vec![Chunk::default()], ..Chain::default() };

@@ -1,6 +1,6 @@
 //! What a backup needs of the shard that serves its calls.
 
-use crate::messages::{Ends, Quiet};
+use crate::messages::{Ends, Holds, Quiet};
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
@@ -43,6 +43,8 @@ pub trait Local {
     fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>>;
     /// Lets tiered storage upload some of the records before `offset`, and describes what it has.
     fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>>;
+    /// Tells tiered storage which deleted records it must hold.
+    fn hold_tiered(&self, holds: Holds);
     /// Waits until the quota for uploads allows for these bytes.
     fn admit_upload(&self, bytes: u64) -> LocalBoxFuture<'_, ()>;
 }

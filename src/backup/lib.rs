@@ -10,6 +10,7 @@
 //! | `messages` | what the driver asks of the shards of all brokers |
 //! | `consistent_cut` | finds a cut that splits no transaction |
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
+//! | `kept`, `tiered_holds` | which earlier backups are kept; what they need of tiered storage |
 //! | `unused_objects` | deletes what no backup needs |
 //! | `defaults` | the settings of the brokers that a restore keeps |
 //! | `shard_steps`, `incremental_upload` | the part of each shard: reports offsets, uploads chunks |
@@ -29,10 +30,12 @@ mod format;
 mod fuzz;
 mod host;
 mod incremental_upload;
+mod kept;
 mod messages;
 mod partition_rebuild;
 mod restore_plan;
 mod shard_steps;
+mod tiered_holds;
 mod transaction_hold;
 mod unused_objects;
 
@@ -46,7 +49,8 @@ pub use error::BackupError;
 pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, Name, Tiered};
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{Local, LogFacts};
-pub use messages::{Call, Ends, Quiet, Report, decode, encode};
+pub use kept::{Kept, Point};
+pub use messages::{Call, Ends, Holds, Quiet, Report, decode, encode};
 pub use partition_rebuild::{Files, Rebuild};
 pub use restore_plan::{Nodes, Plan, incarnation_index};
 pub use shard_steps::Worker;

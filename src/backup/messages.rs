@@ -95,6 +95,19 @@ pub(crate) enum Step {
     Copy(Vec<Task>),
     /// Ends the attempt.
     End,
+    /// Tells what the kept backups need. It is not part of an attempt, and is sent from level 1 of `coreline.format.version` on.
+    Keep(Holds),
+}
+
+/// What the kept backups need of tiered storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holds {
+    /// The lowest log start offset of each tiered partition in them, in the order of the partitions.
+    pub starts: Vec<(PartitionId, i64)>,
+    /// The metadata index of the newest one, if further backups will be kept. They may have partitions that are tiered later.
+    pub all_after: Option<u64>,
+    /// True if some are of another incarnation of the cluster.
+    pub has_set_aside: bool,
 }
 
 /// A request of the driver.

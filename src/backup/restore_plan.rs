@@ -1,6 +1,6 @@
 //! The plan of a restore. The first node stores it in the head, and each node derives the same metadata and logs from it.
 
-use crate::format::{Additions, Head};
+use crate::format::Head;
 use bytes::Bytes;
 use coreline_cluster::controller::features::{Feature, REPLICATION_VERSION};
 use coreline_cluster::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
@@ -114,7 +114,7 @@ impl Head {
     pub fn begin_restore(&mut self, old: &ClusterImage, nodes: Nodes, now_ms: i64, random: u64) -> &Plan {
         let last = last_epoch(old).max(self.restore.as_ref().map(|plan| plan.epoch));
         self.metadata_index = self.metadata_index.saturating_add(INDEX_STEP);
-        self.additions = Additions::default();
+        self.additions.reset();
         // The backup may be older than the last restore.
         let restores = i32::try_from(self.metadata_index / INDEX_STEP).unwrap_or(i32::MAX);
         self.restore.insert(Plan {

@@ -80,9 +80,12 @@ impl<R: Runtime> Worker<R> {
             self.session.replace(Session { attempt: *attempt, ..Session::default() });
             self.release();
         }
-        self.check_session(*attempt)?;
-        self.session.borrow_mut().last_call = self.rt.now();
+        if !matches!(step, Step::Keep(_)) {
+            self.check_session(*attempt)?;
+            self.session.borrow_mut().last_call = self.rt.now();
+        }
         match step {
+            Step::Keep(holds) => self.local.hold_tiered(holds.clone()),
             Step::Begin => {
                 let image = self.local.image();
                 for (id, epoch) in self.local.led(&image) {

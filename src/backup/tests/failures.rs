@@ -3,6 +3,7 @@
 use super::model::{INTERVAL, World, id};
 use crate::attempt::Outcome;
 use crate::consistent_cut::Mode;
+use crate::format::SUBFOLDERS_FROM;
 use crate::{Archive, Backup, Head, Latest};
 use bytes::Bytes;
 use coreline_cluster::controller::features::FORMAT_VERSION;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn simulate(test: impl AsyncFnOnce(&Rc<World>)) {
+pub(super) fn simulate(test: impl AsyncFnOnce(&Rc<World>)) {
     let simulator = SimWorld::new(1, SimOptions::default());
     let world = World::new(&simulator.node("all").runtime());
     simulator.block_on(test(&world));
@@ -28,7 +29,7 @@ fn simulate(test: impl AsyncFnOnce(&Rc<World>)) {
 
 impl World {
     /// Appends 10 records to each of `plain-0` and `lossy-0` on broker 0, and `table-0` on broker 2.
-    fn produce(&self) {
+    pub(super) fn produce(&self) {
         for topic in ["plain", "lossy", "table"].repeat(10) {
             self.append(id(topic, 0), |offset, epoch| BatchBuilder::default().push(0, None, None).build(offset, epoch));
         }
@@ -41,7 +42,7 @@ impl World {
         self.apply(&MetadataRecord::PartitionsChanged { topic: id.topic, partitions: vec![(id.index, offline)] });
     }
 
-    async fn head(&self) -> Head {
+    pub(super) async fn head(&self) -> Head {
         self.archive().head().await.expect("intact").expect("a head").0
     }
 
@@ -171,7 +172,10 @@ fn a_replaced_backup_stays_whole_for_the_delay() {
         back_up().await;
         let names = archive.names().await.expect("no faults");
         let (indexes, chunks): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.is_marked_as_index());
-        assert_eq!((indexes.iter().map(|index| index.attempt).collect(), chunks.len()), (vec![2, 3, 4], 2));
+        assert_eq!(
+            (indexes.iter().map(|index| index.attempt - SUBFOLDERS_FROM).collect(), chunks.len()),
+            (vec![2, 3, 4], 2)
+        );
     });
 }
 

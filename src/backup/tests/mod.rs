@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod failures;
+mod kept_backups;
 mod model;
 mod restores;
 mod simulation;

@@ -1,6 +1,8 @@
 //! Three brokers with real workers and drivers. Each log exists once, and its leader is the one that the metadata name.
 
-use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode};
+use crate::{
+    Archive, Call, Cluster, Driver, Ends, Holds, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode,
+};
 use bytes::Bytes;
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
@@ -80,6 +82,9 @@ pub(super) struct World {
     /// The brokers that think they should take the backups, as bits.
     pub(super) drivers: Cell<u64>,
     pub(super) delete_delay: Cell<Duration>,
+    pub(super) keep: Cell<Duration>,
+    /// What the workers were told last.
+    pub(super) holds: RefCell<Holds>,
     pub(super) jobs: Jobs,
     /// The metadata index of an incarnation that the store was taken back from.
     pub(super) superseded: Cell<Option<u64>>,
@@ -99,6 +104,8 @@ impl World {
             has_faults: Cell::new(false),
             drivers: Cell::new(1),
             delete_delay: Cell::default(),
+            keep: Cell::default(),
+            holds: RefCell::default(),
             superseded: Cell::default(),
             jobs: Jobs::new(rt.clone()),
         });
@@ -119,7 +126,7 @@ impl World {
 
     pub(super) fn driver(self: &Rc<Self>, broker: i32) -> Driver<SimRuntime> {
         let cluster = Rc::new(Broker(Rc::downgrade(self), BrokerId(broker)));
-        let schedule = Schedule { interval: INTERVAL, delete_delay: self.delete_delay.get() };
+        let schedule = Schedule { interval: INTERVAL, delete_delay: self.delete_delay.get(), keep: self.keep.get() };
         Driver::new(self.rt.clone(), self.archive(), cluster, schedule, self.jobs.track(Kind::Backup, ""))
     }
 
@@ -222,7 +229,7 @@ impl Local for Broker {
     }
 
     fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>> {
-        self.look((id, epoch), move |log| Ok(Ends { epoch, start: log.start, stable: log.start, end: log.end }))
+        self.look((id, epoch), move |log| Ok(Ends { epoch, start: log.start, stable: log.end, end: log.end }))
     }
 
     fn pause_compaction(&self, partition: PartitionId) -> Option<Rc<()>> {
@@ -250,8 +257,13 @@ impl Local for Broker {
         })
     }
 
-    fn upload_tiered(&self, _: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
-        unreachable!("the model has no tiered topic")
+    /// Tiered storage has each record at once.
+    fn upload_tiered(&self, id: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        self.facts(id, self.world().partition(id).leader_epoch)
+    }
+
+    fn hold_tiered(&self, holds: Holds) {
+        self.world().holds.replace(holds);
     }
 
     fn admit_upload(&self, _: u64) -> LocalBoxFuture<'_, ()> {

@@ -3,7 +3,7 @@
 
 use super::model::{INTERVAL, World, id};
 use crate::consistent_cut::Mode;
-use crate::{Archive, Nodes, Rebuild};
+use crate::{Archive, Latest, Nodes, Rebuild};
 use coreline_cluster::controller::MetadataRecord;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder, TRANSACTIONAL};
@@ -159,16 +159,26 @@ fn table_of<'a>(records: impl IntoIterator<Item = &'a Record>) -> BTreeMap<u8, u
 
 /// Restores the cluster from a copy of the bucket, and checks it. Returns the time of the backup, and the restored topics.
 async fn check_restore(world: &World, truth: &Truth) -> Option<(i64, usize)> {
+    restore(world, truth, None).await
+}
+
+/// The same with one of the kept backups, if `point` is given. All of them must have their chunks.
+async fn restore(world: &World, truth: &Truth, point: Option<u64>) -> Option<(i64, usize)> {
     let mut copy = SimBucket::default();
     copy.objects.clone_from(&world.bucket.borrow().objects);
     let archive = Archive::new(Rc::new(SimObjects::new(world.rt.clone(), &Rc::new(RefCell::new(copy)))));
     let (mut head, _) = archive.head().await.expect("intact")?;
-    let latest = head.latest?;
+    let (points, names) = (&head.additions.kept.points, archive.names().await.expect("no faults"));
+    for point in points {
+        let backup = archive.backup(point.index).await.expect("no faults").expect("the index of a point exists");
+        assert!(backup.chunks().all(|(_, chunk)| names.contains(&chunk.name)), "{point:?} lacks a chunk");
+    }
+    let point = point.and_then(|number| points.get(number.checked_rem(points.len() as u64)? as usize));
+    let latest = point.map(|point| Latest { index: point.index, time_ms: point.time_ms }).or(head.latest)?;
     let backup = archive.backup(latest.index).await.expect("no faults").expect("the index exists");
     assert!(!backup.is_partial(), "a partial backup counts as complete");
     if let Some(partial) = head.additions.partial {
         let partial = archive.backup(partial.index).await.expect("no faults").expect("the index exists");
-        let names = archive.names().await.expect("no faults");
         assert!(partial.chunks().all(|(_, chunk)| names.contains(&chunk.name)), "the partial backup lacks a chunk");
     }
     let (old, nodes) =
@@ -248,6 +258,7 @@ fn simulate(seed: u64) -> usize {
         let faults = ObjectFaults { refused: 1, lost_responses: 1, late_writes: 1, jitter, ..ObjectFaults::default() };
         world.store.faults.set(faults);
         world.has_faults.set(true);
+        world.keep.set(seconds(seed % 3 * 10));
         start_load(&world, &truth);
         for driver in (0..3).map(|broker| world.driver(broker)) {
             drop(rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
@@ -255,7 +266,7 @@ fn simulate(seed: u64) -> usize {
         let mut restored = BTreeSet::new();
         for _ in 0..20 {
             world.pause(2000).await;
-            restored.extend(check_restore(&world, &truth).await);
+            restored.extend(restore(&world, &truth, Some(world.below(64)).filter(|point| *point < 32)).await);
         }
 
         // Without faults, backups keep up with the load.
@@ -277,7 +288,7 @@ fn simulate(seed: u64) -> usize {
 
         // An idle cluster uploads no chunk, leaves no orphan, and replaces a chunk that is lost.
         world.drivers.set(0);
-        rt.sleep(seconds(5)).await;
+        rt.sleep(seconds(5) + world.keep.take()).await;
         world.bucket.borrow_mut().finish_late_writes();
         let (driver, archive) = (world.driver(0), world.archive());
         let back_up = async || {

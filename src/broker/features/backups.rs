@@ -12,7 +12,8 @@ use crate::net::request_memory::RequestMemory;
 use crate::shard::Shard;
 use bytes::Bytes;
 use coreline_backup::{
-    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults, encode,
+    Archive, Call, Cluster, Driver, Ends, Holds, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults,
+    encode,
 };
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::singleton_tasks::runner;
@@ -65,7 +66,8 @@ pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactio
         let logs = Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
         let worker = Worker::new(runtime.clone(), archive.clone(), Rc::new(logs));
         let brokers = Rc::new(Brokers { shard: Rc::clone(shard), tiers, worker });
-        let schedule = Schedule { interval, delete_delay: shard.config.backup_delete_delay() };
+        let (delete_delay, keep) = (shard.config.backup_delete_delay(), shard.config.backup_keep());
+        let schedule = Schedule { interval, delete_delay, keep };
         let job = shard.jobs.track(Kind::Backup, "");
         (Rc::clone(&brokers), Rc::new(Driver::new(runtime.clone(), archive, brokers, schedule, job)))
     })))
@@ -299,6 +301,10 @@ impl<R: Runtime> Local for Logs<R> {
                 epochs: manifest.epochs.clone(),
             })
         })
+    }
+
+    fn hold_tiered(&self, Holds { starts, all_after, has_set_aside }: Holds) {
+        self.tiers.hold(coreline_tiering::Holds { starts, all_after, has_set_aside });
     }
 
     fn admit_upload(&self, bytes: u64) -> LocalBoxFuture<'_, ()> {

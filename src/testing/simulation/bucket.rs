@@ -6,11 +6,14 @@ use crate::scenario::pick;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::Bytes;
-use coreline::backup::Archive;
+use coreline::backup::{Archive, Backup};
+use coreline::ids::PartitionId;
+use coreline::tiering::Bucket;
 use coreline_io::Clock;
 use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SharedObjectStore, SimObjects, Version};
 use coreline_io::sim::SimRuntime;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -101,28 +104,59 @@ pub(crate) async fn fails(world: Rc<World>) {
     }
 }
 
-/// Checks until the last fault that the store has all chunks of the backups that its head names.
+/// Checks until the last fault that the store has all objects of the backups that its head names, also of the kept ones.
 pub(crate) async fn watch_backups(world: Rc<World>) {
     let (rng, archive) = (world.rng(), Archive::new(of_operator(&world)));
-    let kept = async || {
+    let named = async || {
         let head = archive.head().await.expect("the head is intact").map(|(head, _)| head).unwrap_or_default();
-        (Vec::from_iter(head.latest.into_iter().chain(head.additions.partial).map(|kept| kept.index)), head.deleted)
+        let newest = head.latest.into_iter().chain(head.additions.partial).map(|backup| backup.index);
+        (BTreeSet::from_iter(newest.chain(head.additions.kept.points.iter().map(|point| point.index))), head)
     };
     while !world.finishing.get() {
         world.pause(&rng).await;
-        let (indexes, _) = kept().await;
+        let (indexes, _) = named().await;
         let names = archive.names().await.expect("this client has no faults");
         for index in indexes {
             let backup = archive.backup(index).await.expect("this client has no faults");
-            let (still_kept, deleted) = kept().await;
-            if !still_kept.contains(&index) {
+            let tiered_losses = match &backup {
+                Ok(backup) => tiered_losses(&world, backup).await,
+                Err(_) => Vec::new(),
+            };
+            let (still_named, head) = named().await;
+            if !still_named.contains(&index) {
                 continue;
             }
-            let backup = backup.unwrap_or_else(|why| fail(why));
-            let mut needed = backup.chunks().filter(|(id, _)| !deleted.contains(&id.topic));
+            let (backup, kept) = (backup.unwrap_or_else(|why| fail(why)), &head.additions.kept);
+            let is_kept = kept.contains(index);
+            let is_needed = |topic| !kept.is_purged(topic, index) && (is_kept || !head.deleted.contains(&topic));
+            let mut needed = backup.chunks().filter(|(id, _)| is_needed(id.topic));
             if let Some((id, chunk)) = needed.find(|(_, chunk)| !names.contains(&chunk.name)) {
                 fail(format!("backup {index} needs {} for {id}, which is not in the store", chunk.name));
             }
+            if let Some((id, why)) = tiered_losses.iter().find(|(id, _)| is_kept && is_needed(id.topic)) {
+                fail(format!("the kept backup {index} has lost tiered records of {id}: {why}"));
+            }
         }
     }
+}
+
+/// Returns the partitions of a backup whose tiered records were deleted. Records that are set aside are not deleted.
+async fn tiered_losses(world: &World, backup: &Backup) -> Vec<(PartitionId, String)> {
+    let image = backup.image().expect("the metadata are intact");
+    let (bucket, mut losses) = (Bucket::new(of_operator(world), &image.cluster_id), Vec::new());
+    for (id, chain) in backup.chains.iter().filter(|(_, chain)| !chain.tiered_offsets().is_empty()) {
+        let (needed, stored) = (chain.tiered_offsets(), bucket.manifest(*id).await.expect("the manifest is intact"));
+        let Some((mut manifest, _)) = stored.filter(|(manifest, _)| manifest.closed_ms.is_none()) else {
+            losses.push((*id, "its manifest is gone".to_owned()));
+            continue;
+        };
+        manifest.revive(needed.start);
+        let mut missing = bucket.missing_offsets(*id, &manifest).await.expect("this client has no faults");
+        missing.retain(|range| range.start < needed.end && needed.start < range.end);
+        if manifest.start > needed.start || !missing.is_empty() {
+            losses
+                .push((*id, format!("it needs {needed:?}, {missing:?} are missing, and the manifest is {manifest:?}")));
+        }
+    }
+    losses
 }

@@ -62,6 +62,7 @@ impl Features {
         if self.backups && !omissions.store_url {
             settings.push(("coreline.backup.interval.ms", (4 * self.interval_ms).to_string()));
             settings.push(("coreline.backup.delete.delay.ms", (4 * self.interval_ms).to_string()));
+            settings.push(("coreline.backup.keep.ms", (12 * self.interval_ms).to_string()));
         }
         if self.queue {
             settings.push(("group.share.min.record.lock.duration.ms", "1000".to_owned()));

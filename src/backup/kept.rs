@@ -1,0 +1,144 @@
+//! The earlier backups that are kept, each a *point* in time, and which of them are thinned out or expire.
+//!
+//! The gap between two points may grow to 1/16 of their age, so their number grows with the logarithm of the time that they
+//! cover: about 100 for a day of backups at an interval of a minute.
+
+use crate::format::Name;
+use coreline_formats::ids::TopicId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const AGE_PER_GAP: i64 = 16;
+/// So many of the points that precede the deletion of a topic are not thinned out, the newest first.
+const BEFORE_DELETIONS_MAX: usize = 16;
+
+/// A complete backup that is kept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Point {
+    /// The name of its index.
+    pub index: Name,
+    /// The time of its cut.
+    pub time_ms: i64,
+    /// How long it stays after the next point. It is stored, so that no other cluster's or broker's setting shortens it.
+    pub keep_ms: i64,
+    pub(crate) metadata_index: u64,
+    pub(crate) has_tiered: bool,
+    /// True if it is the last one with some topic.
+    pub(crate) precedes_deletion: bool,
+}
+
+impl Point {
+    /// Returns true if the incarnation of the cluster that has this metadata index has taken the backup.
+    pub(crate) const fn is_of(&self, metadata_index: u64) -> bool {
+        self.metadata_index >> 32 == metadata_index >> 32
+    }
+}
+
+/// The kept backups. Invariant: the points are in the order of their attempts, and a chunk that one of them names is named by
+/// all points since the chunk was written, because each complete backup builds on the one before it, or on nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    /// The oldest first.
+    pub points: Vec<Point>,
+    /// The deleted topics that were removed from the backups, each with the last attempt to which that applies.
+    pub(crate) purged: BTreeMap<TopicId, u64>,
+}
+
+impl Kept {
+    /// Returns true if a backup is one of the points.
+    #[must_use]
+    pub fn contains(&self, index: Name) -> bool {
+        self.points.iter().any(|point| point.index == index)
+    }
+
+    /// Returns true if a topic was removed from a backup.
+    #[must_use]
+    pub fn is_purged(&self, topic: TopicId, index: Name) -> bool {
+        self.purged.get(&topic).is_some_and(|through| index.attempt <= *through)
+    }
+
+    /// Returns the topics that were removed from a backup.
+    pub fn purged_of(&self, index: Name) -> impl Iterator<Item = TopicId> {
+        self.purged.keys().copied().filter(move |topic| self.is_purged(*topic, index))
+    }
+
+    /// Removes a deleted topic from all points.
+    pub fn purge(&mut self, topic: TopicId) {
+        self.purged.extend(self.points.last().map(|last| (topic, last.index.attempt)));
+    }
+
+    /// Returns the only point that must be asked whether an object of this attempt is needed, and the attempt of the one before.
+    pub(crate) fn first_since(&self, attempt: u64) -> Option<(u64, Name)> {
+        let at = self.points.partition_point(|point| point.index.attempt < attempt);
+        let before = at.checked_sub(1).map_or(0, |before| self.points[before].index.attempt);
+        self.points.get(at).map(|point| (before, point.index))
+    }
+
+    /// Notes a complete backup at `now_ms`, which may be a point, and drops the points that are no longer needed.
+    pub(crate) fn advance(&mut self, new: Option<Point>, has_deleted_topics: bool, now_ms: i64) {
+        if let Some(last) = self.points.last_mut() {
+            assert!(new.is_none_or(|new| last.index.attempt < new.index.attempt), "{new:?} is older than {last:?}");
+            last.precedes_deletion |= has_deleted_topics;
+        }
+        let all: Vec<Point> = std::mem::take(&mut self.points).into_iter().chain(new).collect();
+        let pinned = all.iter().rev().filter(|point| point.precedes_deletion).take(BEFORE_DELETIONS_MAX).last();
+        for (at, point) in all.iter().enumerate() {
+            let next = all.get(at + 1);
+            // A point stands for the time up to the next one, unless that expires sooner: the time would then never end.
+            let until = next.filter(|next| next.keep_ms >= point.keep_ms).unwrap_or(point);
+            let age_ms = now_ms.saturating_sub(until.time_ms.max(point.time_ms));
+            let is_pinned = point.precedes_deletion && pinned.is_some_and(|oldest| oldest.index <= point.index);
+            let is_surplus = self.points.last().zip(next).is_some_and(|(before, next)| {
+                let is_alike = before.keep_ms == point.keep_ms && before.is_of(point.metadata_index);
+                let gap_ms = next.time_ms.saturating_sub(before.time_ms);
+                is_alike && next.is_of(point.metadata_index) && (0..=age_ms / AGE_PER_GAP).contains(&gap_ms)
+            });
+            if Some(*point) == new || age_ms <= point.keep_ms && (is_pinned || !is_surplus) {
+                self.points.push(*point);
+            }
+        }
+        let oldest = self.points.first().map_or(u64::MAX, |point| point.index.attempt);
+        self.purged.retain(|_, through| *through >= oldest);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE_MS: i64 = 60_000;
+    const DAY_MS: i64 = 1440 * MINUTE_MS;
+
+    fn back_up(kept: &mut Kept, minute: i64, keep_ms: i64, has_deleted_topics: bool) {
+        let (index, time_ms) = (Name::of_index(minute.unsigned_abs(), 0), minute * MINUTE_MS);
+        kept.advance(Some(Point { index, time_ms, keep_ms, ..Point::default() }), has_deleted_topics, time_ms);
+    }
+
+    #[test]
+    fn a_day_is_covered_by_few_points_whose_gaps_grow_with_their_age() {
+        let mut kept = Kept::default();
+        for minute in 1..3 * 1440 {
+            back_up(&mut kept, minute, DAY_MS, minute == 3001);
+            let now_ms = minute * MINUTE_MS;
+            assert!(kept.points.len() <= 120, "{} points after {minute} minutes", kept.points.len());
+            let oldest_ms = now_ms - kept.points[0].time_ms;
+            assert!((DAY_MS.min(now_ms - MINUTE_MS)..=DAY_MS * 17 / 16 + MINUTE_MS).contains(&oldest_ms), "{minute}");
+            for pair in kept.points.windows(2) {
+                assert!(pair[1].time_ms - pair[0].time_ms <= MINUTE_MS.max((now_ms - pair[1].time_ms) / 16));
+            }
+        }
+        assert!(kept.contains(Name::of_index(3000, 0)), "the last backup of a deleted topic was thinned out");
+    }
+
+    #[test]
+    fn a_shorter_setting_does_not_shorten_the_time_of_earlier_points() {
+        let mut kept = Kept::default();
+        (1..=2).for_each(|minute| back_up(&mut kept, minute, DAY_MS, false));
+        kept.purge(TopicId::default());
+        (3..1440).for_each(|minute| back_up(&mut kept, minute, MINUTE_MS, false));
+        assert_eq!(Vec::from_iter(kept.points.iter().map(|point| point.index.attempt)), [1, 2, 1437, 1438, 1439]);
+        assert_eq!([2, 1439].map(|attempt| kept.purged_of(Name::of_index(attempt, 0)).count()), [1, 0]);
+        (1440..2900).for_each(|minute| back_up(&mut kept, minute, MINUTE_MS, false));
+        assert!(kept.points.len() == 3 && kept.purged.is_empty(), "{kept:?}");
+    }
+}
