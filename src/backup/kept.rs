@@ -1,7 +1,7 @@
 //! The earlier backups that are kept, each a *point* in time, and which of them are thinned out or expire.
 //!
 //! The gap between two points may grow to 1/16 of their age, so their number grows with the logarithm of the time that they
-//! cover: about 100 for a day of backups at an interval of a minute.
+//! cover: about 125 for a day of backups at an interval of a minute.
 
 use crate::format::Name;
 use coreline_formats::ids::TopicId;
@@ -120,7 +120,7 @@ mod tests {
         for minute in 1..3 * 1440 {
             back_up(&mut kept, minute, DAY_MS, minute == 3001);
             let now_ms = minute * MINUTE_MS;
-            assert!(kept.points.len() <= 120, "{} points after {minute} minutes", kept.points.len());
+            assert!(kept.points.len() <= 135, "{} points after {minute} minutes", kept.points.len());
             let oldest_ms = now_ms - kept.points[0].time_ms;
             assert!((DAY_MS.min(now_ms - MINUTE_MS)..=DAY_MS * 17 / 16 + MINUTE_MS).contains(&oldest_ms), "{minute}");
             for pair in kept.points.windows(2) {

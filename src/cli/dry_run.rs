@@ -16,6 +16,7 @@ use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 const NOT_CHECKED: &[(&str, &str)] = &[
     ("acl add", "the Alter permission on the cluster, and whether the broker accepts the names and hosts"),
     ("acl remove", "the Alter permission on the cluster"),
+    ("backup", "the checksums of records, and whether the object store can be written"),
     ("bench", "whether the cluster accepts the load"),
     (
         "consume",

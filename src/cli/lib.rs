@@ -148,7 +148,7 @@ enum Command {
     Partition(partition::PartitionArgs),
     /// Show and verify what tiered storage and the backup have in the object store.
     Tier(tier::TierArgs),
-    /// List the backups in the object store, and estimate their requests.
+    /// List, verify, export and purge the backups in the object store.
     Backup(backup::BackupArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArgs),

@@ -11,8 +11,8 @@ use crate::table::{joined, table};
 use backup::BackupReport;
 use coreline_backup::Archive;
 use coreline_client::in_words::{bytes, counted, not_found, printable};
-use coreline_config::BrokerConfig;
 use coreline_config::tiering::URL;
+use coreline_config::{BrokerConfig, Override};
 use coreline_formats::ids::PartitionId;
 use coreline_io::objects::ObjectStore;
 use coreline_tiering::{Bucket, Manifest, Owner, TierError, Verified, rehearsal, verify};
@@ -54,7 +54,11 @@ pub(crate) struct StoreSettings {
 
 impl StoreSettings {
     pub(crate) fn config(&self) -> Result<BrokerConfig, String> {
-        self.node.load()?.config.map_err(|errors| joined(errors, "; "))
+        self.config_with(&[])
+    }
+
+    pub(crate) fn config_with(&self, overrides: &[Override]) -> Result<BrokerConfig, String> {
+        self.node.load_with(overrides)?.config.map_err(|errors| joined(errors, "; "))
     }
 
     /// Opens the store. With the settings of a node of a rehearsal, no command can change it.

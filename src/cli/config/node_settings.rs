@@ -36,7 +36,12 @@ pub(crate) struct NodeSettings {
 
 impl NodeSettings {
     pub(crate) fn load(&self) -> Result<Loaded, String> {
+        self.load_with(&[])
+    }
+
+    /// Loads the settings with further overrides, which take precedence over all others.
+    pub(crate) fn load_with(&self, more: &[Override]) -> Result<Loaded, String> {
         let variables = if self.kafka_variables { environment() } else { Vec::new() };
-        load(self.file.path(), &variables, &self.overrides)
+        load(self.file.path(), &variables, &[&self.overrides[..], more].concat())
     }
 }

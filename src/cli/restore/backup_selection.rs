@@ -1,27 +1,83 @@
-//! Chooses the backup to restore: the one that the user names, or else the last complete one that can be read.
+//! Chooses the backup to restore: the one that the user names, the one of a point in time, or else the last complete one that can be read.
 //!
 //! Replaced backups stay in the store for a while. A copy of a live bucket may have only one of those, because its head was copied
 //! later than the other objects.
 
-use coreline_backup::{Archive, Backup, Head, Latest, Name};
+use coreline_backup::{Archive, Backup, Chain, Head, Latest, Name};
+use coreline_client::in_words::parse_time;
 use coreline_client::now_ms;
+use coreline_formats::ids::TopicId;
 use std::collections::BTreeSet;
 
-pub(super) const NO_BACKUP: &str = "the object store has no complete backup: coreline.backup.interval.ms was not set, \
+pub(crate) const NO_BACKUP: &str = "the object store has no complete backup: coreline.backup.interval.ms was not set, \
                                     or the first backup did not finish";
 
-/// The backup that a restore uses.
-pub(super) struct Choice {
-    /// Its time is 0 if that is not known.
-    pub(super) latest: Latest,
-    /// Why it is not the newest one.
-    pub(super) warning: Option<String>,
+/// The flags that choose a backup.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct Selection {
+    /// Use this backup instead of the last complete one. `coreline backup list` prints the names.
+    #[arg(long, value_name = "NAME", value_parser = parse_backup)]
+    backup: Option<Name>,
+    /// Use the last backup at or before this time, with all that was deleted since. In UTC unless an offset follows.
+    #[arg(long, value_name = "TIME", value_parser = parse_point, conflicts_with = "backup")]
+    at: Option<i64>,
 }
 
-/// Describes the time of a backup: `2026-12-29T10:00:00Z, 75 s ago`.
+impl Selection {
+    /// Returns true if a flag is given.
+    pub(crate) const fn is_given(&self) -> bool {
+        self.backup.is_some() || self.at.is_some()
+    }
+
+    /// Returns the backup that the flags ask for; `None` without them.
+    fn wanted(&self, head: &Head) -> Result<Option<Name>, String> {
+        let Some(at) = self.at else { return Ok(self.backup) };
+        let points = head.additions.kept.points.iter().map(|point| (point.time_ms, point.index));
+        let all = points.chain(head.latest.map(|latest| (latest.time_ms, latest.index)));
+        let (oldest_ms, _) = all.clone().min().ok_or(NO_BACKUP)?;
+        let (_, index) = all.filter(|(time_ms, _)| *time_ms <= at).max().ok_or_else(|| {
+            format!(
+                "no kept backup is as old as that: the oldest is of {}. coreline.backup.keep.ms sets how long they are kept",
+                when(oldest_ms)
+            )
+        })?;
+        Ok(Some(index))
+    }
+}
+
+impl From<Name> for Selection {
+    fn from(name: Name) -> Self {
+        Self { backup: Some(name), at: None }
+    }
+}
+
+fn parse_backup(text: &str) -> Result<Name, String> {
+    Name::parse(text.trim())
+        .ok_or_else(|| "expected a name from `coreline backup list`, such as 1000000042-ffff0123456789ab".to_owned())
+}
+
+/// A time relative to now would choose another backup on each node.
+pub(crate) fn parse_point(text: &str) -> Result<i64, String> {
+    parse_time(text)
+        .ok_or_else(|| "expected a time such as 2026-01-31T12:00:00Z, or milliseconds since 1970".to_owned())
+}
+
+/// The backup that a restore uses.
+pub(crate) struct Choice {
+    /// Its time is 0 if that is not known.
+    pub(crate) latest: Latest,
+    /// Why it is not the newest one.
+    pub(crate) warning: Option<String>,
+    /// The topics to leave out.
+    pub(crate) deleted: Vec<TopicId>,
+    /// True if topics and tiered records that were deleted after the backup come back.
+    pub(crate) is_point_in_time: bool,
+}
+
+/// Describes the time of a backup: `2026-12-29T10:00:00.250Z, 75 s ago`. With milliseconds, `--at` takes it for that backup.
 pub(crate) fn when(time_ms: i64) -> String {
     match jiff::Timestamp::from_millisecond(time_ms) {
-        Ok(time) if time_ms > 0 => format!("{time:.0}, {} s ago", now_ms().saturating_sub(time_ms) / 1000),
+        Ok(time) if time_ms > 0 => format!("{time:.3}, {} s ago", now_ms().saturating_sub(time_ms) / 1000),
         _ => "an unknown time".to_owned(),
     }
 }
@@ -46,7 +102,30 @@ pub(super) async fn earlier_backup(
 }
 
 impl Choice {
-    pub(super) async fn make(archive: &Archive, head: &Head, wanted: Option<Name>) -> Result<(Self, Backup), String> {
+    fn new(head: &Head, selection: &Selection, latest: Latest, mut warning: Option<String>) -> Self {
+        let (additions, is_latest) = (&head.additions, head.latest.is_some_and(|last| last.index == latest.index));
+        // A restore makes its backup the last one, so the other nodes learn from the head what the first one has chosen.
+        let is_asked_for =
+            selection.at.is_some() || if is_latest { additions.is_point_in_time } else { selection.backup.is_some() };
+        let is_point_in_time = is_asked_for && additions.kept.contains(latest.index);
+        let mut deleted: BTreeSet<TopicId> = additions.kept.purged_of(latest.index).collect();
+        if is_point_in_time {
+            let effect = "topics and records that were deleted after this backup come back. Retention then deletes those again \
+                          that are too old";
+            warning = Some(warning.map_or_else(|| effect.to_owned(), |other| format!("{effect}. Also, {other}")));
+        } else {
+            deleted.extend(&head.deleted);
+        }
+        Self { latest, warning, deleted: deleted.into_iter().collect(), is_point_in_time }
+    }
+
+    /// Returns the offset to which the log start of a tiered partition goes back, if it does.
+    pub(crate) fn revived_start(&self, chain: &Chain) -> Option<i64> {
+        chain.tiered.filter(|_| self.is_point_in_time).map(|tiered| tiered.start)
+    }
+
+    pub(crate) async fn make(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Self, Backup), String> {
+        let wanted = selection.wanted(head)?;
         let partial = head.additions.partial.filter(|partial| Some(partial.index) != wanted);
         let partial = partial.map(|Latest { index, time_ms }| {
             format!(
@@ -63,7 +142,7 @@ impl Choice {
         match archive.backup(index).await? {
             Ok(backup) => {
                 let latest = head.latest.filter(|latest| latest.index == index).unwrap_or(latest_of(index, &backup));
-                Ok((Self { latest, warning: partial }, backup))
+                Ok((Self::new(head, selection, latest, partial), backup))
             }
             Err(why) if wanted.is_some() => Err(why),
             Err(why) => {
@@ -71,7 +150,7 @@ impl Choice {
                 let (latest, backup) = earlier.ok_or_else(|| format!("{why}, and there is no earlier backup"))?;
                 let warning =
                     format!("{why}, so this is an earlier backup. It may have topics that were deleted since");
-                Ok((Self { latest, warning: Some(warning) }, backup))
+                Ok((Self::new(head, selection, latest, Some(warning)), backup))
             }
         }
     }

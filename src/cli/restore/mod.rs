@@ -23,9 +23,8 @@ use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::terminal::note;
 use crate::tier::StoreSettings;
-use backup_selection::Choice;
-pub(crate) use backup_selection::when;
-use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults, incarnation_index};
+pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, parse_point, when};
+use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_index};
 use coreline_client::in_words::printable;
 use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
@@ -35,7 +34,7 @@ use coreline_io::objects::Version;
 use coreline_tiering::rehearsal::{production_of, read_only};
 use coreline_tiering::{Bucket, Incarnation, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use patient_store::Patient;
+pub(crate) use patient_store::Patient;
 use restore_preview::Survey;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -60,9 +59,8 @@ pub(crate) struct RestoreArgs {
     /// The controllers of the new cluster. By default those in controller.quorum.voters.
     #[arg(long, value_name = "ID@HOST:PORT,...", value_delimiter = ',', value_parser = parse_controller)]
     controllers: Vec<NamedController>,
-    /// Restore this backup instead of the last complete one. The plan names a partial or an earlier backup if that has more records.
-    #[arg(long, value_name = "NAME", value_parser = parse_backup)]
-    backup: Option<Name>,
+    #[command(flatten)]
+    selection: Selection,
     /// Build a cluster that serves the backup, and only reads the object store. Production keeps running.
     #[arg(long)]
     rehearse: bool,
@@ -94,11 +92,6 @@ fn parse_broker(text: &str) -> Result<(BrokerId, Option<String>), String> {
     let (id, rack) = text.split_once(':').map_or((text, None), |(id, rack)| (id, Some(rack.trim().to_owned())));
     let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or("expected a node id, such as 1 or 1:rack-a")?;
     Ok((BrokerId(id), rack))
-}
-
-fn parse_backup(text: &str) -> Result<Name, String> {
-    Name::parse(text.trim())
-        .ok_or_else(|| "expected a name from the plan, such as 0000000042-ffff0123456789ab".to_owned())
 }
 
 fn parse_controller(text: &str) -> Result<NamedController, String> {
@@ -163,13 +156,14 @@ impl Restore {
         (archive, bucket): (&Archive, &Bucket),
         nodes: &Nodes,
         config: &BrokerConfig,
-        wanted: Option<Name>,
+        selection: &Selection,
     ) -> Result<Self, String> {
         let node = BrokerId(config.node_id);
-        let (mut head, version) = archive.head().await?.ok_or(backup_selection::NO_BACKUP)?;
-        let (choice, backup) = Choice::make(archive, &head, wanted).await?;
+        let (mut head, version) = archive.head().await?.ok_or(NO_BACKUP)?;
+        let (choice, backup) = Choice::make(archive, &head, selection).await?;
         let old = backup.image()?;
-        let joined = head.plan_to_join(nodes, node).filter(|_| head.latest == Some(choice.latest));
+        let is_same = head.latest == Some(choice.latest) && head.additions.is_point_in_time == choice.is_point_in_time;
+        let joined = head.plan_to_join(nodes, node).filter(|_| is_same);
         let (plan, replaces, obstacle) = match joined {
             Some(plan) => (plan.clone(), None, None),
             None => {
@@ -185,8 +179,9 @@ impl Restore {
                 // A restore that the store was taken back from has used a number, too.
                 let last_restore = bucket.last_restore_index().await.map_err(|error| error.to_string())?;
                 head.metadata_index = head.metadata_index.max(last_restore);
+                head.deleted.clone_from(&choice.deleted);
                 let plan = head.begin_restore(&old, nodes.clone(), now_ms(), random).clone();
-                head.latest = Some(choice.latest);
+                (head.latest, head.additions.is_point_in_time) = (Some(choice.latest), choice.is_point_in_time);
                 if let Some(details) = &backup.details {
                     head.additions.kept_defaults = defaults::to_keep(&details.defaults, config, &old);
                 }
@@ -231,10 +226,10 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     }
     let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
     let (bucket, archive) = StoreSettings::contents(store).await?;
-    let read = async || Restore::read((&archive, &bucket), &nodes, &config, args.backup).await;
+    let read = async || Restore::read((&archive, &bucket), &nodes, &config, &args.selection).await;
     let mut restore = if args.rehearse {
-        let (head, _) = archive.head().await?.ok_or(backup_selection::NO_BACKUP)?;
-        rehearsal::plan(Choice::make(&archive, &head, args.backup).await?, &nodes, &config)?
+        let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
+        rehearsal::plan(Choice::make(&archive, &head, &args.selection).await?, &nodes, &config)?
     } else {
         read().await?
     };
@@ -260,7 +255,7 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     if !survey.losses.is_empty() && !args.accept_loss {
         return Err(WOULD_LOSE.to_owned());
     }
-    if args.rehearse && args.backup.is_none() && nodes.ids().len() > 1 {
+    if args.rehearse && !args.selection.is_given() && nodes.ids().len() > 1 {
         return Err(format!("all nodes of a rehearsal must restore the same backup: add {same_backup}on each of them"));
     }
     if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| args.rehearse && !args.force) {
@@ -331,7 +326,8 @@ async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool
     let backup_index = incarnation_index(&restore.old);
     let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
     let rewinds = stream::iter(tiered).map(async |(id, chain)| {
-        match bucket.rewind(*id, (backup_index, chain.start), epoch, metadata_index).await {
+        let start = restore.choice.revived_start(chain);
+        match bucket.rewind_and_revive(*id, (backup_index, chain.start), start, epoch, metadata_index).await {
             Err(TierError::Corrupt(_)) if accepts_loss => Ok(()),
             result => result,
         }

@@ -10,7 +10,7 @@ const ATTEMPTS: usize = 10;
 const PAUSE: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(1) };
 
 /// A conditional write whose first response was lost ends in a conflict, after which callers read the object again.
-pub(super) struct Patient(pub(super) Rc<dyn ObjectStore>);
+pub(crate) struct Patient(pub(crate) Rc<dyn ObjectStore>);
 
 impl Patient {
     fn repeat<T: 'static>(

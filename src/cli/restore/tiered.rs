@@ -27,14 +27,9 @@ async fn find(bucket: &Bucket, id: PartitionId, backup_index: u64) -> Result<Fou
     }
 }
 
-/// Returns the offsets of a partition that the backup leaves to tiered storage.
-fn needed(chain: &Chain) -> Range<i64> {
-    chain.tiered.map_or(chain.start, |tiered| tiered.start)..chain.start
-}
-
 /// Returns how many of the needed offsets were deleted since the backup. The error is a loss.
 fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String> {
-    let Some(tiered) = chain.tiered.filter(|_| !needed(chain).is_empty()) else { return Ok(0) };
+    let Some(tiered) = chain.tiered.filter(|_| !chain.tiered_offsets().is_empty()) else { return Ok(0) };
     let lost = |why: &str| format!("the tiered records before offset {}: {why}", chain.start);
     let manifest = found.map_err(lost)?;
     let epochs = manifest.epochs.epoch_of(Offset(chain.start - 1)).zip(tiered.last_epoch);
@@ -53,7 +48,7 @@ pub(crate) async fn check_tiered(
     id: PartitionId,
     (backup_index, chain): (u64, &Chain),
 ) -> Result<Result<i64, String>, TierError> {
-    if needed(chain).is_empty() {
+    if chain.tiered_offsets().is_empty() {
         return Ok(Ok(0));
     }
     Ok(compare(chain, find(bucket, id, backup_index).await?.as_ref().map_err(String::as_str)))
@@ -81,7 +76,7 @@ impl Manifests {
 
     /// Returns the offsets that a chain needs, and whose objects are missing.
     fn missing(&self, id: PartitionId, chain: &Chain) -> Vec<Range<i64>> {
-        let (all, needed) = (self.0.get(&id).map_or(&[][..], |(_, missing)| missing), needed(chain));
+        let (all, needed) = (self.0.get(&id).map_or(&[][..], |(_, missing)| missing), chain.tiered_offsets());
         let clipped = all.iter().map(|range| range.start.max(needed.start)..range.end.min(needed.end));
         clipped.filter(|range| !range.is_empty()).collect()
     }
@@ -92,11 +87,19 @@ impl Manifests {
     }
 
     /// Adds the tiered records to a survey that the backup needs and the store lacks, and those that are newer than the backup.
-    pub(super) fn survey(&self, Restore { old, new, backup, .. }: &Restore, survey: &mut Survey) {
+    pub(super) fn survey(&self, Restore { old, new, backup, choice, .. }: &Restore, survey: &mut Survey) {
         for (id, chain) in backup.chains.iter().filter(|(id, _)| new.partition(**id).is_some()) {
             let (name, missing) = (new.partition_name(*id), self.missing(*id, chain));
-            match compare(chain, self.of(*id)) {
+            let mut found = self.of(*id).cloned();
+            if let (Ok(manifest), Some(start)) = (&mut found, choice.revived_start(chain)) {
+                manifest.revive(start);
+            }
+            match compare(chain, found.as_ref().map_err(|why| *why)) {
                 Ok(0) => {}
+                Ok(count) if choice.is_point_in_time => survey.losses.push(format!(
+                    "{name}: the first {}, which tiered storage has not held for this backup",
+                    counted(count, "offset")
+                )),
                 Ok(count) => survey.notes.push(format!(
                     "the first {} of {name}, which retention or DeleteRecords removed after the backup",
                     counted(count, "offset")

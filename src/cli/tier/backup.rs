@@ -16,7 +16,7 @@ pub(super) struct BackupReport {
     pub(super) partitions: usize,
     chunks: usize,
     bytes: u64,
-    /// The older objects that it does not name, such as those of replaced backups; `None` unless it was verified.
+    /// The older objects that it does not name, such as those of kept backups; `None` unless it was verified.
     orphans: Option<usize>,
     pub(super) problems: Vec<String>,
 }

@@ -139,7 +139,7 @@ def advance(applications: list[Application], steps: int) -> None:
 def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
     """A corrupt chunk interrupts the restore, and a missing one is in the plan."""
     # The store also has chunks that only other backups need.
-    for file in sorted((file for file in (store.path / "backup").iterdir() if b"event0" in file.read_bytes()), reverse=True):
+    for file in sorted((file for file in (store.path / "backup").glob("*/1*") if b"event0" in file.read_bytes()), reverse=True):
         intact = file.read_bytes()
         file.unlink()
         if file.name in str(json.loads(cluster.restore(1, "--json").stdout)["lost"]):
@@ -209,7 +209,7 @@ def main(store: Directory | S3) -> None:
     backup_time = cluster.tier("status")["backup"]["time_ms"] / 1000
     listed = json.loads(attempt(BINARY, "backup", "list", cluster[1].config, "--json").stdout)
     states = [backup["state"] for backup in listed["backups"]]
-    assert states.count("complete") == 1 and "replaced" in states and states[-1] == "partial", listed
+    assert states.count("complete") == 1 and "kept" in states and states[-1] == "partial", listed
     assert any(backup["writes"] for backup in listed["backups"]) and listed["requests_per_month"] > 4 * 30 * 86_400_000 / 300, listed
     assert time.time() - backup_time - 0.01 <= cluster.backup_age() <= time.time() - backup_time + 0.01
     refused(cluster.restore(1, "--execute", "--force"), "expected a new or an empty directory")

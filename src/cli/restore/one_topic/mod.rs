@@ -45,12 +45,13 @@ async fn choose(
 ) -> Result<(Choice, Backup), String> {
     let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
     let has_topic = |backup: &Backup| backup.image().is_ok_and(|image| image.topic(topic).is_some());
-    let chosen = Choice::make(archive, &head, args.backup.or(begun)).await?;
-    if args.backup.is_some() || has_topic(&chosen.1) {
+    let selection = begun.filter(|_| !args.selection.is_given()).map_or(args.selection, Into::into);
+    let chosen = Choice::make(archive, &head, &selection).await?;
+    if args.selection.is_given() || has_topic(&chosen.1) {
         return Ok(chosen);
     }
     match earlier_backup(archive, &archive.names().await?, has_topic).await? {
-        Some((latest, _)) => Choice::make(archive, &head, Some(latest.index)).await,
+        Some((latest, _)) => Choice::make(archive, &head, &latest.index.into()).await,
         None => Err(not_found("topic", topic) + " in any backup"),
     }
 }

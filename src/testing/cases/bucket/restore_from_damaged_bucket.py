@@ -33,7 +33,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     cluster.kill(1)
     shutil.copy(store / "backup/head", copy / "backup/head")
     shutil.rmtree(store), shutil.rmtree(cluster[1].data), copy.rename(store)
-    chunks = sorted(path for path in store.glob("backup/0*") if "-ffff" not in path.name)
+    chunks = sorted(store.glob("backup/*/1*"))
     for path in [] if CONTROL else [chunks[1], *sorted(store.rglob("*.data"))[1::2]]:
         path.unlink()
     plan = run(BINARY, "restore", file, "--execute", "--force", "--accept-loss")

@@ -1,5 +1,4 @@
-//! `coreline backup`: lists the backups in the object store, and estimates what they cost. It uses the store directly, as
-//! `coreline tier` does.
+//! `coreline backup list`: lists the backups in the object store, and estimates what they cost.
 
 use crate::restore::when;
 use crate::table::table;
@@ -13,25 +12,16 @@ use std::process::ExitCode;
 const MONTH_MS: u64 = 30 * 24 * 3_600_000;
 /// Each backup writes the head twice, and an index.
 const WRITES_OF_A_BACKUP: u64 = 3;
-/// S3, GCS and their like return this many names for one request.
-const NAMES_IN_A_LISTING: usize = 1000;
+/// The estimate uses this many of the newest backups. Older ones are thinned out, so some of their writes are not known.
+const RECENT: usize = 16;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct BackupArgs {
-    #[command(subcommand)]
-    action: Action,
-}
-
-#[derive(Debug, clap::Subcommand)]
-enum Action {
-    /// List the backups that `coreline restore --backup` takes, and estimate the requests of a month.
-    List {
-        #[command(flatten)]
-        settings: StoreSettings,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    settings: StoreSettings,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 struct Listed {
@@ -50,11 +40,12 @@ struct Listing {
     /// The oldest first.
     backups: Vec<Listed>,
     interval_ms: u64,
-    objects: usize,
+    /// The requests with which each backup lists the store.
+    listings: usize,
     problems: Vec<String>,
 }
 
-pub(crate) fn run(BackupArgs { action: Action::List { settings, json } }: &BackupArgs) -> ExitCode {
+pub(super) fn run(ListArgs { settings, json }: &ListArgs) -> ExitCode {
     let listing = block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await });
     crate::finish_with_problems(
         listing.map(|listing| (if *json { listing.json() } else { listing.text() }, listing.problems)),
@@ -69,14 +60,14 @@ impl Listing {
             let orphaned = "backup/head is missing from the object store, but other objects of backups are there";
             return if names.is_empty() { Ok(Self::default()) } else { Err(orphaned.to_owned()) };
         };
-        let current: Vec<_> = head.latest.into_iter().chain(head.additions.partial).collect();
+        let (kept, current) = (&head.additions.kept, super::backups_in(&head));
         // The attempt that has written a later index has failed, or has not ended.
         let is_replaced = |name: &Name| name.is_marked_as_index() && current.iter().any(|newer| *name < newer.index);
         let indexes: BTreeSet<Name> =
             names.iter().copied().filter(is_replaced).chain(current.iter().map(|each| each.index)).collect();
         let interval_ms = head.interval_ms.unsigned_abs();
         let (mut listing, mut earlier) =
-            (Self { interval_ms, objects: names.len(), ..Self::default() }, None::<Backup>);
+            (Self { interval_ms, listings: Archive::listings_of_a_backup(&names), ..Self::default() }, None::<Backup>);
         for name in indexes {
             let in_head = current.iter().find(|each| each.index == name);
             let backup = match archive.backup(name).await? {
@@ -87,12 +78,15 @@ impl Listing {
                     continue;
                 }
             };
-            let missing = backup.chunks().find(|(_, chunk)| !names.contains(&chunk.name));
+            let mut needed = backup.chunks().filter(|(id, _)| !kept.is_purged(id.topic, name));
+            let missing = needed.find(|(_, chunk)| !names.contains(&chunk.name));
+            drop(needed);
             listing.problems.extend(in_head.and(missing).map(|(_, chunk)| Archive::missing(chunk.name)));
             let state = match in_head {
                 _ if missing.is_some() => "incomplete",
                 _ if backup.is_partial() => "partial",
-                Some(_) => "complete",
+                Some(_) if head.latest.is_some_and(|latest| latest.index == name) => "complete",
+                Some(_) => "kept",
                 None => "replaced",
             };
             listing.backups.push(Listed {
@@ -105,22 +99,24 @@ impl Listing {
             });
             earlier = Some(backup);
         }
+        let mut said = BTreeSet::new();
+        listing.problems.retain(|problem| said.insert(problem.clone()));
         Ok(listing)
     }
 
     /// Returns the writes and listings of 30 days with the load of the listed backups; `None` unless there are at least 2.
     fn requests_per_month(&self) -> Option<u64> {
-        let (backups, [first, later @ .., last]) = (MONTH_MS.checked_div(self.interval_ms)?, &self.backups[..]) else {
+        let recent = &self.backups[self.backups.len().saturating_sub(RECENT)..];
+        let (backups, [first, later @ .., last]) = (MONTH_MS.checked_div(self.interval_ms)?, recent) else {
             return None;
         };
-        let writes: u64 = self.backups.iter().filter_map(|backup| backup.writes).sum();
+        let writes: u64 = recent[1..].iter().filter_map(|backup| backup.writes).sum();
         // Backups between the listed ones may be gone.
         let elapsed_ms =
             if first.time_ms > 0 { last.time_ms.saturating_sub(first.time_ms).max(0).unsigned_abs() } else { 0 };
         let for_records =
             writes.saturating_mul(MONTH_MS) / elapsed_ms.max(self.interval_ms.saturating_mul(later.len() as u64 + 1));
-        let listings = self.objects.div_ceil(NAMES_IN_A_LISTING) as u64;
-        Some(for_records.saturating_add(backups.saturating_mul(WRITES_OF_A_BACKUP + listings)))
+        Some(for_records.saturating_add(backups.saturating_mul(WRITES_OF_A_BACKUP + self.listings as u64)))
     }
 
     fn text(&self) -> String {

@@ -1,0 +1,68 @@
+//! `coreline backup`: lists, verifies, exports and purges the backups in the object store. It uses the store directly, as
+//! `coreline tier` does, so it also works while the cluster is down.
+
+mod export;
+mod list;
+mod purge;
+mod verify;
+
+use crate::restore::Patient;
+use crate::tier::{StoreSettings, block_on};
+use coreline_backup::{Archive, Head, Latest};
+use coreline_formats::ids::PartitionId;
+use coreline_tiering::{Bucket, Manifest, TierError};
+use std::process::ExitCode;
+use std::rc::Rc;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List the backups that `coreline restore` can use, and estimate the requests of a month.
+    List(list::ListArgs),
+    /// Download and check all that the kept backups need. The exit code is 1 if anything is missing or corrupt.
+    Verify(verify::VerifyArgs),
+    /// Copy one backup to another object store, from which `coreline restore` can restore it.
+    ///
+    /// The cluster may be running. If the command is interrupted, run it again to resume. A later export to the same store
+    /// copies only what is new.
+    Export(export::ExportArgs),
+    /// Remove a deleted topic from all kept backups, or give up the backups before a time. This cannot be undone.
+    Purge(purge::PurgeArgs),
+}
+
+pub(crate) fn run(args: &BackupArgs) -> ExitCode {
+    let done = match &args.action {
+        Action::List(args) => return list::run(args),
+        Action::Verify(args) => return crate::finish_with_problems(block_on(verify::run(args))),
+        Action::Export(args) => block_on(export::run(args)),
+        Action::Purge(args) => block_on(purge::run(args)),
+    };
+    crate::finish(done.map(|text| (text, true)))
+}
+
+/// Opens the store for a long command, which a short outage must not end.
+async fn open_patiently(settings: &StoreSettings) -> Result<(Bucket, Archive), String> {
+    StoreSettings::contents(Rc::new(Patient(StoreSettings::store(&settings.config()?)?))).await
+}
+
+/// Returns all backups that a head names, the oldest first.
+fn backups_in(head: &Head) -> Vec<Latest> {
+    let points = head.additions.kept.points.iter().map(|point| Latest { index: point.index, time_ms: point.time_ms });
+    let mut all: Vec<Latest> = points.chain(head.latest).chain(head.additions.partial).collect();
+    all.sort_by_key(|backup| backup.index);
+    all.dedup_by_key(|backup| backup.index);
+    all
+}
+
+/// Returns the manifest for a backup of the incarnation with this metadata index; `None` if there is none, or it was given up.
+async fn manifest_for(bucket: &Bucket, id: PartitionId, backup_index: u64) -> Result<Option<Manifest>, TierError> {
+    match bucket.manifest(id).await?.filter(|(manifest, _)| manifest.closed_ms.is_none()) {
+        Some((stored, _)) => bucket.manifest_of_backup(id, stored, backup_index).await.map(Some),
+        None => Ok(None),
+    }
+}
