@@ -150,7 +150,7 @@ enum Command {
     Tier(tier::TierArgs),
     /// List, verify, export and purge the backups in the object store.
     Backup(backup::BackupArgs),
-    /// List, describe and delete consumer groups, and reset their offsets.
+    /// List, describe and delete consumer groups, reset their offsets, and redrive dead letters.
     Group(group::GroupArgs),
     /// List and describe transactions, and find and abort hanging ones.
     Transaction(transaction::TransactionArgs),

@@ -1,8 +1,10 @@
 //! Lists, describes and changes groups and their offsets, for `coreline group`, Kafka's tools and the console.
 
 mod committed;
+pub mod dead_letters;
 mod many;
 mod other_types;
+pub mod redrive;
 mod rows;
 pub mod share;
 pub mod share_reader;

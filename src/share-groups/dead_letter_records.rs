@@ -1,10 +1,12 @@
 //! Builds the records of dead-letter topics (KIP-1191).
 
 use super::batch_acquisition::Batches;
+use super::lineage::Lineage;
 use super::snapshot::{Cause, Unfinished};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, HEADER_LEN, Record, RecordHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::protocol::share::redrive::{HEADER_PREFIX, IDENTITY_HEADER};
 use std::collections::VecDeque;
 
 /// The largest number of dead letters in one batch.
@@ -12,8 +14,6 @@ const RECORDS_MAX: usize = 500;
 /// The largest size of a record besides its key, value and headers, and of a header besides its key and value.
 const RECORD_OVERHEAD: usize = 32;
 const HEADER_OVERHEAD: usize = 10;
-/// The headers that tell where a dead letter comes from begin with this.
-const PREFIX: &str = "__dlq.errors.";
 
 /// Where dead letters come from.
 #[derive(Clone, Debug)]
@@ -24,6 +24,10 @@ pub struct Origin {
     pub topic: String,
     /// The index of the partition.
     pub partition: i32,
+    /// The ids of the cluster and of the topic, with a colon between them.
+    pub ids: String,
+    /// The leader epochs of the records.
+    pub lineage: Lineage,
 }
 
 /// What the dead-letter topic takes.
@@ -63,6 +67,7 @@ impl Writer<'_> {
             Some(Cause::DeliveryLimit) => "Offset delivery count exceeded the threshold.",
             _ => "Offset rejected by client.",
         };
+        let epoch = self.origin.lineage.epoch_of(Offset(offset)).map_or(-1, |epoch| epoch.0);
         let context = [
             ("topic", self.origin.topic.clone()),
             ("partition", self.origin.partition.to_string()),
@@ -70,14 +75,15 @@ impl Writer<'_> {
             ("group", self.origin.group.clone()),
             ("delivery.count", deliveries.to_string()),
             ("message", message.to_owned()),
+            (IDENTITY_HEADER, format!("{}:{epoch}", self.origin.ids)),
         ]
-        .map(|(name, value)| (format!("{PREFIX}{name}"), value));
+        .map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), value));
         // A record that was dead before has the headers of that time, too. Clients use the last header of a name.
         let mut headers: Vec<RecordHeader<'_>> =
             original.and_then(|record| record.header_fields().ok()).unwrap_or_default();
         headers.extend(context.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))));
         let (key, value) = original.map_or((None, None), |record| (record.key, record.value));
-        let Origin { group, topic, partition } = self.origin;
+        let Origin { group, topic, partition, .. } = self.origin;
         let own_key = self.needs_keys.then(|| format!("{group}:{topic}:{partition}:{offset}"));
         let key = key.or(own_key.as_ref().map(String::as_bytes));
         // Without a value, the letter would be a tombstone there, and compaction would remove it.

@@ -10,6 +10,7 @@
 //! | `kafka_state` | reads Kafka's stored state, for an import |
 //! | `session` | share sessions |
 //! | `dead_letter_records` | the records of dead-letter topics |
+//! | `letter_lookup` | whether the log still has the records of dead letters |
 
 pub mod batch_acquisition;
 pub mod dead_letter_records;
@@ -17,13 +18,14 @@ pub mod driver;
 pub mod handlers;
 pub mod host;
 pub mod kafka_state;
+mod letter_lookup;
 pub mod metrics;
 pub mod record_delivery_state;
 pub mod session;
 #[cfg(test)]
 mod tests;
 
-pub use coreline_coordinators::share_state::{lineage, progress, snapshot};
+pub use coreline_coordinators::share_state::{lineage, progress, redriven, snapshot};
 
 // The names that they were released with.
 pub use batch_acquisition as delivery;

@@ -8,6 +8,8 @@
 //!  Delayed ◀── the same, with a backoff              only with a dead-letter topic
 //! ```
 //!
+//! A [redrive](SharePartition::redrive) takes a finished record back to `Available`.
+//!
 //! A delivery counts only once its response was [sent](SharePartition::sent). Until then, a record that loses its holder
 //! returns to `Available` as if it had not been acquired, so no record reaches the delivery limit unseen.
 //!
@@ -21,10 +23,12 @@
 //! ```
 
 use super::lineage::Lineage;
+use super::redriven::Redriven;
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use coreline_config::share_keys::ShareSettings;
 use coreline_formats::error_code::{CommandError, ErrorCode};
-use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::share::redrive::{Letter, Verdict};
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, Acquired};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,6 +123,8 @@ pub struct SharePartition {
     pub outcomes: Outcomes,
     /// The first and last offsets of the records that were dropped at the delivery limit since the driver last took them.
     pub dropped: Vec<(i64, i64)>,
+    /// The dead letters whose records were made available again.
+    pub redriven: Redriven,
     /// No record from this offset on was delivered.
     end: i64,
     lineage: Lineage,
@@ -141,6 +147,7 @@ impl SharePartition {
             settings,
             outcomes: Outcomes::default(),
             dropped: Vec::new(),
+            redriven: snapshot.redriven.clone(),
             end,
             lineage: snapshot.lineage.clone(),
             ranges: BTreeMap::new(),
@@ -191,7 +198,7 @@ impl SharePartition {
         }
         let is_new = |range: &mut Unfinished| range.last + 1 == self.end && range.deliveries == 0;
         let end = unfinished.pop_if(is_new).map_or(self.end, |range| range.first);
-        Snapshot { end, unfinished, lineage: self.lineage.clone() }
+        Snapshot { end, unfinished, lineage: self.lineage.clone(), redriven: self.redriven.clone() }
     }
 
     /// Returns the share-partition start offset: all records before it are finished.
@@ -206,10 +213,16 @@ impl SharePartition {
         self.end
     }
 
-    /// Returns the number of ranges in memory.
+    /// Returns the leader epochs of the records that were delivered.
+    #[must_use]
+    pub const fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Returns the number of ranges in memory. 4 spans of redriven letters take as much as one range.
     #[must_use]
     pub fn ranges(&self) -> usize {
-        self.ranges.len()
+        self.ranges.len() + self.redriven.spans().div_ceil(4)
     }
 
     /// Returns the number of records that were delivered and are not finished.
@@ -489,6 +502,29 @@ impl SharePartition {
     /// Finishes the dead records among `first..=last`: their dead letters are durable.
     pub fn archive(&mut self, first: i64, last: i64) {
         self.change(first, last, |_, _, range| Some(range).filter(|range| !matches!(range.state, State::Dead(_))));
+    }
+
+    /// Makes the record of a dead letter available as if it had never been delivered, and remembers the letter. The log must
+    /// have the record.
+    pub fn redrive(&mut self, letters_in: PartitionId, letter: &Letter) -> Verdict {
+        assert!(!self.redriven.contains(letters_in, letter.position), "a letter is redriven once");
+        let offset = letter.offset;
+        let is_finished = match self.overlapping(offset, offset).next() {
+            // The write of its letter is about to archive it. If it were dead again by then, it would get no new letter.
+            Some((_, Range { state: State::Dead(_), .. })) => return Verdict::Later,
+            found => found.is_none() && offset < self.end,
+        };
+        if is_finished && self.unfinished >= self.settings.record_locks.min(UNFINISHED_MAX) {
+            return Verdict::Full;
+        }
+        if !self.redriven.add(letters_in, letter.from..letter.position.next()) {
+            return Verdict::TooScattered;
+        }
+        if !is_finished {
+            return Verdict::Unfinished;
+        }
+        self.put(offset, Range { last: offset, deliveries: 0, state: State::Available });
+        Verdict::Redriven
     }
 
     /// Returns what becomes of records whose delivery has failed. A backoff counts from `failed_ms`.

@@ -2,6 +2,7 @@
 
 use super::batch_acquisition::{Batches, Delivery, Read};
 use super::dead_letter_records::{self, Origin, Target};
+use super::lineage::Lineage;
 use super::record_delivery_state::{Allowance, SENT_WITHIN_MS, SharePartition};
 use super::session::{PARTITIONS_MAX, SessionKey, ShareSession};
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
@@ -12,6 +13,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression, TRANSACTIONAL};
 use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
+use coreline_formats::protocol::share::redrive::{Letter, Position, Verdict};
 use coreline_formats::protocol::share::{Acknowledgement, Acquired};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -249,7 +251,9 @@ fn the_fair_share_and_batch_optimized_end_with_whole_batches() {
 
 #[test]
 fn dead_letters_keep_headers_and_fit_their_topic() {
-    let origin = Origin { group: "g".into(), topic: "t".into(), partition: 3 };
+    let mut lineage = Lineage::default();
+    lineage.note(LeaderEpoch(7), Offset(10));
+    let origin = Origin { group: "g".into(), topic: "t".into(), partition: 3, ids: "c:i".into(), lineage };
     let original = built(10, 3, BatchBuilder::default().compression(Compression::Zstd));
     let dead =
         [(9, 9), (11, 14)].map(|(first, last)| Unfinished { first, last, deliveries: 2, dead: Some(Cause::Rejected) });
@@ -264,12 +268,13 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
             headers.map(|(name, value)| format!("{}={}", text(name), text(value.expect("set")))).collect();
         found.push((record.value.map(text), headers.join(" ").replace("__dlq.errors.", "")));
     }
-    let context = |offset| {
-        format!("topic=t partition=3 offset={offset} group=g delivery.count=2 message=Offset rejected by client.")
+    let context = |offset, epoch| {
+        let cause = "delivery.count=2 message=Offset rejected by client.";
+        format!("topic=t partition=3 offset={offset} group=g {cause} coreline.identity=c:i:{epoch}")
     };
-    assert_eq!(found[..2], [(None, context(9)), (Some("v1".into()), format!("own=header {}", context(11)))]);
-    let small = dead_letter_records::build(&origin, &dead[1..], in_pieces(&original, 7), target(400), 99);
-    assert!(small.offsets == [11] && small.batch.len() <= 400);
+    assert_eq!(found[..2], [(None, context(9, -1)), (Some("v1".into()), format!("own=header {}", context(11, 7)))]);
+    let small = dead_letter_records::build(&origin, &dead[1..], in_pieces(&original, 7), target(500), 99);
+    assert!(small.offsets == [11] && small.batch.len() <= 500);
     let compacted = Target { needs_keys: true, ..target(10_000) };
     let keyed = dead_letter_records::build(&origin, &dead, in_pieces(&original, 7), compacted, 99).batch;
     let bare = dead_letter_records::build(&origin, &dead, in_pieces(&[], 7), compacted, 99).batch;
@@ -279,6 +284,30 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
     let header = batch::parse_header(&keyed).expect("valid");
     let keys: Vec<_> = batch::records(&header, &keyed).map(|record| record.expect("valid").key.map(text)).collect();
     assert_eq!(keys, ["g:t:3:9", "key", "key"].map(|key| Some(key.to_owned())));
+}
+
+#[test]
+fn a_redriven_record_begins_again_within_the_lock_limit() {
+    let mut p = partition(|settings| (settings.dead_letter_topic, settings.record_locks) = (Some("dlq".into()), 2));
+    let letter = |at, offset| {
+        let position = Position { epoch: 0, offset: at };
+        Letter { position, from: position, offset, epoch: -1 }
+    };
+    let redrive = |p: &mut SharePartition, at, offset| p.redrive(PartitionId::default(), &letter(at, offset));
+    take(&mut p, 0, "a", (0, 4), 5);
+    p.acknowledge(0, "a", &[Acknowledgement { first: 0, last: 4, kind: Reject }]).expect("they are held");
+    assert_eq!(redrive(&mut p, 0, 1), Verdict::Later, "its letter is being written");
+    p.archive(0, 4);
+    let verdicts = [(0, 1), (1, 1), (2, 3), (3, 4), (4, 5)].map(|(at, offset)| redrive(&mut p, at, offset));
+    assert_eq!(
+        verdicts,
+        [Verdict::Redriven, Verdict::Unfinished, Verdict::Redriven, Verdict::Full, Verdict::Unfinished]
+    );
+    let stored = Snapshot::decode(&p.snapshot().encode()).expect("it decodes");
+    let mut p = SharePartition::restore(&stored, 5, Arc::clone(&p.settings));
+    let is_redriven = [2, 3].map(|at| p.redriven.contains(PartitionId::default(), letter(at, 0).position));
+    assert_eq!((is_redriven, p.start(), p.lag(5)), ([true, false], 1, 2));
+    assert_eq!(take(&mut p, 0, "b", (0, 4), 5), [(1, 1, 1), (3, 3, 1)]);
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "group members billing --verbose",
     "group state billing",
     "group reset billing --topic orders --by-duration 2h --execute",
+    "group redrive workers --dry-run",
+    "group redrive workers --topic jobs:0 --offset 7,10-19",
     "group delete billing",
     "group delete-offsets billing --topic orders",
     "transaction list --longer-than 5m",

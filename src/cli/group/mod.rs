@@ -1,6 +1,7 @@
-//! `coreline group`: lists, describes and deletes groups, and resets or deletes their offsets. It prints the same columns as
-//! `kafka-consumer-groups`.
+//! `coreline group`: lists, describes and deletes groups, resets or deletes their offsets, and redrives dead letters. It prints
+//! the same columns as `kafka-consumer-groups`.
 
+mod redrive;
 mod reset;
 mod share;
 
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// List, describe and delete consumer groups, and reset their offsets.
+/// List, describe and delete consumer groups, reset their offsets, and redrive dead letters.
 #[derive(Debug, clap::Args)]
 pub struct GroupArgs {
     #[command(flatten)]
@@ -65,6 +66,11 @@ enum Action {
     },
     /// Change the committed offsets of an inactive group. Without --execute, only print the new offsets.
     Reset(reset::ResetArgs),
+    /// Deliver the records of a share group's dead letters again, only to this group.
+    ///
+    /// Each letter is redriven once, so the command can be repeated or interrupted. Letters whose record is gone are named.
+    /// The exit code is 1 if letters are left for another run.
+    Redrive(redrive::RedriveArgs),
     /// Delete inactive groups and their committed offsets.
     Delete {
         /// The ids of the groups.
@@ -99,6 +105,7 @@ pub fn run(args: &GroupArgs) -> Result<String, String> {
         }
         Action::State { groups: names } => show(&mut groups, names, Section::State, false, args.common.json),
         Action::Reset(reset) => reset::run(&mut groups, reset, args.common.json),
+        Action::Redrive(redrive) => redrive::run(&args.common.access(TIMEOUT)?, redrive, args.common.json),
         Action::Delete { groups: names, dry_run } => delete(&mut groups, names, *dry_run, args.common.json),
         Action::DeleteOffsets { group, topic, dry_run } => {
             delete_offsets(&mut groups, group, topic, *dry_run, args.common.json)

@@ -15,13 +15,17 @@ pub(super) fn offsets_json(groups: &mut Groups, name: &str) -> Result<Vec<Value>
     Ok(rows.collect())
 }
 
-/// Returns the same as a table.
-pub(super) fn offsets_text(groups: &mut Groups, name: &str) -> Result<String, String> {
-    let cell = |value: &Value| match value {
+/// Returns a field of a row as the cell of a table.
+pub(super) fn cell(value: &Value) -> String {
+    match value {
         Value::Null => "-".to_owned(),
         Value::String(text) => text.clone(),
         number => number.to_string(),
-    };
+    }
+}
+
+/// Returns the rows of [`offsets_json`] as a table.
+pub(super) fn offsets_text(groups: &mut Groups, name: &str) -> Result<String, String> {
     let cells =
         |row: Value| ["group", "topic", "partition", "startOffset", "lag", "members"].map(|key| cell(&row[key])).into();
     let rows: Vec<Vec<String>> = offsets_json(groups, name)?.into_iter().map(cells).collect();

@@ -189,7 +189,7 @@ fn list(groups: &mut Groups, args: &Args) -> ToolResult {
 }
 
 /// Parses `topic` or `topic:0,1`. `None` stands for all partitions.
-fn topic_arg(text: &str) -> Result<(&str, Option<Vec<i32>>), String> {
+pub(crate) fn topic_arg(text: &str) -> Result<(&str, Option<Vec<i32>>), String> {
     let Some((topic, list)) = text.split_once(':') else { return Ok((text, None)) };
     let wrong = || format!("Invalid topic partition '{text}': expected TOPIC or TOPIC:0,1,2");
     let partitions = list.split(',').map(|p| p.trim().parse().map_err(|_| wrong())).collect::<Result<_, _>>()?;

@@ -30,6 +30,12 @@ impl Lineage {
         self.0.last().map(|known| known.epoch)
     }
 
+    /// Returns the epoch of a record that the share-partition has passed; `None` if that is too long ago.
+    #[must_use]
+    pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.0.iter().rfind(|known| known.start <= offset).map(|known| known.epoch)
+    }
+
     /// Notes that the share-partition goes on from `start` with a batch of this epoch. Before the first batch, the epoch of the
     /// leader that has chosen the start offset stands in for that; an older batch replaces it.
     pub fn note(&mut self, epoch: LeaderEpoch, start: Offset) {
@@ -62,9 +68,7 @@ impl Lineage {
     }
 
     pub(super) fn encode(&self, buf: &mut BytesMut) {
-        if !self.0.is_empty() {
-            put_varint(buf, self.0.len() as u32);
-        }
+        put_varint(buf, self.0.len() as u32);
         for known in &self.0 {
             buf.put_i32(known.epoch.0);
             buf.put_i64(known.start.0);

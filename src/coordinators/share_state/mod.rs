@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | `snapshot` | the durable form of a share-partition |
 //! | `lineage` | the leader epochs of a share-partition, which reveal reused offsets |
+//! | `redriven` | the dead letters whose records were delivered again |
 //! | `progress` | the snapshots of one group, and how earlier leaders are fenced |
 
 pub mod lineage;
 pub mod progress;
+pub mod redriven;
 pub mod snapshot;

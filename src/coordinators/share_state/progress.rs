@@ -219,8 +219,11 @@ impl GroupProgress {
                 for (partition, offset) in offsets.into_iter().filter(|(id, _)| (around.exists)(*id)) {
                     let stored = self.0.entry(partition).or_default();
                     stored.next_owner(around.wall_ms);
+                    // The letters stay in their topic, and must not be redriven once more.
+                    let redriven = Snapshot::decode(&stored.snapshot).unwrap_or_default().redriven;
+                    let snapshot = Snapshot { redriven, ..Snapshot::at(offset) };
                     // As in Kafka, -1 lets `share.auto.offset.reset` choose.
-                    stored.snapshot = if offset < 0 { Bytes::new() } else { Snapshot::at(offset).encode() };
+                    stored.snapshot = if offset < 0 { Bytes::new() } else { snapshot.encode() };
                     records.push((partition, stored.encode()));
                 }
                 Ok(Vec::new())

@@ -3,14 +3,16 @@
 //! ```text
 //! end int64, number of ranges varint,
 //! ranges [distance to the range behind it or to `end`, length − 1, deliveries, cause]   varints, from the last to the first
-//! number of epochs varint, epochs [leader epoch int32, start int64]                     absent if there are none
+//! number of epochs varint, epochs [leader epoch int32, start int64]                     absent if there are none and nothing follows
+//! the redriven dead letters, see `redriven`                                          absent if there are none
 //! ```
 //!
-//! Release b1b18319 neither writes nor reads the epochs.
+//! Release b1b18319 neither writes nor reads the last two parts.
 //!
 //! Finished records take no space, so the size depends on the lock limit alone, not on how far apart the records are.
 
 use super::lineage::Lineage;
+use super::redriven::Redriven;
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_formats::protocol::wire::{DecodeError, Reader, put_varint};
 
@@ -48,6 +50,8 @@ pub struct Snapshot {
     pub unfinished: Vec<Unfinished>,
     /// The leader epochs of the records before `end`, as far as they are known.
     pub lineage: Lineage,
+    /// The dead letters whose records were made available again.
+    pub redriven: Redriven,
 }
 
 impl Snapshot {
@@ -85,7 +89,13 @@ impl Snapshot {
             numbers.into_iter().chain(history).for_each(|number| put_varint(&mut buf, number));
             next = range.first;
         }
-        self.lineage.encode(&mut buf);
+        let has_redriven = self.redriven.spans() > 0;
+        if has_redriven || self.lineage.newest().is_some() {
+            self.lineage.encode(&mut buf);
+        }
+        if has_redriven {
+            self.redriven.encode(&mut buf);
+        }
         buf.freeze()
     }
 
@@ -121,14 +131,15 @@ impl Snapshot {
             unfinished.push(Unfinished { first: next, last: next + length - 1, deliveries, dead });
         }
         unfinished.reverse();
-        Ok(Self { end, unfinished, lineage: Lineage::decode(r)? })
+        Ok(Self { end, unfinished, lineage: Lineage::decode(r)?, redriven: Redriven::decode(r)? })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_formats::ids::{LeaderEpoch, Offset};
+    use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+    use coreline_formats::protocol::share::redrive::Position;
     use proptest::prelude::*;
 
     #[test]
@@ -142,6 +153,10 @@ mod tests {
         snapshot.lineage.note(LeaderEpoch(7), Offset(3));
         assert_eq!(snapshot.encode(), [&of_b1b18319[..], &[1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 3]].concat());
         assert_eq!((snapshot.start(), snapshot.lag(25), snapshot.lag(0)), (3, 11, 6));
+        snapshot.lineage = Lineage::default();
+        snapshot.redriven.add(PartitionId::default(), Position::default()..Position { epoch: 2, offset: 9 });
+        let with_letters = [&of_b1b18319[..], &[0, 1], &[0; 20], &[1, 0, 0, 0, 2, 0, 9]].concat();
+        assert_eq!((snapshot.encode(), Snapshot::decode(&with_letters)), (with_letters.clone().into(), Ok(snapshot)));
     }
 
     proptest! {

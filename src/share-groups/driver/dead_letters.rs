@@ -167,7 +167,13 @@ impl<H: ShareHost> Shares<H> {
         let image = self.host.image();
         let topic =
             image.topic_by_id(queue.id.topic).ok_or_else(|| refusal(ErrorCode::UnknownTopicId))?.name.to_string();
-        let origin = Origin { group: queue.group.to_string(), topic, partition: queue.id.index.0 };
+        let origin = Origin {
+            group: queue.group.to_string(),
+            topic,
+            partition: queue.id.index.0,
+            ids: format!("{}:{}", image.cluster_id, queue.id.topic),
+            lineage: self.update(queue, |state| state.lineage().clone()).unwrap_or_default(),
+        };
         let log = topic_config(self.host.config(), &image, &target).0;
         let bytes_max = log.max_message_bytes.min(usize::try_from(log.segment_bytes).unwrap_or(usize::MAX));
         let (limits, wall_ms) = (Target { bytes_max, needs_keys: log.compacted }, self.host.runtime().wall_ms());

@@ -6,6 +6,7 @@ use crate::record_delivery_state::Allowance;
 use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::share::redrive::{RedriveRequest, Verdict};
 use coreline_formats::protocol::share::{Acknowledgement, Acquired};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
@@ -51,6 +52,8 @@ pub enum ShareTask {
     Acknowledge(SessionKey, Vec<(PartitionId, Vec<Acknowledgement>)>),
     /// Acquire records, without waiting for any.
     Acquire(Acquire),
+    /// Make the records of dead letters available again, and reply when that is durable.
+    Redrive(PartitionId, Box<RedriveRequest>),
 }
 
 /// A fetch of partitions of one shard.
@@ -79,4 +82,6 @@ pub enum ShareReply {
     Acknowledge(Vec<(PartitionId, Result<(), CommandError>)>),
     /// The partitions that have records or an error, and what is left of the allowance.
     Acquire(Vec<(PartitionId, Result<Delivery, CommandError>)>, Allowance),
+    /// What has become of each letter.
+    Redrive(Result<Vec<Verdict>, CommandError>),
 }

@@ -5,6 +5,7 @@ use super::{Shares, refusal};
 use crate::host::ShareHost;
 use crate::lineage::Lineage;
 use crate::record_delivery_state::SharePartition;
+use crate::redriven::Redriven;
 use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset};
@@ -105,7 +106,7 @@ impl<H: ShareHost> Shares<H> {
             "they have reached share.delivery.count.limit, and the group has no dead-letter topic",
         );
         if !self.host.look(|image| image.features.has_recorded_decisions()) {
-            snapshot.lineage = Lineage::default();
+            (snapshot.lineage, snapshot.redriven) = (Lineage::default(), Redriven::default());
         }
         Some(snapshot)
     }

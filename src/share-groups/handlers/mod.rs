@@ -4,6 +4,7 @@
 pub mod alter_share_group_offsets;
 pub mod delete_share_group_offsets;
 pub mod describe_share_group_offsets;
+pub mod redrive_records;
 pub mod share_call;
 pub mod share_fetch;
 

@@ -1,7 +1,9 @@
 // Performs each action of the console as an administrator, through its links and forms, on a cluster with an authorizer. Before each,
 // a reader must find no link to it, and be refused its page and its form. Another client then checks the effect.
 const assert = require('node:assert/strict')
-const { readFileSync } = require('node:fs')
+const { execFileSync } = require('node:child_process')
+const { readFileSync, writeFileSync } = require('node:fs')
+const { join } = require('node:path')
 const { setTimeout: pause } = require('node:timers/promises')
 const { AclOperationTypes: Operation, AclResourceTypes: Resource, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs')
 const broker = require('./broker')
@@ -166,6 +168,39 @@ const topics = async ({ act, actOnPage, admin, client }) => {
   await eventually(async () => assert.ok(!(await client.listTopics()).includes('secrets')))
 }
 
+// KafkaJS has no share consumer, so the command line finishes the jobs, and their letters are written as a broker writes them.
+const queue = async ({ act, admin, kafka, client, nodes, binary, directory }) => {
+  const settings = join(directory, 'browser-admin.properties')
+  writeFileSync(settings, 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config='
+    + 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";\n')
+  const run = (argv0, line) => {
+    return execFileSync(binary, [...line.split(' '), '--bootstrap-server', nodes[0].clients, '--command-config', settings], { argv0, stdio: 'pipe' }).toString()
+  }
+  const work = () => run('coreline', 'consume jobs --share workers --exit')
+  const producer = kafka.producer()
+  await producer.connect()
+  await eventually(() => producer.send({ topic: 'jobs', messages: ['a', 'b', 'c', 'd'].map((value) => ({ value })) }))
+  assert.equal(work(), 'a\nb\nc\nd\n')
+  const letter = (offset) => {
+    const context = { group: 'workers', topic: 'jobs', partition: 0, offset, 'delivery.count': 1, message: 'Offset rejected by client.' }
+    return { key: `<b>job ${offset}`, value: '', headers: Object.fromEntries(Object.entries(context).map(([name, value]) => [`__dlq.errors.${name}`, `${value}`])) }
+  }
+  await eventually(() => producer.send({ topic: 'dlq.jobs', messages: [0, 1, 2, 3].map(letter) }))
+  await producer.disconnect()
+  run('coreline', 'topic delete-records jobs --before 1')
+  run('coreline', 'topic alter dlq.jobs --config errors.deadletterqueue.group.enable=true')
+  run('kafka-configs', '--alter --entity-type groups --entity-name workers --add-config errors.deadletterqueue.topic.name=dlq.jobs')
+
+  const from = 'groups/one?group=workers'
+  await act('redrive', { from, form: { offset: '0-2' }, preview: /records of 2 letters.*<b>job 2.*1 letter cannot be redriven.*<b>job 0.*retention/s })
+  await admin.shows(/Lag\s+2\s/)
+  assert.equal(work(), 'b\nc\n')
+  await admin.go('actions/redrive?group=workers')
+  await admin.press('Preview')
+  await admin.shows(/records of 1 letter .*Redriven before, and not listed: 2 letters.*<b>job 3/s)
+  await client.deleteTopics({ topics: ['jobs', 'dlq.jobs'] })
+}
+
 const schemas = async ({ act, admin }) => {
   const headers = { authorization: `Basic ${btoa('admin:admin-secret')}` }
   const get = async (path) => (await fetch(`${admin.site}/${path}`, { headers })).json()
@@ -309,12 +344,12 @@ exports.perform = async (browser, { binary, directory, screenshots }, problems) 
 
     const done = new Set()
     // Schemas come last, because their topic would get 3 replicas and prevent the decommissioning.
-    for (const part of [topics, transactions, security, balancing, schemas]) {
+    for (const part of [topics, queue, transactions, security, balancing, schemas]) {
       // A new client for each part, because KafkaJS keeps asking for a topic that was deleted.
       const fresh = kafka.admin()
       await fresh.connect()
       const [act, actOnPage] = [performer, performerOnPages].map((make) => make(admin, reader, done))
-      await part({ act, actOnPage, admin, reader, kafka, nodes, client: fresh })
+      await part({ act, actOnPage, admin, reader, kafka, nodes, binary, directory, client: fresh })
       await fresh.disconnect()
     }
     const logged = readFileSync(log, 'utf8')

@@ -384,7 +384,7 @@ def dead_letters(say):
         say(a.take(3), a.ack((0, 2, REJECT, ACCEPT, RELEASE)), a.take(1), a.ack((2, 2, RELEASE)), group.reaches(3, 0))
         found = eventually("two letters", lambda: read_records(letters.read()["Records"]), lambda got: len(got) >= 2)
         for key, value, headers in sorted(found, key=lambda letter: dict(letter[2])["__dlq.errors.offset"]):
-            say("letter", key, value, sorted(each for each in headers if each[0] != "own"))
+            say("letter", key, value, sorted(each for each in headers if each[0] not in ("own", "__dlq.errors.coreline.identity")))
             assert not IS_CORELINE or (("own", "h") in headers) == (copies == "true"), headers
 
 

@@ -22,6 +22,7 @@ mod form;
 pub(super) mod groups;
 pub(super) mod produce;
 pub(super) mod quotas;
+pub(super) mod redrive;
 pub(super) mod schemas;
 pub(super) mod topics;
 pub(super) mod users;
@@ -54,7 +55,7 @@ const LOGGED_BYTES_MAX: usize = 2000;
 /// The largest form. Its preview repeats it several times, escaped.
 const FORM_BYTES_MAX: usize = 2 << 20;
 
-static ALL: [&Action; 24] = [
+static ALL: [&Action; 25] = [
     &topics::CREATE,
     &topics::CONFIGURE,
     &topics::GROW,
@@ -63,6 +64,7 @@ static ALL: [&Action; 24] = [
     &produce::PRODUCE,
     &super::topics::EXPORT,
     &groups::DELETE,
+    &redrive::REDRIVE,
     &schemas::REGISTER,
     &schemas::SET_LEVEL,
     &users::CREATE,

@@ -102,3 +102,26 @@ pub(in crate::protocol) const SHARE_CALL: Schema = &[
     int64("sequence"),
     field("payload", Kind::Blob),
 ];
+
+pub(in crate::protocol) const REDRIVE_RECORDS: Schema = &[
+    text("group"),
+    text("topic"),
+    uuid("topic_id"),
+    int32("partition"),
+    uuid("letters_topic_id"),
+    int32("letters_partition"),
+    int32("oldest_epoch"),
+    int64("oldest_offset"),
+    structs(
+        "letters",
+        &[
+            int32("position_epoch"),
+            int64("position_offset"),
+            int32("from_epoch"),
+            int64("from_offset"),
+            int64("offset"),
+            int32("epoch"),
+        ],
+    ),
+    int8("validate_only"),
+];

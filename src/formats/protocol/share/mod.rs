@@ -5,6 +5,7 @@ pub mod call;
 pub mod client;
 mod fetch;
 pub mod offsets;
+pub mod redrive;
 
 pub use fetch::{
     AcknowledgeType, Acknowledgement, Acquired, FetchLimits, PartitionResponse, ShareRequest, ShareResponse, parse,

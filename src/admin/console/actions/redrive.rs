@@ -1,0 +1,131 @@
+//! Has a share group deliver the records of its dead letters again.
+
+use super::{Action, Command, Control, Field, Input, Needs, Plan, conflict};
+use crate::answer::Refusal;
+use crate::app::Work;
+use crate::console::Tab;
+use crate::console::page_elements::{Mood, address, moment, notice, table};
+use coreline_client::Trouble;
+use coreline_client::groups::dead_letters::{DeadLetter, Source};
+use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse_offsets};
+use coreline_client::in_words::{counted, parse_date_time};
+use coreline_security::acl_binding::Operation;
+use maud::{Markup, html};
+use std::time::Duration;
+
+/// The rows of each table of the preview.
+const SHOWN_MAX: usize = 100;
+/// The letters take about 200 bytes each of the node's memory.
+const LETTERS_MAX: usize = 100_000;
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(in crate::console) static REDRIVE: Action = Action {
+    name: "redrive",
+    title: "Redrive dead letters",
+    done: "The records are being delivered again.",
+    tab: Tab::Groups,
+    needs: Needs::Group(Operation::Read),
+    fields: &[
+        Field("group", "Group", Control::Given),
+        Field("topic", "Topic of the records", Control::Line("all")),
+        Field("partition", "Partition", Control::Line("all")),
+        Field("offset", "Offsets", Control::Line("all, or 7,10-19")),
+        Field("since", "Dead since (UTC)", Control::Line("any time, or 2026-01-31 12:00")),
+        Field("until", "Dead before (UTC)", Control::Line("any time")),
+        Field("max-messages", "Number of records, the oldest first", Control::Line("all")),
+    ],
+    plan: |input| Box::pin(redrive(input)),
+};
+
+/// Returns what the user has chosen, and the equivalent command.
+fn selection(input: &Input, group: &str) -> Result<(Selection, Command), Refusal> {
+    let form = &input.form;
+    let (topic, partition) = (form.get("topic").map(str::trim), form.optional::<i32>("partition")?);
+    if topic.is_none() && partition.is_some() {
+        return Err(Refusal::wrong("partition: name its topic, too"));
+    }
+    let offsets = form.get("offset").into_iter().flat_map(|list| list.split(','));
+    let offsets =
+        offsets.map(|text| parse_offsets(text).map_err(|why| Refusal::wrong(format!("offset={text}: {why}"))));
+    let time = |name: &str| {
+        let wrong = |text| Refusal::wrong(format!("{name}={text}: expected a time in UTC, as in 2026-01-31 12:00"));
+        form.get(name).map(|text| parse_date_time(text).ok_or_else(|| wrong(text))).transpose()
+    };
+    let selection = Selection {
+        topics: Vec::from_iter(topic.map(|name| (name.to_owned(), partition.map(|index| vec![index])))),
+        offsets: offsets.collect::<Result<_, _>>()?,
+        since_ms: time("since")?,
+        until_ms: time("until")?,
+        records_max: form.optional("max-messages")?,
+        dead_letter_topic: None,
+    };
+    let topic = topic.map(|name| partition.map_or_else(|| name.to_owned(), |index| format!("{name}:{index}")));
+    let command = Command::new("coreline group redrive").argument(group).flags("topic", topic);
+    let add = |command: Command, name| command.flags(name, form.get(name).map(str::trim));
+    Ok((selection, ["offset", "since", "until", "max-messages"].into_iter().fold(command, add)))
+}
+
+fn within_limits<T>(work: &Work, run: impl FnOnce(Limits<'_>) -> Result<T, Trouble>) -> Result<T, Trouble> {
+    run(Limits { patience: PATIENCE, letters_max: LETTERS_MAX, may_go_on: &|| work.may_go_on() })
+}
+
+async fn redrive(input: Input) -> Result<Plan, Refusal> {
+    let name = input.form.needed("group")?;
+    let ((selection, command), group) = (selection(&input, &name)?, name.clone());
+    let plan = move |work: &Work| within_limits(work, |limits| Redrive::plan(&work.access, &group, &selection, limits));
+    let mut found = input.work(plan).await?;
+    if found.count(|status| *status != Status::Earlier) == 0 {
+        let earlier = counted(found.count(|_| true), "selected letter");
+        return Err(conflict(format!("there is nothing to redrive in {}; redriven before: {earlier}", found.topic)));
+    }
+    let effect = effect(&found, &name);
+    let apply = input.work(move |work| {
+        within_limits(work, |limits| found.apply(&work.access, limits))?;
+        Ok(found.check_complete()?)
+    });
+    Ok(Plan::leading_to(address(&["console", "groups", "one"], &[("group", &name)]), effect, command, apply))
+}
+
+fn effect(found: &Redrive, group: &str) -> Markup {
+    let (ready, earlier) =
+        (found.count(|status| *status == Status::Ready), found.count(|status| *status == Status::Earlier));
+    let is_skipped = |status: &Status| matches!(status, Status::Gone(_) | Status::Left(_));
+    let skipped = found.count(is_skipped);
+    html! {
+        p {
+            "The records of " strong { (counted(ready, "letter")) } " in " (found.topic) " will be delivered again, only to "
+            strong.wrap { (group) } ", with a fresh delivery count."
+        }
+        @if earlier > 0 { p.muted { "Redriven before, and not listed: " (counted(earlier, "letter")) "." } }
+        @if found.invalid > 0 { p.muted { "Ignored because of invalid headers: " (counted(found.invalid, "record")) "." } }
+        (letters(found, "Cause", |status| *status == Status::Ready))
+        @if skipped > 0 {
+            (notice(Mood::Doubtful, format!("{} cannot be redriven.", counted(skipped, "letter"))))
+            (letters(found, "Reason", is_skipped))
+        }
+    }
+}
+
+fn letters(found: &Redrive, heading: &str, select: impl Fn(&Status) -> bool) -> Markup {
+    let row = |(source, letter, status): (&Source, &DeadLetter, &Status)| {
+        let why = match status {
+            Status::Gone(why) => why,
+            Status::Left(why) => &**why,
+            _ if letter.is_rejected => "rejected",
+            _ => "delivery limit",
+        };
+        [
+            html! { (source.topic) "-" (source.partition) },
+            html! { (letter.record.offset) },
+            html! { (letter.key.as_deref().unwrap_or("–")) },
+            moment(letter.time_ms),
+            html! { @if let Some(count) = letter.deliveries { (count) } },
+            html! { (why) },
+        ]
+    };
+    let (count, rows) = (found.count(&select), found.letters().filter(|(.., status)| select(status)));
+    html! {
+        @if count > 0 { (table(["Partition", "Offset", "Key", "Dead since", "Deliveries", heading], rows.take(SHOWN_MAX).map(row))) }
+        @if count > SHOWN_MAX { p.muted { "and " (count - SHOWN_MAX) " more, which the command lists with --dry-run" } }
+    }
+}

@@ -1,0 +1,55 @@
+//! RedriveRecords, an API of Coreline: has a share group deliver the records of dead letters again.
+//!
+//! The broker takes the client's word for the letters. That gives the client nothing new: with the same permissions, it can
+//! reset the group's offsets, or join the group and accept any record.
+
+use super::check_group;
+use crate::driver::{Shares, refusal};
+use crate::host::ShareHost;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::share::redrive::{Letter, RedriveRequest, RedriveResponse, Verdict};
+use coreline_security::acl_binding::Operation;
+use coreline_security::{Resource, Rights};
+use std::rc::Rc;
+
+/// Handles the request.
+pub async fn handle<H: ShareHost>(shares: &Rc<Shares<H>>, rights: &Rights, request: RedriveRequest) -> RedriveResponse {
+    match redrive(shares, rights, request).await {
+        Ok(all) => RedriveResponse { verdicts: all.into_iter().map(|each| each as i8).collect(), ..Default::default() },
+        Err(error) => {
+            RedriveResponse { error_code: error.code.code(), error_message: Some(error.message), verdicts: Vec::new() }
+        }
+    }
+}
+
+async fn redrive<H: ShareHost>(
+    shares: &Rc<Shares<H>>,
+    rights: &Rights,
+    request: RedriveRequest,
+) -> Result<Vec<Verdict>, CommandError> {
+    check_group(rights, Operation::Read, &request.group)?;
+    rights.check(Operation::Read, Resource::Topic(&request.topic)).map_err(refusal)?;
+    shares.check_enabled()?;
+    let image = shares.host.image();
+    if !image.features.has_recorded_decisions() {
+        let message = "Earlier releases cannot store which letters were redriven. When all nodes are upgraded, run \
+            `coreline feature upgrade coreline.format.version=1`.";
+        return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
+    }
+    let is_valid = |letter: &Letter| {
+        letter.from.is_valid() && letter.position.is_valid() && letter.from <= letter.position && letter.offset >= 0
+    };
+    let (letters, most) = (&request.letters, RedriveRequest::LETTERS_MAX);
+    if letters.len() > most || !request.oldest.is_valid() || !letters.iter().all(is_valid) {
+        let message =
+            format!("Expected at most {most} letters, without negative numbers or spans that end before they begin.");
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    }
+    let id = PartitionId { topic: TopicId(request.topic_id), index: PartitionIndex(request.partition) };
+    if image.topic(&request.topic).is_none_or(|topic| topic.id != id.topic) {
+        return Err(refusal(ErrorCode::UnknownTopicId));
+    }
+    let (shard, _) = shares.host.locate(&image, id).map_err(refusal)?;
+    shares.redrive(shard, id, request).await
+}
