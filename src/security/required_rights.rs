@@ -184,6 +184,8 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("DescribeMirror", O::Describe, R::Cluster, Refused),
     needs("AlterMirror", O::Alter, R::Cluster, Refused),
     needs("RestoreRecords", O::Alter, R::Cluster, Refused),
+    needs("RedriveRecords", O::Read, R::Group, Refused),
+    needs("RedriveRecords", O::Read, R::Topic, Refused),
     needs("BackupCall", O::ClusterAction, R::Cluster, Refused),
     needs("ShareCall", O::ClusterAction, R::Cluster, Refused),
     needs("PaceMoves", O::ClusterAction, R::Cluster, Refused),

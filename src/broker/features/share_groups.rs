@@ -25,7 +25,8 @@ use coreline_security::Rights;
 use coreline_shards::ShardId;
 use coreline_share_groups::driver::{ShareMessage, Shares};
 use coreline_share_groups::handlers::{
-    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_call, share_fetch,
+    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, redrive_records, share_call,
+    share_fetch,
 };
 use coreline_share_groups::host::{Consumer, ShareHost};
 use coreline_share_groups::session::ShareSession;
@@ -54,6 +55,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
             (ApiKey::DescribeShareGroupOffsets, Waits::No),
             (ApiKey::AlterShareGroupOffsets, Waits::No),
             (ApiKey::DeleteShareGroupOffsets, Waits::No),
+            (ApiKey::RedriveRecords, Waits::Seconds),
             (ApiKey::ShareCall, Waits::No),
         ]
     }
@@ -83,6 +85,9 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
                 }
                 ApiKey::DeleteShareGroupOffsets => {
                     codec.respond(delete_share_group_offsets::handle(shares, rights, codec.decode().await?).await)
+                }
+                ApiKey::RedriveRecords => {
+                    codec.respond(redrive_records::handle(shares, rights, codec.decode().await?).await)
                 }
                 _ => codec.respond(share_call::handle(shares, rights, codec.decode().await?).await),
             }

@@ -458,6 +458,7 @@ impl<R: Runtime> Handlers<R> {
             | ApiKey::AlterShareGroupOffsets
             | ApiKey::DeleteShareGroupOffsets
             | ApiKey::ShareCall
+            | ApiKey::RedriveRecords
             | ApiKey::DescribeMirror
             | ApiKey::AlterMirror
             | ApiKey::RestoreRecords

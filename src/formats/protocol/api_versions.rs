@@ -138,6 +138,8 @@ pub enum ApiKey {
     BackupCall = OWN_KEYS_FROM + 24,
     /// Coreline's own API, see [`super::share::call`].
     ShareCall = OWN_KEYS_FROM + 25,
+    /// Coreline's own API, see [`super::share::redrive`].
+    RedriveRecords = OWN_KEYS_FROM + 26,
 }
 
 impl ApiKey {
@@ -248,6 +250,7 @@ impl ApiKey {
             Self::RestoreRecords => "RestoreRecords",
             Self::BackupCall => "BackupCall",
             Self::ShareCall => "ShareCall",
+            Self::RedriveRecords => "RedriveRecords",
         }
     }
 
@@ -399,6 +402,7 @@ static APIS: &[Api] = &[
     api(ApiKey::RestoreRecords, 0, 0, 1, schema::RESTORE_RECORDS),
     api(ApiKey::BackupCall, 0, 0, 1, schema::BACKUP_CALL),
     api(ApiKey::ShareCall, 0, 0, 1, schema::share_groups::SHARE_CALL),
+    api(ApiKey::RedriveRecords, 0, 0, 1, schema::share_groups::REDRIVE_RECORDS),
 ];
 
 impl Api {

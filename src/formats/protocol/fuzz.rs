@@ -119,6 +119,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::AlterMirror => by_codec::<super::mirror::AlterMirrorRequest>(request, body),
         ApiKey::RestoreRecords => by_codec::<super::backup::RestoreRecordsRequest>(request, body),
         ApiKey::BackupCall => by_codec::<super::backup::BackupCallRequest>(request, body),
+        ApiKey::RedriveRecords => by_codec::<super::share::redrive::RedriveRequest>(request, body),
         ApiKey::ShareCall => by_codec::<super::share::call::ShareCallRequest>(request, body),
         ApiKey::CompactTopic => by_codec::<super::compact_topic::CompactTopicRequest>(request, body),
         ApiKey::MovePartition => by_codec::<super::move_partition::MovePartitionRequest>(request, body),

@@ -37,7 +37,7 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Returns the queue of a partition, and starts it if there is none.
-    fn open(self: &Rc<Self>, session: &SessionKey, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
+    pub(super) fn open(self: &Rc<Self>, session: &SessionKey, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
         let group = &session.group;
         // A successor may have confirmed acknowledgements that this queue does not know.
         self.host.check_lease(id)?;

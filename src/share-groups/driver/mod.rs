@@ -27,6 +27,7 @@
 //! | `lock_and_idle_timer` | ends locks, backoffs and idle queues |
 //! | `offset_reset` | where a new group begins |
 //! | `dead_letters` | writes dead letters |
+//! | `redrive` | makes the records of dead letters available again |
 //! | `coordinator_and_leader_calls` | requests to the coordinator and to leaders, on this broker or another |
 //! | `session_limit_and_end` | the limit on sessions; the end of a session |
 
@@ -40,6 +41,7 @@ mod lock_and_idle_timer;
 mod memory_limit;
 mod messages;
 mod offset_reset;
+mod redrive;
 mod release_undelivered_records;
 mod session_limit_and_end;
 mod state_persistence;
@@ -255,8 +257,9 @@ impl<H: ShareHost> Shares<H> {
         self.follow_image();
         match task {
             ShareTask::Admit(key, core) => {
-                Either::Left(std::future::ready(ShareReply::Admit(self.admit_here(key, core))))
+                Either::Left(Either::Left(std::future::ready(ShareReply::Admit(self.admit_here(key, core)))))
             }
+            ShareTask::Redrive(id, request) => Either::Left(Either::Right(Rc::clone(self).redrive_here(id, request))),
             ShareTask::Acknowledge(key, all) => Either::Right(Either::Left(self.acknowledge_here(&key, all))),
             ShareTask::Acquire(acquire) => Either::Right(Either::Right(Rc::clone(self).acquire_here(from, acquire))),
         }

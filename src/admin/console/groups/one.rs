@@ -3,7 +3,7 @@
 use super::{REFRESH, mood_of, or_dash, share};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
-use crate::console::actions::{Offer, groups::DELETE, is_offered};
+use crate::console::actions::{Offer, groups::DELETE, is_offered, redrive::REDRIVE};
 use crate::console::page_elements::{address, badge, chart, facts, number, pager, period, rows_of_page, sorts};
 use crate::console::{Page, Tab};
 use crate::history::History;
@@ -51,6 +51,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
             @if is_offered(app, &asked.user, Operation::Read, Resource::Group(&name)) {
                 a href=(address(&["console", "groups", "reset"], &[("group", &name)])) { "Reset offsets" }
             }
+            @if found.group.kind == SHARE { (Offer::to(&asked.user, app).link(&REDRIVE, &[("group", &name)])) }
             (Offer::to(&asked.user, app).link(&DELETE, &[("group", &name)]))
         }
         @if found.group.kind == SHARE {
