@@ -2,10 +2,11 @@
 
 import time
 
-from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import AcknowledgeType, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from nodes import wait_for
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, ONE, Cluster, finish
 from with_store import status
 

@@ -10,13 +10,14 @@ With --control, the jobs are written 3 s later, when those fetches have ended.
 import subprocess
 import sys
 import time
-from confluent_kafka import Producer, ShareConsumer
+from confluent_kafka import Producer
 from nodes import wait_for
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster, finish
 
 POOL = """
 import sys, threading
-from confluent_kafka import ShareConsumer
+from share_clients import ShareConsumer
 def work():
     consumer = ShareConsumer({"bootstrap.servers": sys.argv[1], "group.id": "workers", "log_level": 0})
     consumer.subscribe(["jobs"])
@@ -31,7 +32,7 @@ with Cluster("coreline.journal.preallocate=off", "default.replication.factor=1",
     cluster.create("jobs", [[1]])
     producer = Producer(cluster.client(linger_ms=0))
     for attempt in range(3):
-        pool = subprocess.Popen([sys.executable, "-c", POOL, cluster.client()["bootstrap.servers"]])
+        pool = subprocess.Popen([sys.executable, "-c", POOL, cluster.client()["bootstrap.servers"], *sys.argv[1:]])
         try:
             assert wait_for(lambda: cluster.metric(1, "coreline_share_sessions") == 12, 40), "the pool did not begin"
             time.sleep(1), producer.produce("jobs", "for the pool"), producer.flush(10), time.sleep(2)

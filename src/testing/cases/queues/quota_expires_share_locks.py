@@ -10,9 +10,10 @@ import collections
 import os
 import threading
 import time
-from confluent_kafka import Producer, ShareConsumer
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from nodes import BINARY, run
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster
 
 

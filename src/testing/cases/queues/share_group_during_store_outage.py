@@ -11,9 +11,9 @@ import hashlib
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from confluent_kafka import ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from nodes import wait_for
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster, finish
 
 objects, answers, DATE = {}, threading.Event(), "Thu, 01 Jan 2026 00:00:00 GMT"

@@ -11,8 +11,8 @@ Expected: all 500 jobs are delivered. With --control, the topic has 3 partitions
 
 import collections
 import time
-from confluent_kafka import ShareConsumer
 from confluent_kafka.admin import AdminClient, NewPartitions
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster, finish
 
 
