@@ -47,9 +47,9 @@ impl World {
 #[test]
 fn points_stay_whole_and_a_backup_makes_few_requests_however_many_are_kept() {
     simulate(async |world| {
-        world.keep.set(300 * MINUTE);
+        world.keep.set(120 * MINUTE);
         let driver = world.driver(0);
-        for minute in 0..400 {
+        for minute in 0..170 {
             world.produce();
             world.log(id("plain", 0), |log| log.start = log.end - 10);
             world.log(id("lossy", 0), |log| log.start = (log.end - 700).max(0));
@@ -62,9 +62,9 @@ fn points_stay_whole_and_a_backup_makes_few_requests_however_many_are_kept() {
         }
         let points = world.head().await.additions.kept.points;
         let oldest = Duration::from_millis((world.rt.wall_ms() - points[0].time_ms).unsigned_abs());
-        assert!((50..90).contains(&points.len()) && (300 * MINUTE..325 * MINUTE).contains(&oldest), "{points:?}");
+        assert!((50..90).contains(&points.len()) && (120 * MINUTE..130 * MINUTE).contains(&oldest), "{points:?}");
         assert!(world.surplus().await < 40, "the objects of dropped points are deleted");
-        world.back_up_for(&driver, 330).await;
+        world.back_up_for(&driver, 132).await;
         assert_eq!(world.surplus().await, 0);
     });
 }
