@@ -1,5 +1,7 @@
 //! A queue in a random run: a producer, and the share consumers of `share_consumer`. In the end, each job must be accepted or
-//! have a dead letter.
+//! have a dead letter that was not redriven.
+
+pub(crate) mod redrive;
 
 use crate::coverage::Reach;
 use crate::replicas;
@@ -27,8 +29,9 @@ pub(crate) async fn run(world: Rc<World>) {
     world.retry(WHO, async || create_group(&world, &SETTINGS).await).await;
     let ledger = Rc::<RefCell<Ledger>>::default();
     let consumers = (0..CONSUMERS).map(|number| consume(Rc::clone(&world), Rc::clone(&ledger), number, world.rng()));
-    let (acknowledged, _) = join(produce(&world, &ledger), join_all(consumers)).await;
+    let ((acknowledged, redriven), _) = join(produce(&world, &ledger), join_all(consumers)).await;
     side_topic::check_kept(&world, TOPIC, &acknowledged).await;
+    redrive::check(&world, &ledger, &redriven).await;
     let letters = world.retry(WHO, async || dead_letters(&world).await.map_err(lost)).await;
     [TOPIC, replicas::WHO].into_iter().for_each(|task| world.done(task));
     let (ledger, end) = (ledger.borrow(), acknowledged.keys().last().map_or(0, |last| last + 1));
@@ -42,19 +45,23 @@ pub(crate) async fn run(world: Rc<World>) {
     }
 }
 
-/// Writes jobs until the last fault, and waits until they are finished. Returns those that were acknowledged.
-async fn produce(world: &Rc<World>, ledger: &RefCell<Ledger>) -> BTreeMap<i64, u32> {
+/// Writes and redrives jobs until the last fault, and waits until they are finished. Returns the jobs that were acknowledged,
+/// and the letters that were redriven.
+async fn produce(world: &Rc<World>, ledger: &RefCell<Ledger>) -> (BTreeMap<i64, u32>, redrive::Redriven) {
     let (rng, mut writer, mut acknowledged) = (world.rng(), Writer::new(world, TOPIC), BTreeMap::new());
-    while !world.finishing.get() {
-        if acknowledged.len() < ledger.borrow().endings.len() + BACKLOG_MAX {
-            ledger.borrow_mut().may_be_written = i64::from(writer.sent) + 1;
-            acknowledged.extend(writer.write().await);
+    let write = async {
+        while !world.finishing.get() {
+            if acknowledged.len() < ledger.borrow().endings.len() + BACKLOG_MAX {
+                ledger.borrow_mut().may_be_written = i64::from(writer.sent) + 1;
+                acknowledged.extend(writer.write().await);
+            }
+            world.pause(&rng).await;
         }
-        world.pause(&rng).await;
-    }
+    };
+    let ((), redriven) = join(write, redrive::run(world, ledger, || world.finishing.get())).await;
     let end = acknowledged.keys().last().map_or(0, |last| last + 1);
     world.retry(WHO, async || has_finished(world, 0, end).await).await;
     world.doing(WHO, "waiting for the consumers");
     ledger.borrow_mut().is_over = true;
-    acknowledged
+    (acknowledged, redriven)
 }
