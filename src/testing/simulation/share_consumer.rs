@@ -66,6 +66,8 @@ pub(crate) struct Ledger {
     pub(crate) confirmed: BTreeMap<i64, (Monotonic, Leadership)>,
     /// The records whose accept was confirmed, or has an unknown outcome.
     pub(crate) accepted: BTreeSet<i64>,
+    /// When the last redrive of a record was confirmed. An accept that was sent before does not finish it for good.
+    pub(crate) redriven_at: BTreeMap<i64, Monotonic>,
     /// How often consumers have received each record.
     pub(crate) receipts: BTreeMap<i64, i16>,
     tenures: BTreeMap<i64, Vec<Tenure>>,
@@ -223,7 +225,7 @@ async fn session(
                     let tenure = Tenure { member: member.clone(), received, sent: asked, confirmed: now };
                     ledger.tenures.entry(offset).or_default().push(tenure);
                     ledger.renewed += usize::from(renews);
-                    if kind == Accept {
+                    if kind == Accept && ledger.redriven_at.get(&offset).is_none_or(|at| *at < asked) {
                         ledger.confirmed.entry(offset).or_insert((now, leadership));
                     }
                 }

@@ -7,6 +7,7 @@ use crate::groups::text;
 use crate::mirror;
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
+use crate::queue::redrive;
 use crate::records::{self, Codec, RecordId};
 use crate::scenario::Scenario;
 use crate::share_consumer::{
@@ -24,9 +25,9 @@ use coreline::protocol::share::client::FetchRequest;
 use coreline::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::sim::{SimRng, seeds};
 use coreline_io::{Clock, TaskGroup, Tasks};
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join};
 use kafka_protocol::messages as m;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -102,15 +103,20 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
                 let consuming = consume(Rc::clone(&cluster.world), Rc::clone(&ledger), consumer, cluster.world.rng());
                 drop(cluster.world.client.spawn(TaskGroup::Requests, "share consumer", consuming));
             }
-            for _ in 0..5 {
-                // Leaders return to their preferred replicas a moment after a fault.
-                cluster.hosts.pass(Duration::from_secs(3)).await;
-                ledger.borrow_mut().calm_since = Some(cluster.world.handle.now());
-                work(cluster, 12).await;
-                ledger.borrow_mut().calm_since = None;
-                ledger.borrow_mut().held.clear();
-                cause_fault(cluster).await;
-            }
+            let (world, is_over) = (Rc::clone(&cluster.world), Cell::new(false));
+            let faults = async {
+                for _ in 0..5 {
+                    // Leaders return to their preferred replicas a moment after a fault.
+                    cluster.hosts.pass(Duration::from_secs(3)).await;
+                    ledger.borrow_mut().calm_since = Some(cluster.world.handle.now());
+                    work(cluster, 12).await;
+                    ledger.borrow_mut().calm_since = None;
+                    ledger.borrow_mut().held.clear();
+                    cause_fault(cluster).await;
+                }
+                is_over.set(true);
+            };
+            let ((), redriven) = join(faults, redrive::run(&world, &ledger, || is_over.get())).await;
             let end = cluster.end();
             cluster.until("all records are finished", async |world| has_finished(world, 0, end).await).await;
             ledger.borrow_mut().is_over = true;
@@ -118,6 +124,7 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
             cluster.hosts.pass(Duration::from_secs(9)).await;
             let letters =
                 cluster.until("read the dead letters", async |world| dead_letters(world).await.map_err(lost)).await;
+            redrive::check(&world, &ledger, &redriven).await;
             let ledger = ledger.borrow();
             let missing: Vec<i64> =
                 (0..end).filter(|offset| !ledger.accepted.contains(offset) && !letters.contains_key(offset)).collect();
@@ -131,6 +138,7 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
                 ledger.refused,
                 ledger.exclusive,
                 ledger.renewed,
+                redriven.len(),
             ];
             assert!(seen.iter().all(|count| *count > 0), "the run has tested too little: {seen:?}");
         });

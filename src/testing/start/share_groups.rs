@@ -1,5 +1,8 @@
 //! Share groups on a real node: the command line, the console, metrics, quotas and limits.
 
+#[path = "redrive.rs"]
+mod redrive;
+
 use super::http::{ANY_PORT, send};
 use super::metrics::{self, endpoint, scrape, sum};
 use super::{Node, PATIENCE, coreline, directory, lines};
