@@ -124,6 +124,7 @@ impl<R: Runtime> Tiers<R> {
                 return Err(outdated());
             }
             if let Some(start) = self.logs.start_in_backup(led.id) {
+                stored.revive(start);
                 stored.begin_at(start.min(local.start));
             }
             stored.cut_at(local.start);

@@ -136,6 +136,14 @@ impl RestoreArgs {
     }
 }
 
+/// Chooses a backup that is only read. It keeps what was deleted after it, unless that was purged from the backups.
+async fn choose_unchanged(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Choice, Backup), String> {
+    let (mut choice, backup) = Choice::make(archive, head, selection).await?;
+    choice.deleted = head.additions.kept.purged_of(choice.latest.index).collect();
+    choice.is_point_in_time = head.additions.kept.contains(choice.latest.index);
+    Ok((choice, backup))
+}
+
 /// A restore, as far as the object store and the command line define it.
 struct Restore {
     node: BrokerId,
@@ -229,7 +237,7 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let read = async || Restore::read((&archive, &bucket), &nodes, &config, &args.selection).await;
     let mut restore = if args.rehearse {
         let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
-        rehearsal::plan(Choice::make(&archive, &head, &args.selection).await?, &nodes, &config)?
+        rehearsal::plan(choose_unchanged(&archive, &head, &args.selection).await?, &nodes, &config)?
     } else {
         read().await?
     };

@@ -16,11 +16,11 @@ pub(super) fn plan(
     config: &BrokerConfig,
 ) -> Result<Restore, String> {
     let old = backup.image()?;
-    let hash = digest(&SHA256, format!("{} {nodes:?}", choice.latest.index).as_bytes());
+    let hash = digest(&SHA256, format!("{} {:?} {nodes:?}", choice.latest.index, choice.deleted).as_bytes());
     let random = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
     let mut head = Head::default();
     head.metadata_index = incarnation_index(&old);
-    head.deleted.extend(choice.deleted.iter().filter(|_| choice.is_point_in_time));
+    head.deleted.clone_from(&choice.deleted);
     // The head of production has the time of a backup only while that is the last one.
     let time_ms = backup.details.as_ref().map_or(choice.latest.time_ms, |details| details.time_ms);
     let plan = head.begin_restore(&old, nodes.clone(), time_ms, random).clone();

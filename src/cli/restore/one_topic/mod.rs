@@ -10,8 +10,8 @@ mod copy;
 mod source;
 mod target;
 
-use super::RestoreArgs;
 use super::backup_selection::{Choice, NO_BACKUP, earlier_backup, when};
+use super::{RestoreArgs, choose_unchanged};
 use crate::table::table;
 use crate::terminal::note;
 use coreline_backup::{Archive, Backup, Name, incarnation_index};
@@ -46,12 +46,12 @@ async fn choose(
     let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
     let has_topic = |backup: &Backup| backup.image().is_ok_and(|image| image.topic(topic).is_some());
     let selection = begun.filter(|_| !args.selection.is_given()).map_or(args.selection, Into::into);
-    let chosen = Choice::make(archive, &head, &selection).await?;
+    let chosen = choose_unchanged(archive, &head, &selection).await?;
     if args.selection.is_given() || has_topic(&chosen.1) {
         return Ok(chosen);
     }
     match earlier_backup(archive, &archive.names().await?, has_topic).await? {
-        Some((latest, _)) => Choice::make(archive, &head, &latest.index.into()).await,
+        Some((latest, _)) => choose_unchanged(archive, &head, &latest.index.into()).await,
         None => Err(not_found("topic", topic) + " in any backup"),
     }
 }
@@ -93,6 +93,9 @@ pub(super) async fn run(
     let topic = old
         .topic(from)
         .ok_or_else(|| not_found("topic", from) + &format!(" in the backup of {}", when(choice.latest.time_ms)))?;
+    if choice.deleted.contains(&topic.id) {
+        return Err(format!("topic {} was purged from the backups", printable(from)));
+    }
     if coreline_cluster::settings::is_restoring(&old, topic) {
         return Err(format!(
             "topic {} was itself being restored in backup {name}: choose another one",

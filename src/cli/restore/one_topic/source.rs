@@ -58,7 +58,11 @@ impl<'a> Source<'a> {
         let (bucket, id, end) = (self.store.0, self.id, self.chain.start);
         let Some(tiered) = self.chain.tiered.filter(|tiered| tiered.start < end) else { return Ok(()) };
         let found = match bucket.manifest(id).await {
-            Ok(Some((stored, _))) => Ok(bucket.manifest_of_backup(id, stored, backup_index).await?),
+            Ok(Some((stored, _))) => {
+                let mut manifest = bucket.manifest_of_backup(id, stored, backup_index).await?;
+                manifest.revive(tiered.start);
+                Ok(manifest)
+            }
             Ok(None) => Err("the manifest is missing".to_owned()),
             Err(TierError::Corrupt(why)) => Err(why),
             Err(error) => return Err(error),
@@ -83,7 +87,7 @@ impl<'a> Source<'a> {
         self.start = manifest.start.clamp(tiered.start, end);
         if self.start > tiered.start {
             let count = counted(self.start - tiered.start, "offset");
-            self.notes.push(format!("the first {count}, which retention or DeleteRecords removed after the backup"));
+            self.losses.push(format!("the first {count}, which retention or DeleteRecords removed after the backup"));
         }
         for missing in bucket.missing_offsets(id, &manifest).await? {
             let (first, last) = (missing.start.max(self.start), missing.end.min(end) - 1);
