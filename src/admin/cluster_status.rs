@@ -112,14 +112,14 @@ impl App {
 
 /// Returns the topics that a user may see, as a broker would describe them.
 fn topics(image: &ClusterImage, user: &User) -> BTreeMap<String, Topic> {
-    let seen = image.topics().filter(|topic| user.may(Operation::Describe, Resource::Topic(&topic.name)));
+    let seen = image.visible_topics().filter(|topic| user.may(Operation::Describe, Resource::Topic(&topic.name)));
     seen.map(|topic| (topic.name.to_string(), described(image, topic))).collect()
 }
 
 /// Returns the partitions that are getting new replicas. Users who may not list them would otherwise see these as out of sync.
 fn reassignments(image: &ClusterImage) -> Reassignments {
     let mut found = Reassignments::new();
-    for topic in image.topics() {
+    for topic in image.visible_topics() {
         for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.adding.is_empty()) {
             let (replicas, adding, removing) =
                 (ids(&partition.replicas), ids(&partition.adding), ids(&partition.removing));

@@ -1,6 +1,7 @@
-//! `coreline topic`: creates, lists, describes, alters and deletes topics, and deletes their oldest records.
+//! `coreline topic`: creates, lists, describes, alters, deletes and undeletes topics, and deletes their oldest records.
 
 mod replication_factor;
+mod trash;
 
 use super::CommonArgs;
 use super::terminal::note;
@@ -9,6 +10,7 @@ use crate::kafka::configs::{Kind, cleanup_policy, described, is_set_on_entity, k
 use crate::kafka::repeated;
 use crate::table::{joined, lines};
 use crate::units::setting;
+use coreline_client::Trouble;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::in_words::{not_found, not_hosted, printable};
@@ -20,6 +22,7 @@ use coreline_client::topic_changes::{
 };
 use coreline_client::topic_name;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
+use coreline_config::deletion::{is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
@@ -105,7 +108,7 @@ enum Action {
         #[command(flatten)]
         dry_run: DryRun,
     },
-    /// Delete topics and their records.
+    /// Delete topics and their records. With coreline.topic.trash.ms, they go to the trash first.
     Delete {
         /// The names of the topics.
         #[arg(required = true)]
@@ -116,6 +119,12 @@ enum Action {
         #[command(flatten)]
         dry_run: DryRun,
     },
+    /// Print the deleted topics that can still be undeleted.
+    Trash,
+    /// Bring deleted topics back from the trash, with their records, settings and committed offsets.
+    Undelete(trash::UndeleteArgs),
+    /// Delete topics in the trash permanently.
+    Purge(trash::PurgeArgs),
 }
 
 /// Runs the command. Returns its output.
@@ -150,10 +159,21 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
                 check_deletable(client, name)?;
                 starts
             } else {
-                delete_records(&mut Leaders::connect(servers, options)?, name, *before, partitions)?
+                // The response has no message, so the reason for a refusal is looked up.
+                delete_records(&mut Leaders::connect(servers, options)?, name, *before, partitions).map_err(
+                    |trouble| {
+                        let is_policy =
+                            matches!(trouble, Trouble::Refused(code, _) if code == ErrorCode::PolicyViolation.code());
+                        let reason = is_policy.then(|| check_unprotected(&mut client, name).err()).flatten();
+                        reason.unwrap_or_else(|| trouble.into())
+                    },
+                )?
             };
             Ok(log_starts(name, &starts, *dry_run, args.common.json))
         }
+        Action::Trash => trash::list(&mut client, args.common.json),
+        Action::Undelete(undelete) => trash::undelete(&mut client, undelete, args.common.json),
+        Action::Purge(purge) => trash::purge(&mut client, purge, args.common.json),
         Action::Delete { names, if_exists, dry_run } => {
             let found = delete(&mut client, names, *if_exists, *dry_run)?;
             Ok(changes(&found, ("delete", "deleted"), |name| not_found("topic", name), *dry_run, args.common.json))
@@ -399,8 +419,17 @@ fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, dry_run: DryRun, as_json:
         .collect()
 }
 
+/// Refuses a topic that is known to be protected. A deletion needs no permission to read the settings.
+fn check_unprotected(client: &mut Client, name: &str) -> Result<(), String> {
+    if own_settings(client, name).is_ok_and(|own| is_protected(&own)) {
+        return Err(refusal(name, ErrorCode::PolicyViolation.code(), Some(&protected_message(name).into())));
+    }
+    Ok(())
+}
+
 /// Refuses a topic whose records the broker would not delete.
 fn check_deletable(mut client: Client, name: &str) -> Result<(), String> {
+    check_unprotected(&mut client, name)?;
     match cleanup_policy(&mut client, name) {
         Ok(policy) if policy.contains("compact") && !policy.contains("delete") => {
             return Err(refusal(
@@ -446,12 +475,13 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRu
     }
     let results: Vec<_> = if dry_run.is_on {
         let found = client.call(&metadata_request(names))?.topics;
+        names.iter().try_for_each(|name| check_unprotected(client, name))?;
         found.into_iter().map(|topic| (topic.name, topic.error_code, None)).collect()
     } else {
-        delete_topics(client, names)?
-            .into_iter()
-            .map(|topic| (topic.name, topic.error_code, topic.error_message))
-            .collect()
+        let results = delete_topics(client, names)?;
+        let deleted = results.iter().filter(|topic| topic.error_code == 0).map(|topic| TopicId(topic.topic_id));
+        trash::note_kept(client, &deleted.collect());
+        results.into_iter().map(|topic| (topic.name, topic.error_code, topic.error_message)).collect()
     };
     let changes = results.into_iter().map(|(name, code, message)| {
         let name = name.unwrap_or_default().to_string();

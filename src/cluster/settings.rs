@@ -40,6 +40,11 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
         // Like a mirror, it takes only batches that have their offsets, and nothing expires.
         (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
     }
+    if topic.is_trashed() {
+        // It must come back with the records that it had.
+        (log.retention_ms, log.retention_bytes) = (-1, -1);
+    }
+    log.topic_name = (topic.name != topic.directory).then(|| topic.name.clone());
     (log, min_in_sync)
 }
 

@@ -14,6 +14,7 @@ mod cleaner;
 pub mod client_metrics;
 mod config_providers;
 mod connection_settings;
+pub mod deletion;
 mod describe;
 mod environment;
 mod explain;

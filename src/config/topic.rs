@@ -208,6 +208,7 @@ pub fn resolve_topic(
         flush_messages: number("flush.messages"),
         flush_ms: number("flush.ms"),
         is_mirrored: false,
+        topic_name: None,
     };
     (config, i32::try_from(number("min.insync.replicas")).unwrap_or(i32::MAX))
 }

@@ -1,6 +1,7 @@
 //! The configuration keys of topics: all those of Kafka 4.4, and Coreline's own, with their defaults and descriptions.
 
 use super::backup::{RESTORING_DOC, RESTORING_FROM};
+use super::deletion::{PROTECTION, PROTECTION_DOC, TRASH_DOC, TRASH_MS};
 use super::general_broker_keys::{
     CLEANUP_POLICIES, COMPRESSION_DOC, COMPRESSION_TYPES, DECOMPRESSED_DOC, DELETE_RETENTION_DOC, DURABILITY, GZIP_DOC,
     KEY_SCHEMA_DOC, LOCAL_BYTES_DOC, LOCAL_MS_DOC, LZ4_DOC, LZ4_LEVELS, MAX, MAX_LAG_DOC, MIN_IN_SYNC_DOC, MIN_LAG_DOC,
@@ -243,6 +244,8 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         &[("coreline.durability", 1)],
         "When a write is acknowledged. durable: after it is written and synced to disk (fsync). written: after it is written with direct I/O, without fsync.",
     ),
+    topic(PROTECTION, Kind::Boolean, "false", Rule::Any, &[], PROTECTION_DOC),
+    topic(TRASH_MS, Kind::Long, "0", Rule::AtLeast(0), &[(TRASH_MS, 1)], TRASH_DOC),
     topic("coreline.validate.compressed", Kind::Boolean, "false", Rule::Any, &[], VALIDATE_DOC),
     topic(
         "coreline.key.schema.validation",

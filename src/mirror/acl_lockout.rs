@@ -81,7 +81,7 @@ impl Guard {
     /// Names the topics of this cluster itself that are open to everyone now, and would not be with the ACLs `after`.
     #[must_use]
     pub fn closed_topics(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
-        let own = image.topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
+        let own = image.visible_topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
         let closed =
             own.filter(|topic| self.is_open(&image.security.acls, &topic.name) && !self.is_open(after, &topic.name));
         let names: Vec<String> = closed.map(|topic| topic.name.to_string()).collect();

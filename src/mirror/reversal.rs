@@ -20,6 +20,7 @@ use super::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ReversedTopic;
 use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState};
+use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::mirror::Origin;
@@ -61,6 +62,8 @@ pub fn reversible(
             "it was reversed before, and has been promoted here since"
         } else if !origin.is_reversible || topic.ends.iter().any(|end| *end < 0) {
             "the source has not promoted it"
+        } else if is_protected(&local.configs) {
+            "it has coreline.deletion.protection here, and a reversal removes the records that were not mirrored"
         } else if local.partitions.len() > there.leaders.len() {
             "it has more partitions here; add them at the source first"
         } else {

@@ -173,6 +173,10 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     // Coreline's own APIs need what the nearest one of Kafka needs.
     needs("CompactTopic", O::AlterConfigs, R::Topic, Refused).when("it starts a compaction"),
     needs("CompactTopic", O::Describe, R::Topic, Refused).when("it only asks"),
+    needs("ManageTrash", O::Describe, R::Topic, LeftOut).when("it lists the trash"),
+    needs("ManageTrash", O::Delete, R::Topic, Refused).when("it undeletes or purges the topic"),
+    needs("ManageTrash", O::Create, R::Topic, Refused).when("a topic comes back under this name"),
+    needs("ManageTrash", O::Read, R::Topic, Refused).when("the topic comes back under another name"),
     needs("DescribeLatency", O::Describe, R::Cluster, Refused),
     needs("DescribeConnections", O::Describe, R::Cluster, Refused),
     needs("DescribeClientMetrics", O::Describe, R::Cluster, Refused),

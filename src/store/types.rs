@@ -242,7 +242,7 @@ impl fmt::Debug for StoreOptions {
 pub struct PartitionSpec {
     /// The partition's id.
     pub id: PartitionId,
-    /// The topic's name. With the partition's index, it forms the name of the directory.
+    /// How the name of its directory begins. It is usually the topic's name, and never changes.
     pub topic: Arc<str>,
     /// The epoch of the current leadership. It is written into each batch.
     pub leader_epoch: LeaderEpoch,
@@ -252,6 +252,14 @@ pub struct PartitionSpec {
     pub role: Role,
     /// True if all replicas of the partition are in sync. Only then does compaction remove tombstones and markers.
     pub all_in_sync: bool,
+}
+
+impl PartitionSpec {
+    /// Returns the name that clients use for the topic.
+    #[must_use]
+    pub fn topic_name(&self) -> &Arc<str> {
+        self.config.topic_name.as_ref().unwrap_or(&self.topic)
+    }
 }
 
 /// The part that a log has among the replicas of its partition.

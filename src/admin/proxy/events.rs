@@ -124,7 +124,7 @@ impl Tail {
     async fn poll(&mut self) -> Result<Option<Bytes>, ApiError> {
         let image = self.caller.image().await?;
         let deleted = || ApiError::new(code::TOPIC_NOT_FOUND, format!("topic {} was deleted", self.topic.name));
-        let topic = image.topic_by_id(self.topic.id).ok_or_else(deleted)?;
+        let topic = image.visible_topic_by_id(self.topic.id).ok_or_else(deleted)?;
         if self.only.is_none() && topic.partitions.len() > self.positions.len() {
             for added in partitions_of(topic, None) {
                 self.positions.entry(added).or_insert(0);

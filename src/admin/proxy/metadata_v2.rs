@@ -42,7 +42,7 @@ pub(super) async fn serve(subject: Subject, request: &Request<'_>) -> Result<Ans
         Subject::Topics => {
             let (image, user) = (Arc::clone(&image), caller.user.clone());
             let list = move || {
-                let names = image.topics().filter(|topic| !topic.internal).map(|topic| &*topic.name);
+                let names = image.visible_topics().filter(|topic| !topic.internal).map(|topic| &*topic.name);
                 let mut names: Vec<_> =
                     names.filter(|name| user.may(Operation::Describe, Resource::Topic(name))).collect();
                 names.sort_unstable();

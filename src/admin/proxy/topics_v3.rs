@@ -254,7 +254,7 @@ impl View {
     fn topics(&self) -> String {
         let is_listed =
             |topic: &TopicImage| !topic.internal && self.user.may(Operation::Describe, Resource::Topic(&topic.name));
-        let mut topics: Vec<_> = self.image.topics().filter(|topic| is_listed(topic)).collect();
+        let mut topics: Vec<_> = self.image.visible_topics().filter(|topic| is_listed(topic)).collect();
         topics.sort_unstable_by_key(|topic| &topic.name);
         let url = format!("{}/topics", self.cluster_url);
         list("KafkaTopicList", &url, topics.into_iter().map(|topic| self.existing_topic(topic)))

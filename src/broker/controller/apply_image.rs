@@ -61,7 +61,8 @@ pub async fn apply_image<R: Runtime>(
     for (before, topic) in difference.changed {
         // Each start of a broker changes all topics that it leads partitions of. Most have nothing new for this shard,
         // and to find out the settings of a topic takes some microseconds.
-        let has_same_settings = !broker_changed && before.is_some_and(|before| before.configs == topic.configs);
+        let has_same_settings = !broker_changed
+            && before.is_some_and(|before| before.configs == topic.configs && before.name == topic.name);
         let mut settings: Option<Arc<LogConfig>> = None;
         for (id, partition) in here.partitions_of(topic) {
             let known = before.and_then(|b| b.partition(id.index.0)).filter(|known| here.owns(known));
@@ -163,7 +164,7 @@ pub fn partition_spec(
     config: Arc<LogConfig>,
 ) -> PartitionSpec {
     let (leader_epoch, role, all_in_sync) = (partition.leader_epoch, role_of(partition, node), partition.all_in_sync());
-    PartitionSpec { id, topic: topic.name.clone(), leader_epoch, config, role, all_in_sync }
+    PartitionSpec { id, topic: topic.directory.clone(), leader_epoch, config, role, all_in_sync }
 }
 
 /// Returns the part of a node's log among the replicas of a partition.
@@ -187,7 +188,7 @@ fn announce_partitions<R: Runtime>(store: &Stores<R>, here: Here, image: &Cluste
     };
     let image = image.clone();
     store.announce(has_id, move |topic, index| {
-        let topic = image.topic(topic).filter(|topic| topic.partition(index).is_some_and(is_here))?;
+        let topic = image.topic_in_directory(topic).filter(|topic| topic.partition(index).is_some_and(is_here))?;
         Some(PartitionId { topic: topic.id, index: PartitionIndex(index) })
     });
 }

@@ -42,6 +42,8 @@ pub(super) enum Change {
     Create,
     /// Topics are deleted.
     Delete,
+    /// Topics leave the trash.
+    Trash,
     /// Topics get more partitions.
     Extend,
     /// Settings change: the resource and its new settings in words, one for each change.
@@ -59,7 +61,8 @@ impl Change {
     pub(super) fn of(command: &Command) -> Option<Self> {
         match command {
             Command::CreateTopics { validate_only: false, .. } => Some(Self::Create),
-            Command::DeleteTopics { .. } => Some(Self::Delete),
+            Command::DeleteTopics { .. } | Command::TrashTopics { .. } => Some(Self::Delete),
+            Command::UndeleteTopics { validate_only: false, .. } | Command::PurgeTopics { .. } => Some(Self::Trash),
             Command::CreatePartitions { validate_only: false, .. } => Some(Self::Extend),
             Command::AlterConfigs { changes, validate_only: false } => {
                 Some(Self::Configure(changes.iter().map(in_words).collect()))
@@ -77,6 +80,7 @@ impl Change {
         match self {
             Self::Create => "topic created",
             Self::Delete => "topic deleted",
+            Self::Trash => "trash",
             Self::Extend => "partitions added",
             Self::Configure(_) => "settings changed",
             Self::Secure(name, _) => name,
@@ -91,9 +95,15 @@ impl Change {
         let client_id = requester.and_then(|requester| requester.client_id.as_deref());
         let principal = requester.and_then(Requester::known).map(tracing::field::display);
         if let Outcome::Decisions(Ok(decisions)) = outcome {
-            return decisions
-                .iter()
-                .for_each(|text| tracing::info!(client, client_id, principal, "{}: {text}", self.name()));
+            let (shown, more) = decisions.split_at(match self {
+                Self::Trash => decisions.len().min(LINES_MAX),
+                _ => decisions.len(),
+            });
+            shown.iter().for_each(|text| tracing::info!(client, client_id, principal, "{}: {text}", self.name()));
+            if !more.is_empty() {
+                tracing::info!(client, client_id, "{}: {} more in the same request", self.name(), more.len());
+            }
+            return;
         }
         let (lines, more) = self.lines(outcome);
         for Line { topic, partitions, resource, settings } in lines {

@@ -142,7 +142,8 @@ fn batch_len<'a>(all: impl Iterator<Item = &'a Work>) -> usize {
     let mut deletes = false;
     let together = |(at, work): &(usize, &Work)| {
         let Work::Command(command) = work else { return false };
-        deletes |= matches!(command, Command::DeleteTopics { .. });
+        deletes |=
+            matches!(command, Command::DeleteTopics { .. } | Command::TrashTopics { .. } | Command::PurgeTopics { .. });
         match command {
             Command::CreateTopics { .. } | Command::Mirror(..) => !deletes,
             Command::AlterReassignments { .. } | Command::AddInternalReplicas { .. } | Command::Balance { .. } => {

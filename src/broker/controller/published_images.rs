@@ -148,7 +148,7 @@ impl Shards {
 /// Returns an image for the shards to apply before `new`, if one of them would remove files that another one has just
 /// created:
 ///
-/// - A topic was deleted since `old`, and another one created with its name.
+/// - A topic was deleted since `old`, and another one created with its directory.
 /// - This node has missed images, and with them that it lost its replica of a partition, and got it again on another core.
 ///   In between, the partition has [no replicas at all](PartitionImage::is_between_cores).
 ///
@@ -164,12 +164,14 @@ impl Shards {
 fn image_between(old: &ClusterImage, new: &ClusterImage, node: BrokerId) -> Option<ClusterImage> {
     let cores = new.shards_of(node);
     let mut records = Vec::new();
-    for change in new.changed_topics(old) {
-        let (Some(before), Some(after)) = change else { continue };
-        if before.id != after.id {
-            records.push(MetadataRecord::TopicDeleted { id: after.id });
+    for (before, after) in new.changed_topics(old) {
+        let Some(after) = after else { continue };
+        let Some(before) = before.filter(|before| before.id == after.id) else {
+            if old.topic_in_directory(&after.directory).is_some() {
+                records.push(MetadataRecord::TopicDeleted { id: after.id });
+            }
             continue;
-        }
+        };
         if before.is_placed_as(after) {
             continue;
         }

@@ -219,7 +219,7 @@ impl<R: Runtime> Locator<'_, R> {
         for (disk, dir) in self.disks.online().filter(|(disk, _)| wanted(*disk)) {
             for entry in self.on_disk(disk, self.rt.list_dir(&dir.path)).await.unwrap_or_default() {
                 let id = parse_directory(&entry.name).and_then(|(topic, index)| {
-                    Some(PartitionId { topic: self.image.topic(topic)?.id, index: PartitionIndex(index) })
+                    Some(PartitionId { topic: self.image.topic_in_directory(topic)?.id, index: PartitionIndex(index) })
                 });
                 id.filter(|id| self.is_here(*id)).into_iter().for_each(|id| found.get_or_default(id).push(disk));
                 self.rt.yield_if_due().await;

@@ -13,6 +13,7 @@ mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
 mod topic_restore;
+mod trash;
 
 pub(crate) use feature_trait::{Call, Feature, Waits};
 
@@ -46,6 +47,7 @@ impl<R: Runtime> Features<R> {
             telemetry::plug(&host),
             tiering::plug(&host),
             topic_restore::plug(&host),
+            trash::plug(&host),
         ])
     }
 

@@ -8,6 +8,7 @@ use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Resolved, enter_named, led_partition};
 use crate::net::RequestContext;
 use coreline_cluster::controller::ClusterImage;
+use coreline_config::deletion::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_io::{Monotonic, Runtime};
@@ -88,7 +89,7 @@ fn target<R: Runtime>(
     if topic.internal {
         return Err(ErrorCode::InvalidTopicException);
     }
-    if image.mirrors.read_only(topic.id).is_some() {
+    if image.mirrors.read_only(topic.id).is_some() || is_protected(&topic.configs) {
         return Err(ErrorCode::PolicyViolation);
     }
     Ok(Target { partition, to: Offset(asked.offset), is_replicated: found.replicas.len() > 1 })

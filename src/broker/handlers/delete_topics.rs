@@ -2,8 +2,8 @@
 
 use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
-use coreline_cluster::controller::commands::{TopicRef, find_topic};
-use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage, TopicOutcome};
+use coreline_cluster::controller::commands::{TopicRef, deletion_command, find_topic};
+use coreline_cluster::controller::{ClusterImage, CommandError, Outcome, TopicImage, TopicOutcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
@@ -52,8 +52,11 @@ async fn delete<R: Runtime>(node: &MetadataAccess<'_, R>, topics: &[TopicRef], t
     if topics.is_empty() {
         return Vec::new();
     }
-    let command = Command::DeleteTopics { topics: topics.to_vec() };
-    match node.controller.submit_within(node.runtime, command, timeout_ms).await {
+    let submit = async || {
+        let command = deletion_command((node.config, &node.image()), topics.to_vec(), node.runtime.wall_ms())?;
+        node.controller.submit_within(node.runtime, command, timeout_ms).await
+    };
+    match submit().await {
         Ok(Outcome::Topics(outcomes)) => outcomes,
         Ok(other) => unreachable!("expected an outcome for each topic, got {other:?}"),
         Err(e) => topics.iter().map(|topic| failed(topic, e.clone())).collect(),

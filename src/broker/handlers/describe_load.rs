@@ -41,7 +41,7 @@ pub(super) async fn handle<R: Runtime>(
     }
     let (image, signed) = (shard.image(), |number: u64| i64::try_from(number).unwrap_or(i64::MAX));
     // The metadata are in the order of names.
-    let (mut topics, mut others) = (Vec::with_capacity(sums.len()), image.topics().peekable());
+    let (mut topics, mut others) = (Vec::with_capacity(sums.len()), image.visible_topics().peekable());
     let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
     while topics.len() < sums.len() && others.peek().is_some() {
         topics.extend(others.by_ref().take(STEP).filter_map(|topic| {

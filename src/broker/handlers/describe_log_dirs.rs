@@ -55,7 +55,7 @@ async fn describe_all<R: Runtime>(
     });
     // A client that names topics wants few of many.
     let topics: Vec<_> = match &named {
-        None => image.topics().collect(),
+        None => image.visible_topics().collect(),
         Some(named) => named.keys().filter_map(|name| image.topic(name)).collect(),
     };
     let wanted = |topic: &str, index: i32| named.as_ref().is_none_or(|named| named[topic].contains(&index));

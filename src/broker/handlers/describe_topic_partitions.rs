@@ -38,7 +38,7 @@ pub(super) async fn handle<R: Runtime>(
         .as_ref()
         .map_or(("", 0), |c| (c.topic_name.0.as_str(), usize::try_from(c.partition_index).unwrap_or(0)));
     let wants_all = request.topics.is_empty();
-    let all = wants_all.then(|| image.topics().map(|topic| &*topic.name)).into_iter().flatten();
+    let all = wants_all.then(|| image.visible_topics().map(|topic| &*topic.name)).into_iter().flatten();
     let asked: BTreeSet<&str> = request.topics.iter().map(|t| t.name.0.as_str()).collect();
     let mut left = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX);
     let view = ClientView::new(shard, &image, context.listener());

@@ -54,7 +54,7 @@ pub(super) async fn handle<R: Runtime>(
     for (id, totals) in topics {
         response
             .topics
-            .extend(image.topic_by_id(id).map(|topic| TopicTotals { name: topic.name.to_string(), ..totals }));
+            .extend(image.visible_topic_by_id(id).map(|topic| TopicTotals { name: topic.name.to_string(), ..totals }));
         shard.runtime.yield_if_due().await;
     }
     response.total = rates_row(&sum.total);

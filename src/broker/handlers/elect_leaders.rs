@@ -46,7 +46,7 @@ pub(super) async fn handle<R: Runtime>(
     let is_for_all = request.topic_partitions.is_none();
     let mut asked: Vec<Asked> = match request.topic_partitions {
         Some(topics) => topics.into_iter().map(|topic| named(&image, election, topic)).collect(),
-        None => image.topics().map(|topic| needed(&image, election, topic)).collect(),
+        None => image.visible_topics().map(|topic| needed(&image, election, topic)).collect(),
     };
     let mut due: Vec<&mut Result<PartitionId, CommandError>> =
         asked.iter_mut().flat_map(|(_, partitions)| partitions).map(|(_, found)| found).filter(|f| f.is_ok()).collect();

@@ -407,7 +407,7 @@ impl<R: Runtime> FetchHandler<R> {
                 image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?
             }
             TopicRef::Id(id) => {
-                let topic = image.topic_by_id(*id).ok_or(ErrorCode::UnknownTopicId)?;
+                let topic = image.visible_topic_by_id(*id).ok_or(ErrorCode::UnknownTopicId)?;
                 allowed.check(&topic.name)?;
                 topic
             }
@@ -516,6 +516,10 @@ impl<R: Runtime> FetchHandler<R> {
         for item in items {
             let Some((shard, read)) = &mut item.target else { continue };
             let topic = image.topic_by_id(read.id.topic);
+            if topic.is_some_and(|topic| topic.is_trashed()) {
+                (item.target, item.result, item.log_error) = (None, Err(ErrorCode::UnknownTopicOrPartition), true);
+                continue;
+            }
             // If the partition was deleted, its shard says so.
             let Some(partition) = topic.and_then(|topic| topic.partition(read.id.index.0)) else { continue };
             if !limits.may_read(partition, self.shard.node_id()) {

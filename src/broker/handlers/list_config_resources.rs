@@ -33,7 +33,7 @@ pub(super) async fn handle<R: Runtime>(
     let mut found = Vec::new();
     for kind in kinds {
         let names: Vec<String> = match kind {
-            TOPIC => image.topics().map(|t| t.name.to_string()).collect(),
+            TOPIC => image.visible_topics().map(|t| t.name.to_string()).collect(),
             BROKER | BROKER_LOGGER => shard
                 .advertised_brokers(&image, context.listener(), false)
                 .iter()

@@ -32,7 +32,7 @@ pub(super) async fn handle<R: Runtime>(
     };
     // As in Kafka, unknown topics and partitions are left out.
     let wanted: Vec<(&TopicImage, Option<&[i32]>)> = match &request.topics {
-        None => image.topics().map(|topic| (&**topic, None)).collect(),
+        None => image.visible_topics().map(|topic| (&**topic, None)).collect(),
         Some(asked) => {
             let named = asked.iter().map(|asked| (image.topic(&asked.name), &asked.partition_indexes[..]));
             named.filter_map(|(topic, indexes)| Some((&**topic?, Some(indexes)))).collect()

@@ -86,7 +86,7 @@ pub(super) async fn handle<R: Runtime>(
     let mut topics = LastArray::default();
     match &wanted {
         Wanted::All => {
-            for topic in image.topics() {
+            for topic in image.visible_topics() {
                 if rights.sees(Operation::Describe, Resource::Topic(&topic.name)) {
                     topics.extend(&context.request, &[found(topic)]);
                 }
@@ -100,7 +100,7 @@ pub(super) async fn handle<R: Runtime>(
                 (_, None) => missing_name(name, &refused).with_topic_authorized_operations(operations(name)),
                 (_, Some(topic)) => found(topic),
             });
-            let by_id = ids.iter().map(|id| match image.topic_by_id(*id) {
+            let by_id = ids.iter().map(|id| match image.visible_topic_by_id(*id) {
                 Some(topic) => match rights.check(Operation::Describe, Resource::Topic(&topic.name)) {
                     Ok(()) => found(topic),
                     Err(code) => refused_id(version, *id, code),

@@ -72,6 +72,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod manage_trash;
 mod metadata;
 mod move_partition;
 mod offset_commit;
@@ -419,6 +420,9 @@ impl<R: Runtime> Handlers<R> {
                 let code = allowed.err().unwrap_or(ErrorCode::CoordinatorNotAvailable);
                 let refuse = |request: &Request, body: &[u8]| unsupported_groups::refuse_with(code, request, body);
                 Ok(call.handled(call.parse(refuse)?))
+            }
+            ApiKey::ManageTrash => {
+                call.respond(manage_trash::handle(&MetadataAccess::of(shard, context), call.decode().await?).await)
             }
             ApiKey::CompactTopic => call.respond(compact_topic::handle(shard, context, call.decode().await?).await),
             ApiKey::MovePartition => call.respond(move_partition::handle(shard, context, call.decode().await?).await),

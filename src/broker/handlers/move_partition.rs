@@ -71,7 +71,8 @@ fn placed<R: Runtime>(
     request: &MovePartitionRequest,
 ) -> Result<Vec<PlacedPartition>, CommandError> {
     let (mut found, mut elsewhere) = (Vec::new(), None);
-    for topic in image.topics().filter(|topic| request.topic.as_ref().is_none_or(|name| **name == *topic.name)) {
+    for topic in image.visible_topics().filter(|topic| request.topic.as_ref().is_none_or(|name| **name == *topic.name))
+    {
         for (index, partition) in (0..).zip(&topic.partitions) {
             if request.partition != -1 && request.partition != index {
                 continue;

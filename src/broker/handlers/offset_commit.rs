@@ -137,5 +137,5 @@ fn merge(requested: Vec<Topic>, result: Result<OffsetCommitResponse, ErrorCode>)
 
 /// Returns the name of the topic with this id, if it exists.
 pub(super) fn name_of(image: &ClusterImage, id: Uuid) -> Option<TopicName> {
-    image.topic_by_id(TopicId(id)).map(|topic| TopicName(codec::text(&topic.name)))
+    image.visible_topic_by_id(TopicId(id)).map(|topic| TopicName(codec::text(&topic.name)))
 }

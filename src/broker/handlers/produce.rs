@@ -260,7 +260,7 @@ impl<R: Runtime> ProduceHandler<R> {
             let ProduceTopic { name, id, partitions } = topic;
             // Version 13 has only topic ids, earlier versions only names.
             let (found, missing) = if name.is_empty() && !id.0.is_nil() {
-                (image.topic_by_id(id), ErrorCode::UnknownTopicId)
+                (image.visible_topic_by_id(id), ErrorCode::UnknownTopicId)
             } else if name.is_empty() {
                 (None, ErrorCode::UnknownTopicId)
             } else {

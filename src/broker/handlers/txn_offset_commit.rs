@@ -45,7 +45,8 @@ pub(super) async fn handle<R: Runtime>(
     let image = groups.shard().image();
     // From version 6 on, topics have ids instead of names. Those with an unknown id remain without a name.
     for (topic, id) in request.topics.iter_mut().zip(&ids) {
-        topic.name = image.topic_by_id(TopicId(*id)).map(|known| TopicName(text(&known.name))).unwrap_or_default();
+        topic.name =
+            image.visible_topic_by_id(TopicId(*id)).map(|known| TopicName(text(&known.name))).unwrap_or_default();
     }
     let check_topic = |name: &str| match name {
         "" if !ids.is_empty() => Err(ErrorCode::UnknownTopicId),

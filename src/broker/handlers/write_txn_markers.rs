@@ -2,7 +2,8 @@
 //! a hanging transaction (KIP-664).
 
 use crate::Shard;
-use crate::cores::resolve::{by_name, led_partition};
+use crate::coordinator::transactions::trashed_topics::deleted_since;
+use crate::cores::resolve::led_partition;
 use crate::cores::txn_markers::write_markers;
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
@@ -24,24 +25,30 @@ pub(super) async fn handle<R: Runtime>(
 ) -> WriteTxnMarkersResponse {
     let is_tool = context.rights.sees(Operation::Alter, Resource::Cluster);
     let allowed = if is_tool { Ok(()) } else { context.rights.check(Operation::ClusterAction, Resource::Cluster) };
-    let image = shard.image();
+    let (image, now_ms) = (shard.image(), shard.runtime.wall_ms());
     // For each partition of the request: an error, or the position in `markers`.
     let (mut places, mut markers) = (Vec::new(), Vec::new());
     for asked in &request {
-        for (topic, indexes) in &asked.topics {
+        let marker = |partition| TxnMarker {
+            partition,
+            producer_id: ProducerId(asked.producer_id),
+            producer_epoch: ProducerEpoch(asked.producer_epoch),
+            coordinator_epoch: asked.coordinator_epoch,
+            commit: asked.commit,
+            v2: asked.transaction_version >= 2,
+        };
+        for (name, indexes) in &asked.topics {
+            let topic = allowed.and_then(|()| image.topic_or_trashed(name).ok_or(ErrorCode::UnknownTopicOrPartition));
             for index in indexes {
-                let led = allowed.and_then(|()| by_name(shard, &image, topic, *index, led_partition));
-                places.push(led.map(|resolved| {
-                    markers.push(TxnMarker {
-                        partition: resolved.id,
-                        producer_id: ProducerId(asked.producer_id),
-                        producer_epoch: ProducerEpoch(asked.producer_epoch),
-                        coordinator_epoch: asked.coordinator_epoch,
-                        commit: asked.commit,
-                        v2: asked.transaction_version >= 2,
-                    });
+                places.push(topic.and_then(|topic| led_partition(shard, topic, *index)).map(|(resolved, _)| {
+                    markers.push(marker(resolved.id));
                     markers.len() - 1
                 }));
+                // The coordinator may not know yet that the topic it means is in the trash.
+                let Ok(topic) = topic else { continue };
+                let earlier = deleted_since(&image, (name, *index), now_ms).filter(|other| other.id != topic.id);
+                let led = earlier.filter_map(|other| led_partition(shard, other, *index).ok());
+                markers.extend(led.map(|(resolved, _)| marker(resolved.id)));
             }
         }
     }

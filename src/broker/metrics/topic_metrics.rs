@@ -334,7 +334,7 @@ fn put_counts(page: &mut Page, node: &NodeReport, counts: &Counts, all: &Partiti
         // Nobody takes over for a leader that could not load the partition.
         let offline: u64 = node.shards.iter().map(|shard| shard.offline).sum();
         put(&[
-            (Family::Topics, node.image.topic_count() as u64),
+            (Family::Topics, (node.image.topic_count() - node.image.trash_len()) as u64),
             (Family::GlobalPartitions, counts.partitions),
             (Family::WithoutLeader, counts.without_leader + offline),
             (Family::NotPreferred, counts.not_preferred),

@@ -63,7 +63,10 @@ pub(super) fn is_in_sync<R: Runtime>(shard: &Shard<R>, id: PartitionId, broker: 
 pub(super) fn is_in_sync_again<R: Runtime>(shard: &Shard<R>) -> impl Fn(&str, i32) -> bool + 'static {
     let (image, me) = (shard.image(), shard.node_id());
     move |topic: &str, index: i32| {
-        image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.isr.contains(&me))
+        image
+            .topic_in_directory(topic)
+            .and_then(|topic| topic.partition(index))
+            .is_none_or(|found| found.isr.contains(&me))
     }
 }
 

@@ -10,13 +10,14 @@ const READ_ONLY: &str = "acl list, backup list, backup verify, bench page, bench
     mirror describe, mirror list, mirror plan, mirror verify, partition describe, quorum describe, quota list, \
     reassignment list, reassignment plan, schema check, schema list, schema show, setting list, status, \
     storage feature-dependencies, storage info, storage random-uuid, storage version-mapping, tier set-aside, tier status, \
-    tier verify, top, topic describe, topic list, transaction describe, transaction find-hanging, transaction list, \
-    transaction producers, user list";
+    tier verify, top, topic describe, topic list, topic trash, transaction describe, transaction find-hanging, \
+    transaction list, transaction producers, user list";
 /// Servers, and commands that only write their result to files.
 const WITHOUT_PREVIEW: [&str; 5] = ["start", "demo", "registry", "debug-bundle", "manual"];
 /// The commands whose dry runs the brokers validate in full.
 const VALIDATED: &str = "broker decommission, broker maintenance, cluster balance, feature downgrade, feature upgrade, \
-    log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, setting set, topic create";
+    log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, setting set, topic create, \
+    topic purge, topic undelete";
 
 /// Returns all commands that do something, each with the words that name it.
 fn commands() -> Vec<(String, Command)> {

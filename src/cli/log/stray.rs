@@ -148,7 +148,7 @@ fn stray_directories(directory: &Path, known: &Known) -> io::Result<Vec<Stray>> 
         // The records that a journal had of an unassigned partition are in a directory that is named after the topic id.
         let topic = missing_segments::topic_of(&entry.path()).and_then(|id| known.image.topic_by_id(id));
         let topic = topic.filter(|topic| topic.partition(of.1).is_some());
-        let (of, is_old_replica) = ((topic.map_or(of.0, |topic| &topic.name).to_owned(), of.1), topic.is_some());
+        let (of, is_old_replica) = ((topic.map_or(of.0, |topic| &topic.directory).to_owned(), of.1), topic.is_some());
         let logs = logs(&entry.path())?;
         found.push(Stray { name, of, is_old_replica, segments: logs.len(), bytes: logs.iter().map(|log| log.1).sum() });
     }
@@ -158,7 +158,7 @@ fn stray_directories(directory: &Path, known: &Known) -> io::Result<Vec<Stray>> 
 
 /// True if the topic exists, has this partition on this node, and has the topic id of the directory.
 fn belongs(directory: &Path, known: &Known, (topic, index): (&str, i32)) -> bool {
-    let found = known.image.topic(topic);
+    let found = known.image.topic_in_directory(topic);
     let topic = found.filter(|topic| topic.partition(index).is_some_and(|partition| known.is_here(partition)));
     topic.is_some_and(|topic| missing_segments::topic_of(directory).is_none_or(|id| id == topic.id))
 }
@@ -240,7 +240,13 @@ fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
     let (topic, index) = parse_directory(target)
         .filter(|_| !BROKER_ENTRIES.contains(&target))
         .ok_or_else(|| format!("--partition {target}: expected a topic and a partition, such as orders-0"))?;
-    let found = known.image.topic(topic).and_then(|topic| Some((topic.id, topic.partition(index)?)));
+    if let Some(named) = known.image.topic(topic).filter(|named| named.directory != named.name) {
+        let directory = &named.directory;
+        return Err(format!(
+            "the topic {topic} has directories with another name: use --partition {directory}-{index}"
+        ));
+    }
+    let found = known.image.topic_in_directory(topic).and_then(|topic| Some((topic.id, topic.partition(index)?)));
     let (id, partition) = found.ok_or_else(|| {
         format!(
             "{}; start the broker, run `coreline topic create {topic} \

@@ -3,7 +3,7 @@
 //! | file | commands about |
 //! | --- | --- |
 //! | `create_topics` | new topics |
-//! | `delete_topics` | deleted topics |
+//! | `delete_topics`, `undelete_and_purge` | deleted topics, and those in the trash |
 //! | `create_partitions`, `new_replica_assignment` | new partitions, and their brokers; moves to other cores |
 //! | `reassignments` | other replicas for partitions that exist |
 //! | `internal_topic_replication` | more replicas for internal topics when the cluster grows |
@@ -54,6 +54,7 @@ mod refused_truncations;
 mod replicas_with_lost_records;
 mod stalled_broker_demotion;
 mod stepwise_evaluation;
+mod undelete_and_purge;
 mod voter_updates;
 
 pub use acls_scram_quotas_and_tokens::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
@@ -69,9 +70,10 @@ pub use refused_truncations::RefusedTruncation;
 pub use stepwise_evaluation::Evaluation;
 
 pub use coreline_formats::error_code::CommandError;
-pub use delete_topics::find_topic;
+pub use delete_topics::{TrashRule, deletion_command, find_topic};
 pub use mirrored_acls_and_quotas::{SourceSecurity, security_records};
 pub use mirrored_topics::SourceTopic;
+pub use undelete_and_purge::{PurgeReason, TrashEntry};
 
 use super::broker_sessions::DiskState;
 use super::core_placement;
@@ -221,10 +223,33 @@ pub enum Command {
         /// Check the command without carrying it out.
         validate_only: bool,
     },
-    /// Delete topics.
+    /// Delete topics permanently.
     DeleteTopics {
         /// The topics to delete.
         topics: Vec<TopicRef>,
+    },
+    /// Delete topics, into the trash where the settings say so. Only sent from level 1 of `coreline.format.version` on.
+    TrashTopics {
+        /// The topics to delete.
+        topics: Vec<TopicRef>,
+        /// What the node that asks knows.
+        rule: TrashRule,
+    },
+    /// Bring topics back from the trash: all of them or none.
+    UndeleteTopics {
+        /// The topics, each with the name that it gets.
+        topics: Vec<(TrashEntry, String)>,
+        /// Whether a topic may have lost records in the trash.
+        accept_loss: bool,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
+    /// Delete topics in the trash permanently: all of them or none.
+    PurgeTopics {
+        /// The topics.
+        topics: Vec<TrashEntry>,
+        /// Why, for the log.
+        reason: PurgeReason,
     },
     /// Add partitions to topics.
     CreatePartitions {
@@ -493,7 +518,7 @@ pub enum Outcome {
     Items(Vec<Result<(), CommandError>>),
     /// The ACLs that each filter has found. They are deleted.
     DeletedAcls(Vec<Vec<Acl>>),
-    /// What a [`BalanceCommand`] or a [`MirrorCommand`] has decided, in words.
+    /// What a [`BalanceCommand`], a [`MirrorCommand`] or a command about the trash has decided, in words.
     Decisions(Result<Vec<String>, CommandError>),
     /// The first id of a block of [`PRODUCER_ID_BLOCK`].
     ProducerIds(i64),
@@ -567,7 +592,12 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::CreateTopics { topics, validate_only } => {
             create_topics::create_topics(image, topics, *validate_only, context)
         }
-        Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, context),
+        Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, None, context),
+        Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, Some(*rule), context),
+        Command::UndeleteTopics { topics, accept_loss, validate_only } => {
+            undelete_and_purge::undelete(image, topics, *accept_loss, *validate_only)
+        }
+        Command::PurgeTopics { topics, reason } => undelete_and_purge::purge(image, topics, reason),
         Command::CreatePartitions { topics, validate_only } => {
             create_partitions::create_partitions(image, topics, *validate_only)
         }

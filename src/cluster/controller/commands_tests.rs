@@ -8,6 +8,8 @@ use uuid::Uuid;
 
 #[path = "commands/replication_tests.rs"]
 mod replication;
+#[path = "commands/trash_tests.rs"]
+mod trash;
 
 fn image() -> ClusterImage {
     let mut image = ClusterImage::default();

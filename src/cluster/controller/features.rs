@@ -268,6 +268,21 @@ impl FeatureLevels {
         self.level(FORMAT_VERSION) >= 1
     }
 
+    /// Checks that the cluster [has recorded decisions](Self::has_recorded_decisions).
+    ///
+    /// # Errors
+    /// `UNSUPPORTED_VERSION`, with a message that names `what` and says how to raise the level.
+    pub fn require_recorded_decisions(&self, what: &str) -> Result<(), CommandError> {
+        if self.has_recorded_decisions() {
+            return Ok(());
+        }
+        let message = format!(
+            "{what} requires {FORMAT_VERSION} 1, but the cluster has level 0. Upgrade all nodes, then run `coreline feature \
+             upgrade {FORMAT_VERSION}=1`."
+        );
+        Err(CommandError::new(ErrorCode::UnsupportedVersion, message))
+    }
+
     /// Changes the level of a feature, which this version need not know.
     pub fn set(&mut self, name: &str, level: i16) {
         if level == initial(name) {

@@ -1,6 +1,8 @@
 //! The cluster's metadata as of one record of the metadata log. Immutable and shared: every shard holds the newest
 //! image.
 
+mod renamed_topics;
+
 use super::balancing::{BalancingChange, BalancingImage, Mode};
 use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
@@ -11,11 +13,13 @@ use super::object_store::ObjectStoreImage;
 use super::records::{ConfigResource, MetadataRecord};
 use super::replicas_by_core::ReplicasByCore;
 use super::security::SecurityImage;
+use super::trash::{FormerName, Trashed};
 use super::voters::Voters;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::partition_metadata;
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use renamed_topics::RenamedTopics;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,8 +120,14 @@ fn core_of_slot(slot: u16, cores: u16) -> u16 {
 pub struct TopicImage {
     /// The topic's id. It never changes.
     pub id: TopicId,
-    /// The topic's name.
+    /// The topic's name; in the trash, a [hidden](coreline_formats::protocol::topic_name::hidden) one.
     pub name: Arc<str>,
+    /// How the names of its directories begin. It is usually the topic's name, never changes, and no other topic has it.
+    pub directory: Arc<str>,
+    /// Present while the topic is in the [trash](super::trash).
+    pub trashed: Option<Trashed>,
+    /// The names under which it went into the trash, oldest first.
+    pub former_names: Vec<FormerName>,
     /// True for Kafka's internal topics (`__consumer_offsets`, …).
     pub internal: bool,
     /// Partitions by index.
@@ -229,6 +239,7 @@ pub struct ClusterImage {
     names: CowMap<TopicId, Arc<str>>,
     /// Topic names by [`collision_key`].
     collisions: CowMap<Arc<str>, Arc<str>>,
+    renamed: RenamedTopics,
     core_loads: CoreLoads,
     /// The last epochs of brokers that were removed. A process that is still running must not be taken for its
     /// successor.
@@ -269,16 +280,16 @@ fn collision_key(name: &str) -> Option<Arc<str>> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }
 
-const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, STATE_TOPIC, "__share_group_state"];
+pub(super) const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, STATE_TOPIC, "__share_group_state"];
 
 impl ClusterImage {
-    /// Returns the topic with this name.
+    /// Returns the topic with this name. It is never one in the trash.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
-        self.topics.get(name)
+        self.topics.get(name).filter(|topic| !topic.is_trashed())
     }
 
-    /// Returns the topic with this id.
+    /// Returns the topic with this id, also from the trash.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.names.get(&id)?)
@@ -295,12 +306,12 @@ impl ClusterImage {
     #[must_use]
     pub fn partition_name(&self, id: PartitionId) -> String {
         match self.topic_by_id(id.topic) {
-            Some(topic) => format!("{}-{}", topic.name, id.index),
+            Some(topic) => format!("{}-{}", topic.directory, id.index),
             None => format!("partition {} of the topic with id {}", id.index, partition_metadata::encode_id(id.topic)),
         }
     }
 
-    /// Returns all topics, ordered by name.
+    /// Returns all topics, also those in the trash, ordered by name.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.iter().map(|(_, topic)| topic)
     }
@@ -311,7 +322,7 @@ impl ClusterImage {
     pub fn changed_topics<'a>(&'a self, before: &'a Self) -> Vec<TopicChange<'a>> {
         let changes = CowMap::changes(&before.topics, &self.topics, Arc::ptr_eq);
         let topic = |topic: Option<&'a Arc<TopicImage>>| topic.map(|t| &**t);
-        changes.into_iter().map(|c| (topic(c.before), topic(c.after))).collect()
+        self.paired_by_id(before, changes.into_iter().map(|c| (topic(c.before), topic(c.after))).collect())
     }
 
     /// Returns the level of a feature, as clients are told. That of `kraft.version` follows from the cluster: where other
@@ -428,12 +439,9 @@ impl ClusterImage {
             }
             MetadataRecord::PartitionsChanged { topic, partitions } => self.change_partitions(*topic, partitions),
             MetadataRecord::PartitionPlaced { topic, index, shard } => self.place_partition(*topic, *index, *shard),
+            MetadataRecord::TopicRenamed(naming) => self.rename_topic(naming),
             MetadataRecord::TopicDeleted { id } => {
-                if let Some(name) = self.names.remove(id) {
-                    if let Some(key) = collision_key(&name) {
-                        self.collisions.remove(&key);
-                    }
-                    let topic = self.topics.remove(&name).expect("names and topics hold the same topics");
+                if let Some(topic) = self.take_topic(*id) {
                     self.core_loads.remove(&topic.partitions);
                     self.mirrors.forget_topic(*id);
                     if !self.balancing.moves.is_empty() {
@@ -504,15 +512,14 @@ impl ClusterImage {
             id,
             internal: INTERNAL_TOPICS.contains(&&*name),
             name: name.clone(),
+            directory: name,
+            trashed: None,
+            former_names: Vec::new(),
             partitions: Vec::new(),
             configs: BTreeMap::new(),
             by_core: ReplicasByCore::default(),
         };
-        self.names.insert(id, name.clone());
-        if let Some(key) = collision_key(&name) {
-            self.collisions.insert(key, name.clone());
-        }
-        self.topics.insert(name, Arc::new(topic));
+        self.put_topic(Arc::new(topic));
     }
 
     fn add_partitions(&mut self, topic: TopicId, first: PartitionIndex, mut partitions: Vec<PartitionImage>) {
@@ -527,6 +534,7 @@ impl ClusterImage {
     }
 
     fn change_partitions(&mut self, topic: TopicId, changed: &[(PartitionIndex, PartitionImage)]) {
+        self.note_losses(topic, changed);
         for (index, after) in changed {
             let id = PartitionId { topic, index: *index };
             if self.balancing.has_ended(id, after) {
@@ -614,6 +622,7 @@ impl ClusterImage {
         let mut records = self.records_before_topics();
         for topic in self.topics() {
             records.push(MetadataRecord::TopicCreated { id: topic.id, name: topic.name.to_string() });
+            records.extend(topic.naming_record());
             records.push(MetadataRecord::PartitionsCreated {
                 topic: topic.id,
                 first: PartitionIndex(0),

@@ -23,6 +23,7 @@
 //! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
 //! | `object_store` | which object store is the cluster's, and whose objects may be deleted |
+//! | `trash` | deleted topics that can be brought back |
 //! | `records`, `encoding` | records of the log |
 //! | `raft_node` | one node of the quorum |
 //! | `voters`, `automatic_voters` | who the voters are, and when a node becomes one without being told to |
@@ -74,6 +75,7 @@ mod replicas_by_core;
 pub mod replication_factor;
 pub mod salvage;
 pub mod security;
+pub mod trash;
 pub mod unclean_election_history;
 pub mod voters;
 

@@ -9,6 +9,7 @@ use super::mirrors::MirrorChange;
 use super::object_store::ObjectStoreChange;
 use super::raft_node::TermHistory;
 use super::security::SecurityChange;
+use super::trash::Naming;
 use super::voters::Voter;
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
@@ -115,6 +116,8 @@ pub enum MetadataRecord {
         /// The new shard.
         shard: u16,
     },
+    /// A topic went into the [trash](super::trash) or came back, or a new one needs other directories than those with its name.
+    TopicRenamed(Box<Naming>),
     /// A topic was deleted, with its partitions and settings.
     TopicDeleted {
         /// Id of the topic.
@@ -182,6 +185,7 @@ impl MetadataRecord {
             Self::VotersChanged { .. } => 13,
             Self::ControllerRegistered { .. } => 14,
             Self::PartitionsChanged { .. } => 15,
+            Self::TopicRenamed(_) => Naming::KIND,
             Self::Terms(_) => TermHistory::KIND,
             Self::Security(change) => change.kind(),
             Self::Balancing(change) => change.kind(),
@@ -288,6 +292,7 @@ impl MetadataRecord {
                 put_string(b, name);
                 b.put_i16(*level);
             }
+            Self::TopicRenamed(naming) => naming.encode(b),
             Self::Terms(terms) => terms.encode(b),
             Self::Security(change) => change.encode(b),
             Self::Balancing(change) => change.encode(b),
@@ -356,6 +361,7 @@ impl MetadataRecord {
                 let one = |d: &mut Decoder| Ok((PartitionIndex(d.i32()?), decode_partition(d, version.max(1))?));
                 Self::PartitionsChanged { topic, partitions: (0..count).map(|_| one(d)).collect::<Result<_, _>>()? }
             }
+            Naming::KIND => Self::TopicRenamed(Box::new(Naming::decode(d)?)),
             TermHistory::KIND => Self::Terms(TermHistory::decode(d)?),
             kind if SecurityChange::KINDS.contains(&kind) => Self::Security(SecurityChange::decode(kind, d)?),
             kind if BalancingChange::KINDS.contains(&kind) => Self::Balancing(BalancingChange::decode(kind, d)?),
@@ -514,6 +520,7 @@ pub fn encode_image(image: &ClusterImage) -> Bytes {
     image.records_before_topics().iter().for_each(|record| record.encode(&mut b));
     for topic in image.topics() {
         MetadataRecord::TopicCreated { id: topic.id, name: topic.name.to_string() }.encode(&mut b);
+        topic.naming_record().iter().for_each(|record| record.encode(&mut b));
         b.put_u8(PARTITIONS_CREATED);
         b.put_u8(version_of_new(&topic.partitions));
         encode_new(&mut b, topic.id, PartitionIndex(0), &topic.partitions);
@@ -648,6 +655,7 @@ pub(super) mod tests {
             }),
             any::<i64>().prop_map(|next| MetadataRecord::ProducerIdsAllocated { next }),
             (text(), any::<i16>()).prop_map(|(name, level)| MetadataRecord::FeatureLevelChanged { name, level }),
+            crate::controller::trash::tests::naming().prop_map(|naming| MetadataRecord::TopicRenamed(naming.into())),
             crate::controller::security::tests::change().prop_map(MetadataRecord::Security),
             crate::controller::balancing::tests::change().prop_map(MetadataRecord::Balancing),
             crate::controller::object_store::tests::change().prop_map(MetadataRecord::ObjectStore),

@@ -16,7 +16,7 @@ use super::timers::{Timer, TimerKind, Timers};
 use super::transactional_offsets::OpenTransactions;
 pub use super::{Client, Effects, Event, Now, Rebalance, Request, Response, Token, Topics};
 use coreline_formats::ids::mix;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Generates member ids. They are unique as long as no two coordinators get the same seed.
@@ -230,6 +230,8 @@ pub struct Coordinator {
     pub(super) timers: Timers,
     pub(super) ids: MemberIds,
     pub(super) expiration: Expiration,
+    /// The groups with offsets of renamed topics that move when a transaction ends.
+    pub(super) unmoved: BTreeSet<Arc<str>>,
 }
 
 impl Coordinator {
@@ -244,6 +246,7 @@ impl Coordinator {
             timers: Timers::default(),
             ids: MemberIds { state: seed },
             expiration: Expiration::default(),
+            unmoved: BTreeSet::new(),
         }
     }
 
@@ -280,7 +283,11 @@ impl Coordinator {
             // Consumer groups check the topics at the next heartbeat of any member.
             Event::TopicsChanged => {}
             Event::Configured(configs) => self.set_group_configs(configs),
-            Event::TransactionEnded { producer, ended } => self.end_transaction(producer, ended),
+            Event::TransactionEnded { producer, ended } => {
+                self.end_transaction(producer, ended);
+                self.move_remaining_offsets(topics, effects);
+            }
+            Event::TopicsRenamed(former) => self.follow_renamed_topics(topics, effects, Some(&former)),
             Event::TopicsDeleted(deleted) => self.topics_deleted(now, topics, effects, deleted),
         }
     }

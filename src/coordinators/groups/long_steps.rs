@@ -55,7 +55,7 @@ impl Coordinator {
                 self.is_long_request(now, seen.as_ref().map_or(topics, |seen| seen as &dyn Topics), request)
             }
             Event::Tick => self.timers.peek(now.monotonic_ms).is_some_and(|timer| self.is_long_timer(topics, timer)),
-            Event::TopicsDeleted(_) => self.is_long_sweep(),
+            Event::TopicsDeleted(_) | Event::TopicsRenamed(_) => self.is_long_sweep(),
             Event::Gone(_) | Event::TopicsChanged | Event::Configured(_) | Event::TransactionEnded { .. } => false,
         }
     }

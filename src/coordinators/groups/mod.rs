@@ -22,6 +22,7 @@
 //! | `copied_offsets` | offsets that a mirror copies from another cluster |
 //! | `transactional_offsets` | offsets that are pending until their transaction ends |
 //! | `offset_expiration` | when offsets and empty groups are deleted |
+//! | `renamed_topics` | offsets follow their topic into the trash and out of it |
 //! | `timers` | the queue of all deadlines |
 //! | `records`, `records_consumer` | records of the topic |
 //! | `config` | settings |
@@ -42,6 +43,7 @@ mod offset_fetch;
 pub mod offsets;
 pub mod records;
 pub mod records_consumer;
+mod renamed_topics;
 mod replay;
 mod requests;
 mod seen_topics;
@@ -178,6 +180,8 @@ pub enum Event {
     /// Topics were deleted, given by name and id: their offsets are deleted, too. A separate [`Event::TopicsChanged`]
     /// is sent as well.
     TopicsDeleted(DeletedTopics),
+    /// Topics went into the trash or came back, given by their earlier name and their id: their offsets follow them.
+    TopicsRenamed(DeletedTopics),
     /// The settings of single groups changed. The event has the settings of all groups that have any. Members learn the
     /// new settings from their next heartbeat response.
     Configured(Arc<config::GroupConfigs>),
@@ -234,6 +238,15 @@ pub trait Topics {
     }
     /// The topic with this id.
     fn by_id(&self, id: TopicId) -> Option<Topic>;
+    /// The present name of a topic that is in the trash or has been there. In the trash, it is a hidden name, and the other
+    /// methods do not find the topic.
+    fn renamed(&self, _id: TopicId) -> Option<Arc<str>> {
+        None
+    }
+    /// True if there is such a topic.
+    fn has_renamed(&self) -> bool {
+        false
+    }
     /// All topic names, for regular expressions.
     fn names(&self) -> Vec<Arc<str>>;
     /// The number of partitions of all topics. It only tells which steps may take long, and is asked before most of them.

@@ -9,6 +9,7 @@ use super::records::OffsetCommitValue;
 use super::timers::{Deadline, Timer, TimerKind};
 use super::{Effects, Now, Topics};
 use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::topic_name::id_of_hidden;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -30,6 +31,13 @@ impl From<Vec<(Arc<str>, TopicId)>> for DeletedTopics {
         let mut by_name = BTreeMap::<_, Vec<_>>::new();
         deleted.into_iter().for_each(|(name, id)| by_name.entry(name).or_default().push(id));
         Self { by_name: Arc::new(by_name), ids }
+    }
+}
+
+impl DeletedTopics {
+    /// Returns the id of the topic that had this name.
+    pub(super) fn id_of(&self, name: &str) -> Option<TopicId> {
+        self.by_name.get(name)?.first().copied()
     }
 }
 
@@ -153,10 +161,7 @@ fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, b
     }
     match sweep {
         Sweep::Topics(deleted) => offsets.remove_if(id, cx.effects, budget, |topic, value| {
-            deleted
-                .by_name
-                .get(topic)
-                .is_some_and(|ids| value.topic_id == TopicId::default() || ids.contains(&value.topic_id))
+            deleted.ids.contains(&value.topic_id) || value.topic_id.0.is_nil() && deleted.by_name.contains_key(topic)
         }),
         Sweep::Expired => {
             let from_ms = match &*group {
@@ -166,8 +171,10 @@ fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, b
                 Group::Share(_) => None,
             };
             let Some(from_ms) = from_ms else { return true };
+            let topics = cx.topics;
+            let is_in_trash = |topic: &str| id_of_hidden(topic).is_some_and(|id| topics.renamed(id).is_some());
             offsets.expire(id, cx.effects, budget, |topic, value| {
-                is_expired(value, from_ms, now_ms, retention_ms) && !group.is_subscribed(topic)
+                is_expired(value, from_ms, now_ms, retention_ms) && !group.is_subscribed(topic) && !is_in_trash(topic)
             })
         }
     }

@@ -7,6 +7,7 @@ use super::{Client, Topics};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::offsets_by_topic_id::BY_TOPIC_ID;
+use coreline_formats::protocol::topic_name::id_of_hidden;
 use kafka_protocol::messages as codec;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -55,6 +56,7 @@ pub(super) fn fetch(
             .collect(),
         None => offsets
             .iter()
+            .filter(|(name, _)| id_of_hidden(name).is_none())
             .map(|(name, partitions)| {
                 let id = current_id(name);
                 let listed_id = if by_id { id } else { TopicId::default() };

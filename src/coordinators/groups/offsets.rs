@@ -3,6 +3,7 @@
 use super::classic::ClassicGroup;
 use super::coordinator::{Context, Group, Groups, Slot};
 use super::records::{OffsetCommitValue, offset_commit_key};
+use super::renamed_topics::check_name;
 use super::transactional_offsets::Pending;
 use super::{Client, Effects, Record};
 use coreline_formats::error_code::ErrorCode;
@@ -248,10 +249,11 @@ fn commit_topic<'a>(
     // Versions 2 to 4 allow clients to set a retention time.
     let expire_timestamp_ms =
         if request.retention_time_ms < 0 { -1 } else { cx.now.wall_ms.saturating_add(request.retention_time_ms) };
+    let named = check_name(cx.topics, &topic.name, topic_id);
     let codes = topic.partitions.iter().map(|partition| {
         let committed = (partition.committed_offset, partition.committed_leader_epoch);
         let metadata = partition.committed_metadata.as_deref();
-        let value = match commit_value(cx, topic_id, committed, metadata, expire_timestamp_ms) {
+        let value = match named.and_then(|()| commit_value(cx, topic_id, committed, metadata, expire_timestamp_ms)) {
             Ok(value) => value,
             Err(code) => return (partition.partition_index, code),
         };

@@ -123,6 +123,7 @@ impl Coordinator {
                 Group::Streams(group) => group.loaded(&mut cx),
             }
         }
+        self.follow_renamed_topics(topics, effects, None);
         self.schedule_expiration(now);
     }
 }

@@ -29,6 +29,14 @@ impl Topics for SeenTopics<'_> {
         self.topics.by_id(id)
     }
 
+    fn renamed(&self, id: TopicId) -> Option<Arc<str>> {
+        self.topics.renamed(id)
+    }
+
+    fn has_renamed(&self) -> bool {
+        self.topics.has_renamed()
+    }
+
     fn names(&self) -> Vec<Arc<str>> {
         self.topics.names()
     }

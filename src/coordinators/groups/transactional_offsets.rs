@@ -10,6 +10,7 @@
 use super::coordinator::{Context, Coordinator, Group, Groups, slot_or_new};
 use super::offsets::{GroupOffsets, commit_value, slot_for_commit};
 use super::records::{Key, OffsetCommitValue, ReplayError, offset_commit_key};
+use super::renamed_topics::check_name;
 use super::{Record, Token};
 use crate::coordinator::InTransaction;
 use coreline_formats::error_code::ErrorCode;
@@ -196,6 +197,7 @@ pub(super) fn commit(
     let (mut response, mut values) = (codec::TxnOffsetCommitResponse::default(), Vec::new());
     for (topic, &topic_id) in request.topics.iter().zip(topic_ids) {
         let name: Arc<str> = Arc::from(&**topic.name);
+        let refused = refused.or(check_name(cx.topics, &name, topic_id).err());
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let committed = (partition.committed_offset, partition.committed_leader_epoch);

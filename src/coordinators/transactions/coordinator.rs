@@ -154,6 +154,13 @@ impl Coordinator {
         None
     }
 
+    /// Returns when the prepared transaction of an id began, in milliseconds since the Unix epoch, and its partitions.
+    #[must_use]
+    pub fn extent_of(&self, id: &Arc<str>) -> Option<(i64, Vec<TopicPartition>)> {
+        let txn = &self.entries.get(id).filter(|entry| entry.txn.state.is_prepared())?.txn;
+        Some((txn.start_ms, txn.marker_order(id, self.coordinator_epoch).partitions))
+    }
+
     /// Returns the coordinator's epoch unless a commit is decided and not complete.
     #[must_use]
     pub fn quiet_epoch(&self) -> Option<i32> {

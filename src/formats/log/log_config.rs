@@ -127,6 +127,8 @@ pub struct LogConfig {
     pub flush_ms: i64,
     /// True if the log takes only the batches of a mirror. This follows from the metadata, and is not a setting.
     pub is_mirrored: bool,
+    /// The topic's name, if its directories have another one. This follows from the metadata, too.
+    pub topic_name: Option<std::sync::Arc<str>>,
 }
 
 impl LogConfig {
@@ -172,6 +174,7 @@ impl Default for LogConfig {
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             is_mirrored: false,
+            topic_name: None,
         }
     }
 }

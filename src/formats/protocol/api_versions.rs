@@ -140,6 +140,8 @@ pub enum ApiKey {
     ShareCall = OWN_KEYS_FROM + 25,
     /// Coreline's own API, see [`super::share::redrive`].
     RedriveRecords = OWN_KEYS_FROM + 26,
+    /// Coreline's own API, see [`super::manage_trash`].
+    ManageTrash = OWN_KEYS_FROM + 30,
 }
 
 impl ApiKey {
@@ -251,6 +253,7 @@ impl ApiKey {
             Self::BackupCall => "BackupCall",
             Self::ShareCall => "ShareCall",
             Self::RedriveRecords => "RedriveRecords",
+            Self::ManageTrash => "ManageTrash",
         }
     }
 
@@ -403,6 +406,7 @@ static APIS: &[Api] = &[
     api(ApiKey::BackupCall, 0, 0, 1, schema::BACKUP_CALL),
     api(ApiKey::ShareCall, 0, 0, 1, schema::share_groups::SHARE_CALL),
     api(ApiKey::RedriveRecords, 0, 0, 1, schema::share_groups::REDRIVE_RECORDS),
+    api(ApiKey::ManageTrash, 0, 0, 1, schema::MANAGE_TRASH),
 ];
 
 impl Api {

@@ -26,6 +26,7 @@ pub mod fetch_session;
 pub mod forward;
 pub mod frame;
 mod fuzz;
+pub mod manage_trash;
 pub mod mirror;
 pub mod move_partition;
 pub mod new_voter;

@@ -542,6 +542,15 @@ pub(super) const DELETE_RECORDS: Schema = &[
 
 pub(super) const COMPACT_TOPIC: Schema = &[text("topic"), int32s("partitions"), int8("begin")];
 
+pub(super) const MANAGE_TRASH: Schema = &[
+    int8("action"),
+    structs("names", &[text("name")]),
+    uuid("id"),
+    text("new_name"),
+    int8("accept_loss"),
+    int8("validate_only"),
+];
+
 pub(super) const MOVE_PARTITION: Schema = &[text("topic"), int32("partition"), int32("to_core")];
 
 pub(super) const DESCRIBE_NODE: Schema = &[];

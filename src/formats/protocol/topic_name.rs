@@ -1,5 +1,8 @@
 //! Valid topic names, and the names of partition directories.
 
+use crate::ids::TopicId;
+use crate::log::partition_metadata::{decode_id, encode_id};
+
 /// The topic that holds groups and their offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
@@ -87,6 +90,25 @@ pub fn is_reserved(name: &str) -> bool {
     BROKER_ENTRIES.iter().any(|entry| parse_directory(entry).is_some_and(|(topic, _)| topic == name))
 }
 
+/// Returns the name that a topic has while it is in the trash: `orders~<id>`. No other topic can have it, because it is not valid.
+#[must_use]
+pub fn hidden(name: &str, id: TopicId) -> String {
+    format!("{name}~{}", encode_id(id))
+}
+
+/// Returns the topic id in a name from [`hidden`]; `None` for any other name.
+#[must_use]
+pub fn id_of_hidden(name: &str) -> Option<TopicId> {
+    decode_id(name.rsplit_once('~')?.1)
+}
+
+/// Returns how the directories of a new topic begin if another topic has those with its name: `orders.<id>`.
+#[must_use]
+pub fn other_directory(name: &str, id: TopicId) -> String {
+    const KEPT_MAX: usize = 200;
+    format!("{}.{}", &name[..name.floor_char_boundary(KEPT_MAX)], id.0.simple())
+}
+
 /// Returns the topic and partition index of a directory: `orders-3` is partition 3 of `orders`.
 #[must_use]
 pub fn parse_directory(name: &str) -> Option<(&str, i32)> {
@@ -171,6 +193,17 @@ mod tests {
             "orders.00000000000000000000000000000000-delete",
         ] {
             assert_eq!(parse_directory_aside(other, DELETED_SUFFIX), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn hidden_names_are_invalid_and_other_directories_are_valid() {
+        let id = TopicId(uuid::Uuid::max());
+        for name in ["a", &"n".repeat(TOPIC_NAME_LEN_MAX)] {
+            assert!(check(&hidden(name, id)).is_err());
+            assert_eq!((id_of_hidden(&hidden(name, id)), id_of_hidden(name)), (Some(id), None));
+            let directory = other_directory(name, id);
+            assert!(check(&directory).is_ok() && has_room_for(&directory, i32::MAX));
         }
     }
 

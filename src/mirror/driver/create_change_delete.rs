@@ -6,12 +6,14 @@ use super::source_client::{Listing, Source};
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{Selection, Surveyor, missing_permissions};
-use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
+use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, deletion_command, find_link};
 use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAccess};
-use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_cluster::controller::{CommandError, Outcome};
+use coreline_config::deletion::{is_protected, protected_message};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
+use coreline_io::Clock;
 use coreline_security::Secret;
 use coreline_security::authorizer::Rights;
 use std::rc::Rc;
@@ -195,12 +197,21 @@ impl<H: MirrorHost> Mirrors<H> {
     async fn delete(&self, name: &str, deletes_topics: bool) -> Result<Vec<String>, CommandError> {
         let mut messages = Vec::new();
         if deletes_topics && find_link(&self.host.image(), name)?.state != LinkState::Promoted {
+            let command = || {
+                let image = self.host.image();
+                let ids = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
+                let topics: Vec<_> = ids.filter_map(|(id, _)| image.topic_by_id(id)).collect();
+                if let Some(topic) = topics.iter().find(|topic| is_protected(&topic.configs)) {
+                    return Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&topic.name)));
+                }
+                let topics = topics.iter().map(|topic| TopicRef::Id(topic.id)).collect();
+                deletion_command((self.host.config(), &image), topics, self.host.runtime().wall_ms())
+            };
+            // A refusal must leave the mirror running.
+            command()?;
             // Otherwise the link would create them again.
             submit(&*self.host, name, MirrorCommand::Pause).await?;
-            let image = self.host.image();
-            let ids =
-                image.mirrors.topics_of(name).map(|(id, _)| id).filter(|id| image.mirrors.read_only(*id).is_some());
-            let command = Command::DeleteTopics { topics: ids.map(TopicRef::Id).collect() };
+            let command = command()?;
             match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await? {
                 Outcome::Topics(deleted) => {
                     messages.push(format!("Deleted topics: {}", deleted.len()));

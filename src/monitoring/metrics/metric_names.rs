@@ -58,6 +58,10 @@ families! {
         "Bytes of records appended to a topic.";
     BackupAge Gauge "coreline_backup_age_seconds" ["shard"]
         "Age of the last complete backup: a restore would lose what was written in this time. Only the broker that takes the backups reports it. Without a known backup, it is the time since 1970.";
+    TrashTopics Gauge "coreline_trash_topics" ["shard"]
+        "Deleted topics that are in the trash of the cluster. Each broker reports the same number.";
+    TrashPurges Counter "coreline_trash_purged_topics" ["shard" "reason"]
+        "Topics that this broker has purged from the trash, because they had expired (expired) or because one of its disks was nearly full (disk_space).";
     RemoteCopyBytes Counter "kafka_server_brokertopicmetrics_remotecopybytes" ["topic"]
         "Bytes uploaded to the object store of tiered storage.";
     RemoteCopyRequests Counter "kafka_server_brokertopicmetrics_remotecopyrequests" ["topic"]

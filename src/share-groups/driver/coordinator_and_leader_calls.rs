@@ -139,7 +139,7 @@ impl<H: ShareHost> Shares<H> {
 
     /// Appends a batch of dead letters, and waits until it is committed.
     async fn append_here(&self, id: PartitionId, batch: Bytes) -> Result<(), CommandError> {
-        let check = |image: &ClusterImage| match image.topic_by_id(id.topic) {
+        let check = |image: &ClusterImage| match image.visible_topic_by_id(id.topic) {
             Some(topic) if takes_dead_letters(topic) => Ok(()),
             _ => Err(CommandError::new(ErrorCode::InvalidTopicException, format!("{DEAD_LETTER_ENABLE} is not true"))),
         };

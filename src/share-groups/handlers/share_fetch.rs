@@ -138,7 +138,7 @@ async fn serve<H: ShareHost>(
     let (host, mut responses) = (&shares.host, BTreeMap::<PartitionId, PartitionResponse>::new());
     let may_read = |id: &PartitionId| {
         host.look(|image| {
-            let topic = image.topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+            let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
             consumer.rights().check(Operation::Read, Resource::Topic(&topic.name))
         })
     };

@@ -151,7 +151,7 @@ impl<R: Runtime> LogStore<R> {
     /// Returns partitions that cannot be compacted, by topic and index; at most `most`.
     #[must_use]
     pub fn uncleanable(&self, most: usize) -> Vec<(Arc<str>, i32)> {
-        let named = |id| self.partitions.get(id).map(|p| (p.spec.borrow().topic.clone(), p.id.index.0));
+        let named = |id| self.partitions.get(id).map(|p| (p.spec.borrow().topic_name().clone(), p.id.index.0));
         self.cleaner_queue.uncleanable_ids(most).into_iter().filter_map(named).collect()
     }
 

@@ -131,7 +131,7 @@ impl<R: Runtime> Appender<R> {
             }
             Registry::IsNotAsked => "was queried for other schemas too recently".to_owned(),
         };
-        let topic = &rules.spec.topic;
+        let topic = rules.spec.topic_name();
         let why = format!(
             "topic {topic} accepts only records with a registered schema, but this broker's schema registry {why}: try again"
         );
@@ -156,7 +156,7 @@ impl<R: Runtime> Appender<R> {
 
 /// Returns what decides about a batch for a partition, besides the registered schemas.
 fn intake_of(spec: &PartitionSpec, now_ms: i64, own: bool) -> Intake<'_> {
-    Intake { config: &spec.config, topic: &spec.topic, partition: spec.id.index.0, now_ms, own, schemas: None }
+    Intake { config: &spec.config, topic: spec.topic_name(), partition: spec.id.index.0, now_ms, own, schemas: None }
 }
 
 /// Returns true if a batch was refused only because of schemas that this core does not know.

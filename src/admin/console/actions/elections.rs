@@ -56,7 +56,7 @@ fn plan(input: &Input) -> Result<Plan, Refusal> {
         other => return Err(Refusal::wrong(format!("type={other}: expected preferred or unclean"))),
     };
     let is_narrowed = input.form.get("topic").or(input.form.get("partition")).is_some();
-    let topics = if is_narrowed { vec![input.topic()?] } else { image.topics().collect() };
+    let topics = if is_narrowed { vec![input.topic()?] } else { image.visible_topics().collect() };
     let only = if is_narrowed { input.partition(topics[0])? } else { None };
     let mut found = Vec::new();
     for topic in topics {

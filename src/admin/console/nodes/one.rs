@@ -124,7 +124,7 @@ fn replicas<'a>(image: &'a ClusterImage, broker: BrokerId, core: Option<u16>, wa
             core: partition.core_on(broker, shards),
         })
     };
-    let topics = image.topics().filter(|topic| topic.name.contains(wanted));
+    let topics = image.visible_topics().filter(|topic| topic.name.contains(wanted));
     let all = topics.flat_map(of_topic).filter(|replica| core.is_none_or(|core| core == replica.core));
     let mut found: Vec<Replica<'a>> = all.collect();
     found.sort_by_key(|replica| (replica.partition.isr.contains(&broker), replica.topic.internal));

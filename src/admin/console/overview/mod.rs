@@ -92,7 +92,7 @@ fn overworked_cores(history: &History) -> impl Iterator<Item = Finding> {
 
 /// Counts what the metadata tell, which are always there.
 fn availability(image: &ClusterImage, asked: &Asked) -> Markup {
-    let seen = image.topics().filter(|topic| asked.user.may(Operation::Describe, Resource::Topic(&topic.name)));
+    let seen = image.visible_topics().filter(|topic| asked.user.may(Operation::Describe, Resource::Topic(&topic.name)));
     let (mut topics, mut partitions, mut troubles) = (0, 0, Troubles::default());
     for topic in seen {
         (topics, partitions) = (topics + 1, partitions + topic.partitions.len() as i64);

@@ -161,7 +161,7 @@ fn select<'a>(image: &'a ClusterImage, query: &Params, is_seen: impl Fn(&str) ->
     // The overview counts the troubles of all topics, and groups cannot go on without the internal ones.
     let internal = troubled || query.get("internal").is_some();
     image
-        .topics()
+        .visible_topics()
         .map(|topic| &**topic)
         .filter(|topic| topic.name.contains(wanted) && (internal || !topic.internal) && is_seen(&topic.name))
         .filter(|topic| !troubled || Troubles::of(image, topic) != Troubles::default())

@@ -59,7 +59,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 fn topics(image: &ClusterImage, query: &Params, is_seen: impl Fn(&str) -> bool) -> Vec<Vec<TopicPartition>> {
     let (only, from) = (query.get("topic"), query.get("from").unwrap_or_default());
     let is_wanted = |topic: &TopicImage| only.is_none_or(|only| *only == *topic.name) && *topic.name >= *from;
-    let selected = image.topics().filter(|topic| is_wanted(topic) && is_seen(&topic.name));
+    let selected = image.visible_topics().filter(|topic| is_wanted(topic) && is_seen(&topic.name));
     let partitions = selected.map(|topic| {
         let led = (0..).zip(&topic.partitions).filter(|(_, partition)| image.leader_of(partition).is_some());
         led.map(|(index, _)| (topic.name.to_string(), index)).collect()

@@ -208,7 +208,9 @@ impl Consumer {
     async fn of_existing_topics(&self, mut offsets: Offsets) -> Result<Commits, ApiError> {
         if !offsets.is_empty() {
             let image = self.caller.newest_image().await?;
-            for (at, _) in self.positions.assigned().filter(|(_, topic_id)| image.topic_by_id(*topic_id).is_none()) {
+            for (at, _) in
+                self.positions.assigned().filter(|(_, topic_id)| image.visible_topic_by_id(*topic_id).is_none())
+            {
                 offsets.remove(at);
             }
         }

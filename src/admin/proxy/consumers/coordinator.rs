@@ -124,7 +124,7 @@ impl Coordinator {
         let (image, mut assignment) = (caller.newest_image().await?, Assignment::new());
         for assigned in response.assignment.into_iter().flat_map(|assignment| assignment.topic_partitions) {
             // A topic that this node does not know yet is in the next response again.
-            let Some(topic) = image.topic_by_id(TopicId(assigned.topic_id)) else { continue };
+            let Some(topic) = image.visible_topic_by_id(TopicId(assigned.topic_id)) else { continue };
             assignment.extend(assigned.partitions.iter().map(|index| ((topic.name.to_string(), *index), topic.id)));
         }
         Ok(Beat::Member(assignment, Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64)))

@@ -40,6 +40,8 @@ pub(super) fn is_vital(waiting: &Waiting) -> bool {
         Work::Command(command) => matches!(
             command,
             Command::DeleteTopics { .. }
+                | Command::TrashTopics { .. }
+                | Command::PurgeTopics { .. }
                 | Command::AlterConfigs { .. }
                 | Command::RegisterBroker { .. }
                 | Command::UnregisterBroker { .. }

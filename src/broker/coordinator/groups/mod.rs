@@ -119,8 +119,10 @@ impl Kind for GroupKind {
             self.group_configs.replace(Arc::clone(&configs));
             events.push(Event::Configured(configs));
         }
+        let renamed = self.view.borrow().renamed_in(image);
         if let Some(deleted) = self.view.borrow_mut().follow(Arc::clone(image)) {
             events.push(Event::TopicsChanged);
+            events.extend((!renamed.is_empty()).then(|| Event::TopicsRenamed(renamed.into())));
             events.extend((!deleted.is_empty()).then(|| Event::TopicsDeleted(deleted.into())));
         }
         (!events.is_empty()).then_some(events)

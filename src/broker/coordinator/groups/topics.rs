@@ -60,6 +60,14 @@ impl TopicsView {
         has_changed.then_some(deleted)
     }
 
+    /// Returns the topics that have another name in a newer image, with their present names and their ids.
+    pub(super) fn renamed_in(&self, image: &ClusterImage) -> Vec<(Arc<str>, TopicId)> {
+        let changed = if image.has_former_names() { image.changed_topics(&self.image) } else { Vec::new() };
+        let both = changed.into_iter().filter_map(|(before, after)| before.zip(after));
+        let renamed = both.filter(|(before, after)| before.id == after.id && before.name != after.name);
+        renamed.map(|(before, _)| (Arc::clone(&before.name), before.id)).collect()
+    }
+
     fn describe(&self, topic: &TopicImage) -> Topic {
         let rack = |broker: &BrokerId| self.racks.get(broker).cloned();
         let racks = topic.partitions.iter().map(|p| p.replicas.iter().filter_map(rack).collect());
@@ -76,6 +84,9 @@ impl TopicsView {
 /// compare their topics whenever a broker starts.
 fn is_seen_by_groups((before, after): &TopicChange<'_>) -> bool {
     let (Some(before), Some(after)) = (before, after) else { return true };
+    if before.name != after.name {
+        return true;
+    }
     if before.is_placed_as(after) {
         return false;
     }
@@ -101,11 +112,20 @@ impl Topics for TopicsView {
     }
 
     fn by_id(&self, id: TopicId) -> Option<Topic> {
-        self.image.topic_by_id(id).map(|topic| self.describe(topic))
+        self.image.visible_topic_by_id(id).map(|topic| self.describe(topic))
+    }
+
+    fn renamed(&self, id: TopicId) -> Option<Arc<str>> {
+        let topic = self.has_renamed().then(|| self.image.topic_by_id(id)).flatten()?;
+        (!topic.former_names.is_empty()).then(|| Arc::clone(&topic.name))
+    }
+
+    fn has_renamed(&self) -> bool {
+        self.image.has_former_names()
     }
 
     fn names(&self) -> Vec<Arc<str>> {
-        self.image.topics().map(|topic| Arc::clone(&topic.name)).collect()
+        self.image.visible_topics().map(|topic| Arc::clone(&topic.name)).collect()
     }
 
     fn partition_count(&self) -> usize {

@@ -8,6 +8,7 @@
 
 use super::kind::Transactions;
 use super::other_brokers;
+use super::trashed_topics::further_partitions;
 use crate::Shard;
 use crate::cores::resolve::owned_without_replicas;
 use crate::cores::txn_markers::write_markers;
@@ -19,7 +20,7 @@ use coreline_formats::protocol::txn_markers::Marker;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_store::TxnMarker;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,11 +56,24 @@ struct PendingOrder {
     given: Monotonic,
     /// The number of partitions without a marker.
     left: Cell<usize>,
+    /// The partitions of [deleted topics](super::trashed_topics) that were added to the order.
+    added: RefCell<BTreeSet<TopicPartition>>,
 }
 
 impl PendingOrder {
     fn key(&self) -> (PartitionId, Arc<str>) {
         (self.coordinator, Arc::clone(&self.order.id))
+    }
+
+    /// Adds the partitions of deleted topics that still need a marker, and returns them. This comes last, so that it sees each
+    /// deletion that has happened while the other markers were written.
+    fn add_deleted<R: Runtime>(&self, transactions: &Transactions<R>, image: &ClusterImage) -> Vec<TopicPartition> {
+        let extent = || transactions.look_at(self.coordinator, |machine| machine.extent_of(&self.order.id)).flatten();
+        let Some((start_ms, partitions)) = image.has_former_names().then(extent).flatten() else { return Vec::new() };
+        let mut further = further_partitions(image, start_ms, &partitions);
+        further.retain(|partition| self.added.borrow_mut().insert(partition.clone()));
+        self.left.set(self.left.get() + further.len());
+        further
     }
 }
 
@@ -101,7 +115,7 @@ impl<R: Runtime> MarkerWriter<R> {
         self.last_number.set(number);
         let partitions = std::mem::take(&mut order.partitions);
         let (given, left) = (transactions.shard().runtime.now(), Cell::new(partitions.len()));
-        let order = Rc::new(PendingOrder { coordinator, number, order, given, left });
+        let order = Rc::new(PendingOrder { coordinator, number, order, given, left, added: RefCell::default() });
         self.newest.borrow_mut().insert(order.key(), number);
         self.gather(&transactions, vec![Part { order, partitions }]);
     }
@@ -116,7 +130,11 @@ impl<R: Runtime> MarkerWriter<R> {
         let mut partitions = vec![coordinator];
         owned_without_replicas(shard, image.topic_by_id(coordinator.topic)?, coordinator.index.0)?;
         for (topic, index) in &order.partitions {
-            partitions.push(owned_without_replicas(shard, image.topic(topic)?, *index)?);
+            let found = image.topic(topic)?;
+            if image.formerly_named(topic).any(|(other, _)| other.id != found.id) {
+                return None;
+            }
+            partitions.push(owned_without_replicas(shard, found, *index)?);
         }
         let bytes = (partitions.len() - 1) * MARKER_BYTES;
         if !shard.store.can_join(&partitions, bytes) {
@@ -139,7 +157,7 @@ impl<R: Runtime> MarkerWriter<R> {
             let mut by_broker: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
             for (topic, index) in partitions {
                 // The round of this broker finds out which partitions are deleted.
-                let found = image.topic(&topic).and_then(|topic| topic.partition(index));
+                let found = image.topic_or_trashed(&topic).and_then(|topic| topic.partition(index));
                 by_broker.entry(found.map_or(here, |found| found.leader)).or_default().push((topic, index));
             }
             if by_broker.is_empty() {
@@ -226,6 +244,11 @@ impl<R: Runtime> MarkerWriter<R> {
             if !partitions.is_empty() {
                 failed.push(Part { order, partitions });
             } else if order.left.get() == 0 && self.is_due(transactions, &order) {
+                let partitions = order.add_deleted(transactions, &image);
+                if !partitions.is_empty() {
+                    self.gather(transactions, vec![Part { order, partitions }]);
+                    continue;
+                }
                 self.newest.borrow_mut().remove(&order.key());
                 // A coordinator that is being loaded orders the markers again. If it went on before these are written,
                 // they might end the next transaction.
@@ -280,7 +303,7 @@ async fn write_here<R: Runtime>(shard: &Shard<R>, round: &[Part]) -> Vec<Vec<Err
     let mut markers = Vec::new();
     // Returns the position of the partition's marker; `None` if the partition does not exist.
     let mut place = |order: &Order, (topic, index): &TopicPartition| {
-        let topic = image.topic(topic)?;
+        let topic = image.topic_or_trashed(topic)?;
         topic.partition(*index)?;
         markers.push(marker(order, topic.partition_id(usize::try_from(*index).ok()?)));
         Some(markers.len() - 1)
@@ -335,7 +358,9 @@ fn must_retry(image: &ClusterImage, order: &Order, (topic, index): &TopicPartiti
         }
         // A deleted topic needs no marker. If the metadata has the partition, it has just moved to another shard, or
         // its broker does not know it yet.
-        ErrorCode::UnknownTopicOrPartition => image.topic(topic).is_some_and(|topic| topic.partition(*index).is_some()),
+        ErrorCode::UnknownTopicOrPartition => {
+            image.topic_or_trashed(topic).is_some_and(|topic| topic.partition(*index).is_some())
+        }
         _ => true,
     }
 }

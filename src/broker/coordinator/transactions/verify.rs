@@ -40,7 +40,7 @@ pub(crate) async fn add_or_verify<R: Runtime>(
     if asked.verify_only && !shard.config.flag(dynamic, "transaction.partition.verification.enable") {
         return vec![ErrorCode::None; asked.partitions.len()];
     }
-    let name = |id: &PartitionId| Some((Arc::clone(&image.topic_by_id(id.topic)?.name), id.index.0));
+    let name = |id: &PartitionId| Some((Arc::clone(&image.visible_topic_by_id(id.topic)?.name), id.index.0));
     let named: Vec<Option<TopicPartition>> = asked.partitions.iter().map(name).collect();
     let partitions: Vec<TopicPartition> = named.iter().flatten().cloned().collect();
     let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
@@ -107,7 +107,7 @@ impl AddPartitionsOnAppend {
         }
         let here = |id: &PartitionId| owned_without_replicas(shard, image.topic_by_id(id.topic)?, id.index.0);
         let coordinator = here(&transactions.find(&asked.transactional_id).ok()?.0)?;
-        let name = |id: &PartitionId| Some((Arc::clone(&image.topic_by_id(here(id)?.topic)?.name), id.index.0));
+        let name = |id: &PartitionId| Some((Arc::clone(&image.visible_topic_by_id(here(id)?.topic)?.name), id.index.0));
         let request = Request::AddPartitions {
             id: Arc::from(asked.transactional_id.as_str()),
             producer: Producer { id: asked.producer_id, epoch: asked.producer_epoch },

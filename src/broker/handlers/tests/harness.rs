@@ -149,7 +149,7 @@ fn apply(shard: &Shard<SimRuntime>, image: Arc<ClusterImage>) {
             if known.map(part) != Some(part(partition)) {
                 let (leader_epoch, role) = part(partition);
                 let (id, config) = (topic.partition_id(index), Arc::new(topic_config(&shard.config, &image, topic).0));
-                let (topic, all_in_sync) = (Arc::clone(&topic.name), partition.all_in_sync());
+                let (topic, all_in_sync) = (Arc::clone(&topic.directory), partition.all_in_sync());
                 shard.store.assign(PartitionSpec { id, topic, leader_epoch, config, role, all_in_sync });
             }
         }

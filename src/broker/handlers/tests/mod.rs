@@ -32,4 +32,5 @@ mod steering;
 mod streams_groups;
 mod topic_rights;
 mod transactions;
+mod trash;
 mod without_controller;

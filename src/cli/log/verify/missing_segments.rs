@@ -44,7 +44,7 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
         if replicas.is_some_and(|(replicas, node)| !replicas.is_on(node)) {
             continue;
         }
-        let name = format!("{}-{}", topic.name, id.index);
+        let name = format!("{}-{}", topic.directory, id.index);
         let mut partition = directory.join(&name);
         if !partition.exists() {
             // An operator may have moved it to another log directory, or a new replica has not written anything yet.

@@ -211,7 +211,7 @@ fn may_be_torn(directory: &Path) -> impl Fn(&str) -> bool {
     let (image, directory) = (topics(&directories.metadata), directory.to_owned());
     move |name| {
         let replica = parse_directory(name).and_then(|(topic, index)| {
-            let topic = image.topic(topic)?;
+            let topic = image.topic_in_directory(topic)?;
             Some((topic.partition(index)?, topic.partition_id(usize::try_from(index).ok()?)))
         });
         let is_here = |id: PartitionId| directories.may_hold(&directory)(id);

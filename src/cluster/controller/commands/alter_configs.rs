@@ -5,7 +5,7 @@ use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef};
 use crate::controller::image::ClusterImage;
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
-use coreline_config::{alter, tiering};
+use coreline_config::{alter, deletion, tiering};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 
@@ -42,26 +42,42 @@ fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<Met
     // An invalid value is reported even if the topic does not exist.
     let mut values = alter(change.resource.scope(), own, &change.operations)?;
     let (resource, _) = found?;
+    let is_kept = |key: &String| !change.replace || deletion::GUARDS.contains(&key.as_str());
+    let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
+    let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+    let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+    check_guards(image, own, &after)?;
     if let ResourceRef::Topic(name) = &change.resource {
-        let kept = own.iter().filter(|(key, _)| !change.replace && !values.iter().any(|(changed, _)| changed == *key));
-        let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
-        let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+        let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
+        if is_disabled && deletion::is_protected(own) {
+            let message = format!("Disabling tiered storage deletes records. {}", deletion::protected_message(name));
+            return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+        }
         check_tiering(image, name, own, &after)?;
         // A broker may miss that tiering was off for a moment, but not that this number has grown.
-        let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
         let generation = tiering::generation(own).saturating_add(is_disabled.into());
         values.extend((generation > 0).then(|| (tiering::GENERATION.to_owned(), Some(generation.to_string()))));
     }
     let set = |(name, value)| MetadataRecord::ConfigChanged { resource: resource.clone(), name, value };
     let mut records = Vec::new();
     if change.replace {
-        let gone = own.keys().filter(|name| !values.iter().any(|(changed, _)| changed == *name));
+        let gone = own.keys().filter(|name| !is_kept(name) && !values.iter().any(|(changed, _)| changed == *name));
         records.extend(gone.map(|name| set((name.clone(), None))));
     }
     // Tools that copy the settings of topics send all of them every few minutes.
     let changed = values.into_iter().filter(|(name, value)| own.get(name) != value.as_ref());
     records.extend(changed.map(set));
     Ok(records)
+}
+
+/// Checks that protection and the trash are enabled only where no node of an older version could ignore them.
+pub(super) fn check_guards(
+    image: &ClusterImage,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), CommandError> {
+    let mut added = deletion::GUARDS.into_iter().filter(|key| after.contains_key(*key) && !before.contains_key(*key));
+    added.try_for_each(|key| image.features.require_recorded_decisions(key))
 }
 
 /// Checks that tiered storage may be enabled or disabled by a change of a topic's settings.

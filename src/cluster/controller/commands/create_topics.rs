@@ -6,6 +6,7 @@ use super::{CommandError, Context, Evaluated, NewTopic, Outcome, TopicOutcome};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::records::{ConfigResource, MetadataRecord};
+use crate::controller::trash::Naming;
 use coreline_config as config;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionIndex, TopicId};
@@ -64,22 +65,10 @@ pub(super) fn create_topic(
     topic: &NewTopic,
     context: &mut Context<'_>,
 ) -> Result<NewPartitions, CommandError> {
-    let refuse = |code, message: String| Err(CommandError::new(code, message));
-    topic_name::check(&topic.name)
-        .map_err(|e| CommandError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {e}")))?;
-    if topic_name::is_reserved(&topic.name) {
-        let message = format!("Creation of internal topic {} is prohibited.", topic.name);
-        return refuse(ErrorCode::InvalidRequest, message);
-    }
-    if image.topic(&topic.name).is_some() {
-        return refuse(ErrorCode::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name));
-    }
-    if let Some(other) = image.colliding_topic(&topic.name) {
-        let message = format!("Topic '{}' collides with existing topic: {other}", topic.name);
-        return refuse(ErrorCode::InvalidTopicException, message);
-    }
+    check_name(image, &topic.name)?;
     config::validate_topic(&topic.configs).map_err(|e| CommandError::new(ErrorCode::InvalidConfig, e.to_string()))?;
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
+    super::alter_configs::check_guards(image, &Default::default(), &topic.configs)?;
     let replicas = replicas_of_new_topic(image, topic, context)?;
     let id = new_topic_id(image, context);
     let partitions = place_partitions(image, &mut Placer::new(image), id, &[], replicas);
@@ -87,12 +76,37 @@ pub(super) fn create_topic(
         MetadataRecord::TopicCreated { id, name: topic.name.clone() },
         MetadataRecord::PartitionsCreated { topic: id, first: PartitionIndex(0), partitions: partitions.clone() },
     ];
+    if image.topic_in_directory(&topic.name).is_some() {
+        let (name, directory) = (topic.name.as_str().into(), topic_name::other_directory(&topic.name, id).into());
+        let naming = Naming { id, name, directory, trashed: None, former_names: Vec::new() };
+        records.push(MetadataRecord::TopicRenamed(Box::new(naming)));
+    }
     records.extend(topic.configs.iter().map(|(name, value)| MetadataRecord::ConfigChanged {
         resource: ConfigResource::Topic(id),
         name: name.clone(),
         value: Some(value.clone()),
     }));
     Ok((id, partitions, records))
+}
+
+/// Checks that a topic may get this name.
+pub(super) fn check_name(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
+    let refuse = |code, message: String| Err(CommandError::new(code, message));
+    topic_name::check(name)
+        .map_err(|e| CommandError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {e}")))?;
+    if topic_name::is_reserved(name) {
+        return refuse(ErrorCode::InvalidRequest, format!("Creation of internal topic {name} is prohibited."));
+    }
+    if image.topic(name).is_some() {
+        return refuse(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists."));
+    }
+    if let Some(other) = image.colliding_topic(name) {
+        return refuse(
+            ErrorCode::InvalidTopicException,
+            format!("Topic '{name}' collides with existing topic: {other}"),
+        );
+    }
+    Ok(())
 }
 
 fn new_topic_id(image: &ClusterImage, context: &mut Context<'_>) -> TopicId {

@@ -1,12 +1,49 @@
-//! Deletes topics, and finds the topic that a request names.
+//! Deletes topics, permanently or into the [trash](crate::controller::trash), and finds the topic that a request names.
 
-use super::{CommandError, Context, Evaluated, Outcome, TopicOutcome, TopicRef};
+use super::mirrored_topics::new_leader_epochs;
+use super::{Command, CommandError, Context, Evaluated, Outcome, TopicOutcome, TopicRef};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::object_store;
 use crate::controller::records::MetadataRecord;
+use crate::controller::trash::{Naming, Trashed};
+use crate::settings::dynamic_values;
+use coreline_config::BrokerConfig;
+use coreline_config::deletion::{TRASH_MS, is_protected, protected_message, trash_ms};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::TopicId;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
+use coreline_formats::protocol::topic_name;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// How many former names of a topic are remembered. Only transactions that are still open need them.
+const FORMER_NAMES_MAX: usize = 16;
+
+/// What decides whether deleted topics go into the trash, besides their own settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrashRule {
+    /// The time of the deletion, in milliseconds since the Unix epoch.
+    pub now_ms: i64,
+    /// `coreline.topic.trash.ms`, for topics without a value of their own.
+    pub default_ms: i64,
+}
+
+/// Returns the command with which a node deletes topics.
+///
+/// # Errors
+/// The node is configured with a trash, and the cluster cannot have one yet. The operator counts on it.
+pub fn deletion_command(
+    (config, image): (&BrokerConfig, &ClusterImage),
+    topics: Vec<TopicRef>,
+    now_ms: i64,
+) -> Result<Command, CommandError> {
+    let default_ms = config.trash_ms(dynamic_values(image, BrokerId(config.node_id)));
+    match image.features.require_recorded_decisions(TRASH_MS) {
+        Ok(()) => Ok(Command::TrashTopics { topics, rule: TrashRule { now_ms, default_ms } }),
+        Err(error) if default_ms > 0 => Err(CommandError::new(ErrorCode::PolicyViolation, error.message)),
+        Err(_) => Ok(Command::DeleteTopics { topics }),
+    }
+}
 
 /// Returns the topic that a request names.
 ///
@@ -16,7 +53,7 @@ pub fn find_topic<'a>(image: &'a ClusterImage, topic: &TopicRef) -> Result<&'a T
     match topic {
         TopicRef::Name(name) => image.topic(name).map(|t| &**t).ok_or_else(|| unknown_topic(name)),
         TopicRef::Id(id) => image
-            .topic_by_id(*id)
+            .visible_topic_by_id(*id)
             .map(|t| &**t)
             .ok_or_else(|| CommandError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")),
     }
@@ -28,7 +65,12 @@ pub(super) fn unknown_topic(name: &str) -> CommandError {
 }
 
 /// Deletes topics, by name or by id.
-pub(super) fn delete_topics(image: &ClusterImage, topics: &[TopicRef], context: &Context<'_>) -> Evaluated {
+pub(super) fn delete_topics(
+    image: &ClusterImage,
+    topics: &[TopicRef],
+    rule: Option<TrashRule>,
+    context: &Context<'_>,
+) -> Evaluated {
     let mut records = Vec::new();
     let mut outcomes = Vec::new();
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
@@ -48,10 +90,15 @@ pub(super) fn delete_topics(image: &ClusterImage, topics: &[TopicRef], context: 
                 Err(CommandError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled."))
             }
             Err(e) => Err(e),
+            Ok(t) if is_protected(&t.configs) => {
+                Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&t.name)))
+            }
             Ok(t) => {
                 if gone.insert(t.id) {
-                    records.push(MetadataRecord::TopicDeleted { id: t.id });
-                    records.extend(object_store::discard(image, t));
+                    match rule.and_then(|rule| into_trash(image, t, rule)) {
+                        Some(hiding) => records.extend(hiding),
+                        None => records.extend(permanently(image, t)),
+                    }
                 }
                 Ok((-1, -1))
             }
@@ -59,4 +106,32 @@ pub(super) fn delete_topics(image: &ClusterImage, topics: &[TopicRef], context: 
         outcomes.push(TopicOutcome { name, id, result });
     }
     (records, Outcome::Topics(outcomes))
+}
+
+/// Returns the records that delete a topic, with its files and objects.
+pub(super) fn permanently(image: &ClusterImage, topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
+    std::iter::once(MetadataRecord::TopicDeleted { id: topic.id }).chain(object_store::discard(image, topic))
+}
+
+/// Returns the records that move a topic into the trash, if it goes there. The topics of coordinators never do: a running
+/// coordinator could not take its old log back.
+fn into_trash(image: &ClusterImage, topic: &TopicImage, rule: TrashRule) -> Option<[MetadataRecord; 2]> {
+    let kept_ms = trash_ms(&topic.configs).unwrap_or(rule.default_ms);
+    if kept_ms <= 0 || topic.internal || !image.features.has_recorded_decisions() {
+        return None;
+    }
+    let trashed = Trashed {
+        name: Arc::clone(&topic.name),
+        at_ms: rule.now_ms,
+        until_ms: rule.now_ms.saturating_add(kept_ms),
+        has_lost_records: false,
+        was_mirrored: image.mirrors.read_only(topic.id).is_some(),
+    };
+    let name = topic_name::hidden(&topic.name, topic.id).into();
+    let mut naming = Naming { name, trashed: Some(trashed), ..topic.naming() };
+    naming.former_names.retain(|(name, _)| *name != topic.name);
+    naming.former_names.push((Arc::clone(&topic.name), rule.now_ms));
+    naming.former_names.drain(..naming.former_names.len().saturating_sub(FORMER_NAMES_MAX));
+    // New leader epochs end the requests that wait for its partitions.
+    Some([MetadataRecord::TopicRenamed(Box::new(naming)), new_leader_epochs(topic, LeaderEpoch(0))])
 }

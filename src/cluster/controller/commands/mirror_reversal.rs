@@ -6,6 +6,7 @@ use crate::controller::features::REPLICATION_VERSION;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{MirroredTopic, Rewind, SetAside, TopicState};
 use crate::controller::records::MetadataRecord;
+use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -45,7 +46,8 @@ pub struct RewindStep {
 pub(super) fn begin(image: &ClusterImage, link: &str, topics: &[ReversedTopic], changes: &mut Changes) {
     for topic in topics.iter().filter(|topic| image.mirrors.read_only(topic.id).is_none() && !topic.is_outdated(image))
     {
-        let Some(local) = image.topic_by_id(topic.id).filter(|local| !local.internal) else { continue };
+        let local = image.visible_topic_by_id(topic.id);
+        let Some(local) = local.filter(|local| !local.internal && !is_protected(&local.configs)) else { continue };
         // Nothing was mirrored of a partition that was added after the promotion.
         let ends = topic.ends.iter().chain(std::iter::repeat(&0)).take(local.partitions.len());
         let mirrored = MirroredTopic {

@@ -87,7 +87,7 @@ fn find<'a>(
 ) -> Result<(&'a TopicImage, &'a PartitionImage), CommandError> {
     let unknown = |message: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic = image
-        .topic(name)
+        .topic_or_trashed(name)
         .ok_or_else(|| unknown(format!("Unable to find a topic named {}.", topic_name::beginning(name))))?;
     let partition =
         topic.partition(*index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;

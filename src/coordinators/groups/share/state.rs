@@ -91,11 +91,14 @@ impl ShareGroup {
     }
 
     pub(super) fn status(&self, topics: &dyn Topics) -> ShareGroupStatus {
-        let exists = |topic: &&TopicPartitionsInfo| topics.id_of(&topic.name) == Some(topic.id);
+        let visible = |topic: &TopicPartitionsInfo| {
+            let name = topics.renamed(topic.id).unwrap_or_else(|| topic.name.clone());
+            (topics.id_of(&name) == Some(topic.id)).then(|| TopicPartitionsInfo { name, ..topic.clone() })
+        };
         ShareGroupStatus {
             members: self.members.len(),
             epoch: self.metadata.epoch,
-            topics: self.topics.values().filter(exists).cloned().collect(),
+            topics: self.topics.values().filter_map(visible).collect(),
         }
     }
 
@@ -188,7 +191,8 @@ impl ShareGroup {
         remove: &[TopicId],
     ) -> bool {
         let mut topics = self.topics.clone();
-        topics.retain(|id, topic| cx.topics.id_of(&topic.name) == Some(*id) && !remove.contains(id));
+        let exists = |id: TopicId, name: &str| cx.topics.id_of(name) == Some(id) || cx.topics.renamed(id).is_some();
+        topics.retain(|id, topic| exists(*id, &topic.name) && !remove.contains(id));
         for Topic { id, name, partitions, .. } in add {
             // This comes first: after a crash, the earlier number of partitions must still tell which ones were added.
             self.begin_added_partitions(cx, *id, *partitions);

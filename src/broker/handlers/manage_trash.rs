@@ -1,0 +1,162 @@
+//! ManageTrash, an API of Coreline: lists the topics in the trash, brings them back, or deletes them permanently.
+
+use super::support::metadata_access::MetadataAccess;
+use crate::cores::pauses::Pauses;
+use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
+use coreline_cluster::controller::trash::Trashed;
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata::encode_id;
+use coreline_formats::protocol::manage_trash::{
+    LIST, ManageTrashRequest, ManageTrashResponse, PURGE, TrashedTopic, UNDELETE,
+};
+use coreline_formats::protocol::topic_name::beginning;
+use coreline_io::Runtime;
+use coreline_security::Resource;
+use coreline_security::acl_binding::Operation;
+use std::collections::BTreeSet;
+
+/// How long the active controller may take.
+const TIMEOUT_MS: i32 = 25_000;
+
+type Found<'a> = (&'a TopicImage, &'a Trashed);
+
+pub(super) async fn handle<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    request: ManageTrashRequest,
+) -> ManageTrashResponse {
+    let done = match request.action {
+        LIST => list(node).await,
+        UNDELETE | PURGE => change(node, &request).await,
+        other => invalid(format!("Expected an action from {LIST} to {PURGE}, got {other}.")),
+    };
+    match done {
+        Ok(mut topics) => {
+            topics.sort_by(|a, b| (&a.name, a.deleted_ms).cmp(&(&b.name, b.deleted_ms)));
+            ManageTrashResponse { topics, ..ManageTrashResponse::default() }
+        }
+        Err(CommandError { code, message }) => {
+            ManageTrashResponse { error_code: code.code(), error_message: Some(message), topics: Vec::new() }
+        }
+    }
+}
+
+fn invalid<T>(message: String) -> Result<T, CommandError> {
+    Err(CommandError::new(ErrorCode::InvalidRequest, message))
+}
+
+async fn list<R: Runtime>(node: &MetadataAccess<'_, R>) -> Result<Vec<TrashedTopic>, CommandError> {
+    let image = node.newest_image(TIMEOUT_MS).await?;
+    let seen =
+        image.trash().filter(|(_, trashed)| node.rights.sees(Operation::Describe, Resource::Topic(&trashed.name)));
+    Ok(Pauses::new(node.runtime).collect(seen.map(|found| row(&image, found))).await)
+}
+
+async fn change<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    request: &ManageTrashRequest,
+) -> Result<Vec<TrashedTopic>, CommandError> {
+    let (pauses, mut names) = (Pauses::new(node.runtime), BTreeSet::new());
+    for name in &request.names {
+        check_rights(node, request, name)?;
+        names.insert(name.as_str());
+        pauses.step().await;
+    }
+    if names.is_empty() {
+        return invalid("Expected the name of a topic, got none.".to_owned());
+    }
+    if names.len() > 1 && !(request.new_name.is_empty() && request.id.is_nil()) {
+        return invalid(format!("A new name or an id is for 1 topic, got {} names.", names.len()));
+    }
+    let (image, mut found) = (node.newest_image(TIMEOUT_MS).await?, Vec::new());
+    for name in names {
+        found.extend(find(&image, request, name)?);
+        pauses.step().await;
+    }
+    let rows = pauses.collect(found.iter().map(|found| row(&image, *found))).await;
+    let command = if request.action == UNDELETE {
+        let topics = found.iter().map(|found| (TrashEntry::of(*found), next_name(request, &found.1.name).to_owned()));
+        let (accept_loss, validate_only) = (request.accept_loss, request.validate_only);
+        Command::UndeleteTopics { topics: topics.collect(), accept_loss, validate_only }
+    } else if request.validate_only {
+        return Ok(rows);
+    } else {
+        Command::PurgeTopics { topics: found.into_iter().map(TrashEntry::of).collect(), reason: PurgeReason::Requested }
+    };
+    match node.controller.submit_within(node.runtime, command, TIMEOUT_MS).await? {
+        Outcome::Decisions(decided) => decided.map(|_| rows),
+        other => unreachable!("expected decisions, got {other:?}"),
+    }
+}
+
+fn next_name<'a>(request: &'a ManageTrashRequest, name: &'a str) -> &'a str {
+    if request.new_name.is_empty() { name } else { &request.new_name }
+}
+
+/// As for CreateTopics and DeleteTopics, a permission on the cluster counts for all topics.
+fn check_rights<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    request: &ManageTrashRequest,
+    name: &str,
+) -> Result<(), CommandError> {
+    let check = |operation: Operation, name: &str| {
+        if operation != Operation::Read && node.rights.sees(operation, Resource::Cluster) {
+            return Ok(());
+        }
+        node.rights.check(operation, Resource::Topic(name)).map_err(|code| {
+            let message = format!("The client needs {} permission on topic {}.", operation.name(), beginning(name));
+            CommandError::new(code, message)
+        })
+    };
+    check(Operation::Delete, name)?;
+    if request.action == UNDELETE {
+        let next = next_name(request, name);
+        check(Operation::Create, next)?;
+        // ACLs go by name, so other clients may read the records from then on.
+        if next != name {
+            check(Operation::Read, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the topics in the trash that a name stands for. Which of several should come back is not guessed: the newest is often
+/// an empty one that was created automatically.
+fn find<'a>(
+    image: &'a ClusterImage,
+    request: &ManageTrashRequest,
+    name: &'a str,
+) -> Result<Vec<Found<'a>>, CommandError> {
+    let trashed = image.formerly_named(name).filter_map(|(topic, _)| Some((topic, topic.trashed.as_ref()?)));
+    let is_meant =
+        |(topic, trashed): &Found<'_>| *trashed.name == *name && (request.id.is_nil() || topic.id.0 == request.id);
+    let found: Vec<Found<'a>> = trashed.filter(is_meant).collect();
+    if found.is_empty() {
+        let id =
+            if request.id.is_nil() { String::new() } else { format!(" with id {}", encode_id(TopicId(request.id))) };
+        let message = format!("The trash has no topic '{}'{id}. `coreline topic trash` lists it.", beginning(name));
+        return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
+    }
+    if found.len() > 1 && request.action == UNDELETE {
+        return invalid(format!(
+            "The trash has {} topics '{name}'. Choose one with --id; `coreline topic trash` lists them.",
+            found.len()
+        ));
+    }
+    Ok(found)
+}
+
+fn row(image: &ClusterImage, (topic, trashed): Found<'_>) -> TrashedTopic {
+    let count = |count: usize| i32::try_from(count).expect("indexes are 31 bits");
+    TrashedTopic {
+        name: trashed.name.to_string(),
+        id: topic.id.0,
+        deleted_ms: trashed.at_ms,
+        expires_ms: trashed.until_ms,
+        partitions: count(topic.partitions.len()),
+        offline_partitions: count(topic.partitions.iter().filter(|each| image.leader_of(each).is_none()).count()),
+        has_lost_records: trashed.has_lost_records,
+        was_mirrored: trashed.was_mirrored,
+    }
+}

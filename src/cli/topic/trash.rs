@@ -1,0 +1,173 @@
+//! `coreline topic trash`, `undelete` and `purge`: the deleted topics that the cluster still keeps.
+
+use crate::dry_run::DryRun;
+use crate::table::{lines, table};
+use crate::terminal::note;
+use coreline_client::balance::time_in_words;
+use coreline_client::in_words::{counted, printable};
+use coreline_client::{call_coreline, error_reason, now_ms};
+use coreline_connection::Client;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata::{decode_id, encode_id};
+use coreline_formats::protocol::manage_trash::{LIST, ManageTrashRequest, PURGE, TrashedTopic, UNDELETE};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct UndeleteArgs {
+    /// The names that the topics had. All of them come back, or none.
+    #[arg(required = true)]
+    names: Vec<String>,
+    /// Another name for the topic, for example because a new topic has the old one.
+    #[arg(long = "as", value_name = "NEW", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    new_name: Option<String>,
+    /// The id of the topic, if the trash has several with its name.
+    #[arg(long, value_parser = parse_id)]
+    id: Option<TopicId>,
+    /// Undelete a topic although it has lost records in an unclean election.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct PurgeArgs {
+    /// The names that the topics had. A name stands for every topic in the trash that had it.
+    #[arg(required_unless_present = "all")]
+    names: Vec<String>,
+    /// Purge only the topic with this id.
+    #[arg(long, value_parser = parse_id)]
+    id: Option<TopicId>,
+    /// Purge every topic in the trash.
+    #[arg(long, conflicts_with_all = ["names", "id"])]
+    all: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+/// Parses an id as `topic trash` or `topic describe` prints it.
+fn parse_id(text: &str) -> Result<TopicId, String> {
+    let id = decode_id(text).or_else(|| text.parse().ok().map(TopicId)).filter(|id| !id.0.is_nil());
+    id.ok_or_else(|| "expected a topic id, as `coreline topic trash` prints it".to_owned())
+}
+
+fn send(client: &mut Client, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, String> {
+    let response = call_coreline(client, request)?;
+    match response.error_code {
+        0 => Ok(response.topics),
+        code => Err(printable(&error_reason(code, response.error_message.as_deref()))),
+    }
+}
+
+fn contents(client: &mut Client) -> Result<Vec<TrashedTopic>, String> {
+    send(client, &ManageTrashRequest { action: LIST, ..ManageTrashRequest::default() })
+}
+
+fn id_of(topic: &TrashedTopic) -> String {
+    encode_id(TopicId(topic.id))
+}
+
+fn span(ms: i64) -> String {
+    time_in_words(Duration::from_millis(ms.max(0).unsigned_abs()))
+}
+
+/// Returns what an operator should know before a topic comes back.
+fn problems(topic: &TrashedTopic) -> Vec<String> {
+    let offline = (topic.offline_partitions > 0).then(|| counted(topic.offline_partitions, "offline partition"));
+    offline
+        .into_iter()
+        .chain(topic.has_lost_records.then(|| "records lost in an unclean election".to_owned()))
+        .collect()
+}
+
+fn to_json(topic: &TrashedTopic) -> Value {
+    json!({ "name": topic.name, "id": id_of(topic), "deleted_ms": topic.deleted_ms, "expires_ms": topic.expires_ms,
+        "partitions": topic.partitions, "offline_partitions": topic.offline_partitions,
+        "has_lost_records": topic.has_lost_records, "was_mirrored": topic.was_mirrored })
+}
+
+pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String> {
+    let (topics, now_ms) = (contents(client)?, now_ms());
+    if as_json {
+        return Ok(format!("{}\n", topics.iter().map(to_json).collect::<Value>()));
+    }
+    if topics.is_empty() {
+        return Ok("The trash is empty.\n".to_owned());
+    }
+    let row = |topic: &TrashedTopic| {
+        vec![
+            topic.name.clone(),
+            id_of(topic),
+            topic.partitions.to_string(),
+            format!("{} ago", span(now_ms.saturating_sub(topic.deleted_ms))),
+            format!("in {}", span(topic.expires_ms.saturating_sub(now_ms))),
+            problems(topic).join(", "),
+        ]
+    };
+    let rows: Vec<_> = topics.iter().map(row).collect();
+    Ok(table(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "PROBLEMS"], 2..3, &rows))
+}
+
+pub(super) fn undelete(client: &mut Client, args: &UndeleteArgs, as_json: bool) -> Result<String, String> {
+    let request = ManageTrashRequest {
+        action: UNDELETE,
+        names: args.names.clone(),
+        id: args.id.unwrap_or_default().0,
+        new_name: args.new_name.clone().unwrap_or_default(),
+        accept_loss: args.accept_loss,
+        validate_only: args.dry_run.is_on,
+    };
+    let topics = send(client, &request)?;
+    for topic in &topics {
+        let name = printable(args.new_name.as_ref().unwrap_or(&topic.name));
+        if !problems(topic).is_empty() {
+            note(format_args!("WARNING: {name} has {}. See `coreline status`.", problems(topic).join(" and ")));
+        }
+        if topic.was_mirrored {
+            note(format_args!(
+                "WARNING: {name} was a mirrored topic, and comes back as an ordinary one. Transactions that were open at \
+                 its source stay open: see `coreline transaction find-hanging`."
+            ));
+        }
+    }
+    if as_json {
+        let row = |topic: &TrashedTopic| {
+            let mut row = to_json(topic);
+            row["undeleted_as"] = args.new_name.as_ref().unwrap_or(&topic.name).as_str().into();
+            row
+        };
+        return Ok(format!("{}\n", topics.iter().map(row).collect::<Value>()));
+    }
+    let verb = args.dry_run.words("undeleted", "would undelete");
+    let renamed = args.new_name.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
+    Ok(lines(topics.iter().map(|topic| format!("{verb} {}{renamed}", topic.name))))
+}
+
+pub(super) fn purge(client: &mut Client, args: &PurgeArgs, as_json: bool) -> Result<String, String> {
+    let names =
+        if args.all { contents(client)?.into_iter().map(|topic| topic.name).collect() } else { args.names.clone() };
+    let (id, validate_only) = (args.id.unwrap_or_default().0, args.dry_run.is_on);
+    let request = ManageTrashRequest { action: PURGE, names, id, validate_only, ..ManageTrashRequest::default() };
+    let topics = if request.names.is_empty() { Vec::new() } else { send(client, &request)? };
+    if !topics.is_empty() {
+        note(format_args!("If the cluster keeps backups, they still have the records: see `coreline backup purge`."));
+    }
+    if as_json {
+        return Ok(format!("{}\n", topics.iter().map(to_json).collect::<Value>()));
+    }
+    let verb = args.dry_run.words("purged", "would purge");
+    Ok(lines(topics.iter().map(|topic| format!("{verb} {} with id {}", topic.name, id_of(topic)))))
+}
+
+/// Says which of the topics that were just deleted can come back.
+pub(super) fn note_kept(client: &mut Client, deleted: &BTreeSet<TopicId>) {
+    // The deletion has succeeded, even if this broker has no trash.
+    let kept = contents(client).unwrap_or_default().into_iter().filter(|topic| deleted.contains(&TopicId(topic.id)));
+    let periods: Vec<i64> = kept.map(|topic| topic.expires_ms.saturating_sub(topic.deleted_ms)).collect();
+    if let Some(shortest) = periods.iter().min() {
+        let (topics, period) = (counted(periods.len(), "topic"), span(*shortest));
+        note(format_args!("Moved {topics} to the trash for {period}: see `coreline topic undelete` and `purge`."));
+    }
+}

@@ -1,0 +1,134 @@
+//! Tests of deletion protection and of the trash.
+
+use super::*;
+use crate::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
+use crate::controller::records::{decode_records, encode_image};
+use crate::settings::topic_config;
+use coreline_config::BrokerConfig;
+use coreline_config::deletion::{PROTECTION, TRASH_MS};
+use coreline_formats::ids::PartitionIndex;
+
+const TIERED: (&str, &str) = ("remote.storage.enable", "true");
+
+fn with(name: &str, settings: &[(&str, &str)]) -> Vec<NewTopic> {
+    let configs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    vec![NewTopic { configs, ..new(name) }]
+}
+
+/// Returns a cluster that can have a trash, with topic `t`.
+fn with_topic(settings: &[(&str, &str)]) -> (ClusterImage, TopicId) {
+    let mut image = image();
+    image.features.set(FORMAT_VERSION, 1);
+    image.features.set(METADATA_VERSION, RELEASE_4_4);
+    assert_eq!(create(&mut image, with("t", settings)), [Ok((1, 1))]);
+    let id = image.topic("t").expect("created").id;
+    (image, id)
+}
+
+fn delete(image: &mut ClusterImage, name: &str, now_ms: i64) -> Result<(), ErrorCode> {
+    let (topics, rule) = (vec![TopicRef::Name(name.into())], TrashRule { now_ms, default_ms: 100 });
+    codes(run(image, &Command::TrashTopics { topics, rule })).remove(0).map(drop)
+}
+
+fn decided(image: &mut ClusterImage, command: &Command) -> Result<(), ErrorCode> {
+    let Outcome::Decisions(decided) = run(image, command) else { panic!("expected decisions") };
+    assert_eq!(ClusterImage::from_snapshot(0, decode_records(encode_image(image)).expect("ours")), *image);
+    assert_eq!(ClusterImage::from_records(0, &image.to_records()), *image);
+    decided.map(drop).map_err(|error| error.code)
+}
+
+fn undelete(image: &mut ClusterImage, id: TopicId, name: &str, accept_loss: bool) -> Result<(), ErrorCode> {
+    let entry = image.trash().map(TrashEntry::of).find(|entry| entry.id == id).expect("it is in the trash");
+    decided(image, &Command::UndeleteTopics { topics: vec![(entry, name.into())], accept_loss, validate_only: false })
+}
+
+fn purge(image: &mut ClusterImage, id: TopicId, at_ms: i64) -> Result<(), ErrorCode> {
+    decided(image, &Command::PurgeTopics { topics: vec![TrashEntry { id, at_ms }], reason: PurgeReason::Expired })
+}
+
+#[test]
+fn two_topics_never_share_a_directory_and_each_keeps_its_own() {
+    let (mut image, old) = with_topic(&[]);
+    let first = image.clone();
+    assert_eq!(delete(&mut image, "t", 5), Ok(()));
+    create(&mut image, with("t", &[]));
+    let new = image.topic("t").expect("the name is free").clone();
+    assert_eq!(*new.directory, format!("t.{}", new.id.0.simple()));
+    for (name, expected) in [
+        ("t", Err(ErrorCode::TopicAlreadyExists)),
+        ("a b", Err(ErrorCode::InvalidTopicException)),
+        ("__consumer_offsets", Err(ErrorCode::InvalidTopicException)),
+        ("back", Ok(())),
+    ] {
+        assert_eq!(undelete(&mut image, old, name, false), expected, "{name}");
+    }
+    let holder = |directory: &str| image.topic_in_directory(directory).map(|topic| topic.id);
+    assert_eq!([holder("t"), holder(&new.directory), holder("back")], [Some(old), Some(new.id), None]);
+    // A broker that has missed all of it must not take the old topic for deleted.
+    let id = |topic: Option<&TopicImage>| topic.map(|topic| topic.id);
+    let changes: Vec<_> = image.changed_topics(&first).into_iter().map(|(a, b)| (id(a), id(b))).collect();
+    assert_eq!(changes, [(Some(old), Some(old)), (None, Some(new.id))]);
+}
+
+#[test]
+fn nothing_expires_and_no_object_is_discarded_before_the_purge() {
+    let (mut image, id) = with_topic(&[TIERED, ("retention.ms", "7"), (TRASH_MS, "30")]);
+    let retention = |image: &ClusterImage| {
+        topic_config(&BrokerConfig::default(), image, image.topic_by_id(id).expect("it exists")).0.retention_ms
+    };
+    assert_eq!(delete(&mut image, "t", 5), Ok(()));
+    assert_eq!((retention(&image), image.trash().next().map(|(_, trashed)| trashed.until_ms)), (-1, Some(35)));
+    assert_eq!(undelete(&mut image, id, "t", false), Ok(()));
+    assert_eq!((retention(&image), purge(&mut image, id, 5)), (7, Err(ErrorCode::UnknownTopicId)));
+    assert_eq!(delete(&mut image, "t", 6), Ok(()));
+    assert_eq!(purge(&mut image, id, 5), Err(ErrorCode::UnknownTopicId), "it was meant for the earlier stay");
+    assert!(!image.object_store.is_discarded(id));
+    assert_eq!(purge(&mut image, id, 6), Ok(()));
+    assert!(image.object_store.is_discarded(id) && image.topic_count() == 0 && !image.has_former_names());
+}
+
+#[test]
+fn internal_topics_and_those_without_a_trash_are_deleted_at_once() {
+    let (mut image, _) = with_topic(&[(TRASH_MS, "0")]);
+    create(&mut image, with("__consumer_offsets", &[]));
+    assert_eq!(["t", "__consumer_offsets"].map(|name| delete(&mut image, name, 5)), [Ok(()), Ok(())]);
+    assert_eq!(image.topic_count(), 0);
+}
+
+#[test]
+fn a_loss_in_the_trash_must_be_accepted() {
+    let (mut image, id) = with_topic(&[]);
+    assert_eq!(delete(&mut image, "t", 5), Ok(()));
+    let (leader, only) = (BrokerId(2), BrokerList::from([BrokerId(2)]));
+    let elected = PartitionImage { leader, replicas: only.clone(), isr: only, ..PartitionImage::default() };
+    image.apply(&MetadataRecord::PartitionsChanged { topic: id, partitions: vec![(PartitionIndex(0), elected)] });
+    assert_eq!(undelete(&mut image, id, "t", false), Err(ErrorCode::PolicyViolation));
+    assert_eq!(undelete(&mut image, id, "t", true), Ok(()));
+}
+
+#[test]
+fn a_protected_topic_stays_tiered_and_is_not_deleted() {
+    let (mut image, id) = with_topic(&[TIERED, (PROTECTION, "true"), ("remote.log.delete.on.disable", "true")]);
+    let mut set = |key: &str, value: &str, replace| {
+        let operations = vec![(key.to_owned(), AlterOperation::Set, Some(value.to_owned()))];
+        let changes = vec![ConfigChange { resource: ResourceRef::Topic("t".into()), operations, replace }];
+        let Outcome::Configs(mut done) = run(&mut image, &Command::AlterConfigs { changes, validate_only: false })
+        else {
+            panic!("expected results of changes")
+        };
+        let deletion = Command::DeleteTopics { topics: vec![TopicRef::Id(id)] };
+        (done.remove(0).map_err(|error| error.code), codes(run(&mut image, &deletion)).remove(0).map(drop))
+    };
+    let refused = Err(ErrorCode::PolicyViolation);
+    assert_eq!(set(TIERED.0, "false", false), (refused, refused));
+    assert_eq!(set("remote.log.delete.on.disable", "true", true), (refused, refused));
+    assert_eq!(set(TIERED.0, "true", true), (Ok(()), refused));
+    assert_eq!(set(PROTECTION, "false", false), (Ok(()), Ok(())));
+}
+
+#[test]
+fn older_nodes_get_no_setting_that_they_would_ignore() {
+    for setting in [(PROTECTION, "true"), (TRASH_MS, "5")] {
+        assert_eq!(create(&mut image(), with("t", &[setting])), [Err(ErrorCode::UnsupportedVersion)]);
+    }
+}
