@@ -130,7 +130,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
 
 impl<R: Runtime> ShareHost for ShardHost<R> {
     fn locate(&self, image: &ClusterImage, id: PartitionId) -> Result<(ShardId, i32), ErrorCode> {
-        let topic = image.topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
         if coreline_cluster::settings::is_restoring(image, topic) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
