@@ -63,6 +63,8 @@ mod several_disks;
 mod share_groups;
 #[path = "start/steering.rs"]
 mod steering;
+#[path = "start/trash.rs"]
+mod trash;
 #[path = "start/tune.rs"]
 mod tune;
 

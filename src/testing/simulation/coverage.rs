@@ -54,6 +54,8 @@ pub(crate) enum Reach {
     StartRefused,
     /// A client has seen a permission granted and revoked.
     Revoked,
+    /// A topic with acknowledged records has come back from the trash.
+    Undeleted,
 }
 
 use Reach::*;
@@ -77,7 +79,7 @@ const FEATURES: [Reach; 17] = [
     Operator,
     Restore,
 ];
-const EVENTS: [Reach; 12] = [
+const EVENTS: [Reach; 13] = [
     ColdRead,
     ObjectDeleted,
     BackupReplaced,
@@ -90,6 +92,7 @@ const EVENTS: [Reach; 12] = [
     ServedWithout,
     StartRefused,
     Revoked,
+    Undeleted,
 ];
 
 /// What one run has reached.

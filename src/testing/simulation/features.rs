@@ -9,6 +9,7 @@ use coreline_io::sim::SimRng;
 
 /// Makes the generator of a seed differ from the one for its other choices.
 const OWN: u64 = 0x6665_6174;
+const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
 
 /// The features that are on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +32,8 @@ pub(crate) struct Features {
     pub(crate) archive: bool,
     /// A cluster that has begun below `coreline.format.version` 1 is raised to it.
     pub(crate) upgrades_format: bool,
+    /// An operator deletes a topic into the trash, and undeletes it.
+    pub(crate) trash: bool,
     /// The interval of uploads and of backups.
     interval_ms: u64,
 }
@@ -70,6 +73,10 @@ impl Features {
         if self.archive && !omissions.retention {
             settings.push(("log.retention.ms", "-1".to_owned()));
         }
+        if self.trash {
+            // A full disk is one of the faults, and must not take the topic away.
+            settings.push(("coreline.topic.trash.min.free.percent", "0".to_owned()));
+        }
         settings.extend(self.rack(server).map(|rack| ("broker.rack", rack)));
         settings
     }
@@ -88,6 +95,7 @@ pub(crate) struct Wanted {
     pub(crate) mirrors: bool,
     pub(crate) users: bool,
     pub(crate) streams: bool,
+    pub(crate) trash: bool,
 }
 
 /// Returns a scenario for a test with tiering and backups, and no other feature.
@@ -113,7 +121,11 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
         deleted_keys: rng.one_in(if is_replicated { 2 } else { 8 }),
         archive: rng.one_in(if is_replicated { 3 } else { 8 }),
         upgrades_format: !rng.one_in(3),
+        trash: false,
     };
+    scenario.features.upgrades_format |= wanted.trash;
+    let has_trash = SimRng::new(seed ^ OWN_OF_TRASH).one_in(if is_cluster { 3 } else { 8 }) || wanted.trash;
+    scenario.features.trash = has_trash && scenario.features.upgrades_format;
     if rng.one_in(4) && scenario.group_members > 0 || wanted.streams {
         (scenario.group_plan, scenario.group_members) = (GroupPlan::Streams, scenario.group_members.max(1));
     }

@@ -10,7 +10,7 @@
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `features`, `bucket` | the optional features of a seed; the object store and its faults |
 //! | `side_clients`, `side_topic` | starts the clients of those features; the topics that they have for themselves |
-//! | `queue`, `second_cluster`, `acls`, `unclean_topic`, `deleted_keys`, `archive` | those clients, each with its checks |
+//! | `queue`, `second_cluster`, `acls`, `unclean_topic`, `deleted_keys`, `archive`, `trash` | those clients, each with its checks |
 //! | `operator` | tasks of the manual, and mistakes in them |
 //! | `newest_metadata` | the newest metadata that any server has |
 //! | `coverage` | how often pairs of features and rare events were reached |
@@ -112,6 +112,7 @@ mod stuck_jobs;
 mod topics;
 mod transaction_oracle;
 mod transactions;
+mod trash;
 mod unclean_topic;
 mod unreadable;
 mod world;

@@ -140,6 +140,7 @@ fn choice() -> Choice {
             "queue" => choice.features.queue = true,
             "mirrors" => choice.features.mirrors = true,
             "streams" => choice.features.streams = true,
+            "trash" => choice.features.trash = true,
             "users" => (choice.clusters, choice.features.users) = (true, true),
             "operator" => choice.operator = true,
             "jobs" => choice.outwaits_jobs = true,
@@ -149,7 +150,7 @@ fn choice() -> Choice {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
                     "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; bucket; queue; \
-                     mirrors; streams; users; operator; jobs; or a finale, such as kills; or one of each"
+                     mirrors; streams; trash; users; operator; jobs; or a finale, such as kills; or one of each"
                 ),
             },
         }

@@ -2,7 +2,7 @@
 
 use crate::second_cluster::SecondCluster;
 use crate::world::World;
-use crate::{acls, admin, archive, bucket, deleted_keys, queue, side_topic, unclean_topic};
+use crate::{acls, admin, archive, bucket, deleted_keys, queue, side_topic, trash, unclean_topic};
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -55,6 +55,9 @@ impl SideClients {
         if features.archive {
             self.start_writer(archive::TOPIC, archive::run(Rc::clone(world)));
         }
+        if features.trash {
+            self.start_writer(trash::TOPIC, trash::run(Rc::clone(world)));
+        }
         if features.unclean {
             self.start_writer(unclean_topic::TOPIC, unclean_topic::run(Rc::clone(world)));
         }
@@ -79,7 +82,12 @@ impl SideClients {
         let expected = self.expected.borrow();
         for (topic, records) in expected.records.clone() {
             let world = Rc::clone(&self.world);
-            self.world.start(topic, async move { side_topic::check_kept(&world, topic, &records).await });
+            self.world.start(topic, async move {
+                if topic == trash::TOPIC {
+                    trash::bring_back(&world).await;
+                }
+                side_topic::check_kept(&world, topic, &records).await;
+            });
         }
         if self.world.scenario.features.deleted_keys {
             self.world.start(deleted_keys::TOPIC, deleted_keys::check(Rc::clone(&self.world), expected.keys.clone()));

@@ -12,7 +12,9 @@ use crate::replicas::{self, Batches, CONSUMER, EARLIEST_LOCAL, Partition};
 use crate::small_cluster::{ALL as ACKS_ALL, lost};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
-use crate::{archive, deleted_keys, older_controller, second_cluster, share_consumer, small_cluster, unclean_topic};
+use crate::{
+    archive, deleted_keys, older_controller, second_cluster, share_consumer, small_cluster, trash, unclean_topic,
+};
 use coreline::error_code::ErrorCode;
 use coreline::ids::{LeaderEpoch, Offset};
 use coreline::log::batch::{self, BatchBuilder};
@@ -25,13 +27,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The names of all such topics.
-pub(crate) const ALL: [&str; 7] = [
+pub(crate) const ALL: [&str; 8] = [
     archive::TOPIC,
     deleted_keys::TOPIC,
     older_controller::TOPIC,
     second_cluster::INCOMING,
     share_consumer::DEAD_LETTERS,
     small_cluster::TOPIC,
+    trash::TOPIC,
     unclean_topic::TOPIC,
 ];
 /// The settings with which readers soon need the object store.
