@@ -63,5 +63,6 @@ pages! {
     tiered_storage: "tiered-storage.md",
     troubleshooting: "troubleshooting.md",
     tuning: "tuning.md",
+    undo: "undo.md",
     upgrades: "upgrades.md",
 }
