@@ -1,7 +1,10 @@
 //! The settings that hold for this node and its topics: static configuration combined with the cluster's metadata.
 
-use crate::controller::{ClusterImage, TopicImage};
+use crate::controller::commands::{TopicRef, TrashRule};
+use crate::controller::{ClusterImage, Command, CommandError, TopicImage};
+use coreline_config::deletion::TRASH_MS;
 use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_formats::log::schema_ids;
@@ -53,4 +56,42 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
 #[must_use]
 pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
     coreline_config::backup::is_restoring(&topic.configs) && !topic.internal && image.features.has_recorded_decisions()
+}
+
+/// Returns the command with which a node deletes topics.
+///
+/// # Errors
+/// The node is configured with a trash, and the cluster cannot have one yet. The operator counts on it.
+pub fn deletion_command(
+    (config, image): (&BrokerConfig, &ClusterImage),
+    topics: Vec<TopicRef>,
+    now_ms: i64,
+) -> Result<Command, CommandError> {
+    let default_ms = config.trash_ms(dynamic_values(image, BrokerId(config.node_id)));
+    match image.features.require_recorded_decisions(TRASH_MS) {
+        Ok(()) => Ok(Command::TrashTopics { topics, rule: TrashRule { now_ms, default_ms } }),
+        Err(error) if default_ms > 0 => Err(CommandError::new(ErrorCode::PolicyViolation, error.message)),
+        Err(_) => Ok(Command::DeleteTopics { topics }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::MetadataRecord;
+    use crate::controller::trash::Trashed;
+
+    #[test]
+    fn retention_stands_still_in_the_trash() {
+        let created = MetadataRecord::TopicCreated { id: Default::default(), name: "t".into() };
+        let image = ClusterImage::from_records(1, &[created]);
+        let mut topic = (**image.topic("t").expect("created")).clone();
+        topic.configs.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "7".to_owned())));
+        let trashed = Trashed { name: "t".into(), at_ms: 0, until_ms: 1, has_lost_records: false, was_mirrored: false };
+        for (trashed, limit) in [(None, 7), (Some(trashed), -1)] {
+            topic.trashed = trashed;
+            let (log, _) = topic_config(&BrokerConfig::default(), &image, &topic);
+            assert_eq!((log.retention_ms, log.retention_bytes), (limit, limit));
+        }
+    }
 }

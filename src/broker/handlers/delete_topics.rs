@@ -2,8 +2,9 @@
 
 use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
-use coreline_cluster::controller::commands::{TopicRef, deletion_command, find_topic};
+use coreline_cluster::controller::commands::{TopicRef, find_topic};
 use coreline_cluster::controller::{ClusterImage, CommandError, Outcome, TopicImage, TopicOutcome};
+use coreline_cluster::settings::deletion_command;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;

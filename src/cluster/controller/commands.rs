@@ -70,7 +70,7 @@ pub use refused_truncations::RefusedTruncation;
 pub use stepwise_evaluation::Evaluation;
 
 pub use coreline_formats::error_code::CommandError;
-pub use delete_topics::{TrashRule, deletion_command, find_topic};
+pub use delete_topics::{TrashRule, find_topic};
 pub use mirrored_acls_and_quotas::{SourceSecurity, security_records};
 pub use mirrored_topics::SourceTopic;
 pub use undelete_and_purge::{PurgeReason, TrashEntry};

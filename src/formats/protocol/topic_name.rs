@@ -1,7 +1,6 @@
 //! Valid topic names, and the names of partition directories.
 
 use crate::ids::TopicId;
-use crate::log::partition_metadata::{decode_id, encode_id};
 
 /// The topic that holds groups and their offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -93,13 +92,13 @@ pub fn is_reserved(name: &str) -> bool {
 /// Returns the name that a topic has while it is in the trash: `orders~<id>`. No other topic can have it, because it is not valid.
 #[must_use]
 pub fn hidden(name: &str, id: TopicId) -> String {
-    format!("{name}~{}", encode_id(id))
+    format!("{name}~{}", id.0.simple())
 }
 
 /// Returns the topic id in a name from [`hidden`]; `None` for any other name.
 #[must_use]
 pub fn id_of_hidden(name: &str) -> Option<TopicId> {
-    decode_id(name.rsplit_once('~')?.1)
+    name.rsplit_once('~')?.1.parse().ok().map(TopicId)
 }
 
 /// Returns how the directories of a new topic begin if another topic has those with its name: `orders.<id>`.

@@ -1,16 +1,14 @@
 //! Deletes topics, permanently or into the [trash](crate::controller::trash), and finds the topic that a request names.
 
 use super::mirrored_topics::new_leader_epochs;
-use super::{Command, CommandError, Context, Evaluated, Outcome, TopicOutcome, TopicRef};
+use super::{CommandError, Context, Evaluated, Outcome, TopicOutcome, TopicRef};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::object_store;
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
-use crate::settings::dynamic_values;
-use coreline_config::BrokerConfig;
-use coreline_config::deletion::{TRASH_MS, is_protected, protected_message, trash_ms};
+use coreline_config::deletion::{is_protected, protected_message, trash_ms};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
+use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::protocol::topic_name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -26,23 +24,6 @@ pub struct TrashRule {
     pub now_ms: i64,
     /// `coreline.topic.trash.ms`, for topics without a value of their own.
     pub default_ms: i64,
-}
-
-/// Returns the command with which a node deletes topics.
-///
-/// # Errors
-/// The node is configured with a trash, and the cluster cannot have one yet. The operator counts on it.
-pub fn deletion_command(
-    (config, image): (&BrokerConfig, &ClusterImage),
-    topics: Vec<TopicRef>,
-    now_ms: i64,
-) -> Result<Command, CommandError> {
-    let default_ms = config.trash_ms(dynamic_values(image, BrokerId(config.node_id)));
-    match image.features.require_recorded_decisions(TRASH_MS) {
-        Ok(()) => Ok(Command::TrashTopics { topics, rule: TrashRule { now_ms, default_ms } }),
-        Err(error) if default_ms > 0 => Err(CommandError::new(ErrorCode::PolicyViolation, error.message)),
-        Err(_) => Ok(Command::DeleteTopics { topics }),
-    }
 }
 
 /// Returns the topic that a request names.

@@ -3,8 +3,6 @@
 use super::*;
 use crate::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
 use crate::controller::records::{decode_records, encode_image};
-use crate::settings::topic_config;
-use coreline_config::BrokerConfig;
 use coreline_config::deletion::{PROTECTION, TRASH_MS};
 use coreline_formats::ids::PartitionIndex;
 
@@ -71,15 +69,12 @@ fn two_topics_never_share_a_directory_and_each_keeps_its_own() {
 }
 
 #[test]
-fn nothing_expires_and_no_object_is_discarded_before_the_purge() {
-    let (mut image, id) = with_topic(&[TIERED, ("retention.ms", "7"), (TRASH_MS, "30")]);
-    let retention = |image: &ClusterImage| {
-        topic_config(&BrokerConfig::default(), image, image.topic_by_id(id).expect("it exists")).0.retention_ms
-    };
+fn no_object_is_discarded_before_the_purge() {
+    let (mut image, id) = with_topic(&[TIERED, (TRASH_MS, "30")]);
     assert_eq!(delete(&mut image, "t", 5), Ok(()));
-    assert_eq!((retention(&image), image.trash().next().map(|(_, trashed)| trashed.until_ms)), (-1, Some(35)));
+    assert_eq!(image.trash().next().map(|(_, trashed)| trashed.until_ms), Some(35));
     assert_eq!(undelete(&mut image, id, "t", false), Ok(()));
-    assert_eq!((retention(&image), purge(&mut image, id, 5)), (7, Err(ErrorCode::UnknownTopicId)));
+    assert_eq!(purge(&mut image, id, 5), Err(ErrorCode::UnknownTopicId));
     assert_eq!(delete(&mut image, "t", 6), Ok(()));
     assert_eq!(purge(&mut image, id, 5), Err(ErrorCode::UnknownTopicId), "it was meant for the earlier stay");
     assert!(!image.object_store.is_discarded(id));
