@@ -1,7 +1,9 @@
 //! The sticky task assignor. It works in steps of bounded cost, so that a large group does not hold its core.
 //!
 //! - The numbers of active tasks of two members differ by at most 1. Within that, a task stays where it was active, or else
-//!   goes to a member that has its state, or else to the member with the fewest tasks.
+//!   goes to its standby, or to the process with its newest state, or else to the member with the fewest tasks.
+//! - State is on the disk of a process, so all its members count as having it. A member with too many tasks first gives up those
+//!   whose state is in a process that has too few, such as one that has restarted.
 //! - The replicas of a task are in different processes. Standby tasks go first to the processes whose rack-aware tags differ
 //!   most from those of the other replicas, then stay where the state is, then go to the member with the fewest tasks.
 //!
@@ -18,6 +20,9 @@ pub(super) const NAME: &str = "sticky";
 /// An empty place in a table of members.
 const NOBODY: u32 = u32::MAX;
 
+/// The offset that Kafka Streams reports for a task that is running, and so has the newest state.
+const RUNNING: i64 = -2;
+
 /// So many entries of a flat table count as one unit of work.
 pub(super) const ENTRIES_PER_UNIT: usize = 8;
 
@@ -30,8 +35,8 @@ pub(super) struct Candidate {
     pub(super) tags: Vec<Option<Arc<str>>>,
     /// Its previous target assignment.
     pub(super) previous: Arc<Roles>,
-    /// The tasks for which it has reported local state.
-    pub(super) stored: Arc<Tasks>,
+    /// The tasks for which it has reported local state, with the sums of their changelog offsets.
+    pub(super) stored: Arc<Tasks<i64>>,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +51,51 @@ struct Member {
     result: Roles,
 }
 
+/// The members that share a state directory.
+#[derive(Clone, Debug, Default)]
+struct Process {
+    /// Load and number of each member.
+    by_load: BTreeSet<(usize, u32)>,
+    /// The number of active tasks that its members had before.
+    was_active: usize,
+}
+
+/// A process that has the state of a task.
+#[derive(Clone, Copy, Debug)]
+struct Holder {
+    process: u32,
+    /// Larger for newer state.
+    offset: i64,
+}
+
+/// For each task, the processes with its newest state, the newest first.
+#[derive(Clone, Debug, Default)]
+struct Holders {
+    width: usize,
+    places: Vec<Holder>,
+}
+
+impl Holders {
+    fn new(tasks: usize, width: usize) -> Self {
+        Self { width, places: vec![Holder { process: NOBODY, offset: i64::MIN }; tasks * width] }
+    }
+
+    fn processes(&self, task: usize) -> impl Iterator<Item = usize> {
+        let row = self.places[task * self.width..][..self.width].iter();
+        row.filter(|holder| holder.process != NOBODY).map(|holder| holder.process as usize)
+    }
+
+    /// Enters a process, or raises its offset. If the row is full, the oldest state is forgotten.
+    fn add(&mut self, task: usize, holder: Holder) {
+        let row = &mut self.places[task * self.width..][..self.width];
+        let at = row.iter().position(|known| known.process == holder.process).unwrap_or(self.width - 1);
+        if holder.offset > row[at].offset {
+            row[at] = holder;
+            row[..=at].sort_by_key(|known| std::cmp::Reverse(known.offset));
+        }
+    }
+}
+
 /// The members with the same values of the rack-aware tags.
 #[derive(Clone, Debug)]
 struct Zone {
@@ -58,18 +108,24 @@ struct Zone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pass {
     Remember,
+    KeepUnwanted,
     KeepActive,
     PromoteStandby,
+    ReturnToNewestState,
+    ReturnToAnyState,
     PlaceActive,
     KeepStandbys,
     PlaceStandbys,
     Collect,
 }
 
-const PASSES: [Pass; 7] = [
+const PASSES: [Pass; 10] = [
     Pass::Remember,
+    Pass::KeepUnwanted,
     Pass::KeepActive,
     Pass::PromoteStandby,
+    Pass::ReturnToNewestState,
+    Pass::ReturnToAnyState,
     Pass::PlaceActive,
     Pass::KeepStandbys,
     Pass::PlaceStandbys,
@@ -85,12 +141,13 @@ pub(super) struct Assignor {
     tasks: usize,
     standbys: usize,
     members: Vec<Member>,
-    /// The number of each process, and how many members it has.
-    processes: BTreeMap<Arc<str>, (usize, usize)>,
+    processes: Vec<Process>,
+    process_numbers: BTreeMap<Arc<str>, usize>,
     zones: Vec<Zone>,
     zone_numbers: BTreeMap<Vec<Option<Arc<str>>>, usize>,
-    /// For each task a row with its previous active owner, then other members that have its state.
+    /// For each task a row with its previous active owner, then its previous standby replicas.
     previous: Table,
+    holders: Holders,
     /// For each task a row with its active owner, then its standby replicas.
     replicas: Table,
     /// How many members may still get one active task more than the others.
@@ -135,6 +192,22 @@ impl Table {
     }
 }
 
+/// Calls `each` with the number and the value of those tasks that the topology has. Returns the cost.
+fn visit<T: Copy>(topology: &Configured, firsts: &[usize], tasks: &Tasks<T>, mut each: impl FnMut(usize, T)) -> usize {
+    let mut cost = 0;
+    for (subtopology, tasks) in tasks.parts() {
+        cost += 1 + tasks.len() / ENTRIES_PER_UNIT;
+        let Ok(at) = topology.tasks.binary_search_by(|range| range.subtopology.cmp(subtopology)) else { continue };
+        for (partition, value) in tasks {
+            if let Some(partition) = usize::try_from(*partition).ok().filter(|index| *index < topology.tasks[at].count)
+            {
+                each(firsts[at] + partition, *value);
+            }
+        }
+    }
+    cost
+}
+
 impl Assignor {
     /// Begins an assignment with this number of standby replicas for each stateful task.
     pub(super) fn new(topology: Arc<Configured>, standbys: usize) -> Self {
@@ -157,10 +230,12 @@ impl Assignor {
             tasks,
             standbys,
             members: Vec::new(),
-            processes: BTreeMap::new(),
+            processes: Vec::new(),
+            process_numbers: BTreeMap::new(),
             zones: Vec::new(),
             zone_numbers: BTreeMap::new(),
             previous: Table::default(),
+            holders: Holders::default(),
             replicas: Table::default(),
             extras: 0,
             load_max: 0,
@@ -171,10 +246,12 @@ impl Assignor {
     }
 
     pub(super) fn add(&mut self, candidate: Candidate) {
-        let next = self.processes.len();
-        let (process, size) = self.processes.entry(candidate.process.clone()).or_insert((next, 0));
-        let (process, rank) = (*process, *size);
-        *size += 1;
+        let process = *self.process_numbers.entry(candidate.process.clone()).or_insert(self.processes.len());
+        if process == self.processes.len() {
+            self.processes.push(Process::default());
+        }
+        let rank = self.processes[process].by_load.len();
+        self.processes[process].by_load.insert((0, self.members.len() as u32));
         let zone = *self.zone_numbers.entry(candidate.tags.clone()).or_insert(self.zones.len());
         if zone == self.zones.len() {
             self.zones.push(Zone { tags: candidate.tags.clone(), by_load: BTreeSet::new() });
@@ -200,8 +277,11 @@ impl Assignor {
         let scattered = || (at as u64 * self.stride as u64 % self.tasks as u64) as usize;
         Some(match pass {
             Pass::Remember => self.remember(at),
-            Pass::KeepActive => self.keep_active(scattered(), 0..1),
+            Pass::KeepUnwanted if self.is_wanted_elsewhere(scattered()) => 1,
+            Pass::KeepUnwanted | Pass::KeepActive => self.keep_active(scattered(), 0..1),
             Pass::PromoteStandby => self.keep_active(scattered(), 1..self.previous.width),
+            Pass::ReturnToNewestState => self.return_to_state(scattered(), 1),
+            Pass::ReturnToAnyState => self.return_to_state(scattered(), self.holders.width),
             Pass::PlaceActive => self.place(at, 1),
             Pass::KeepStandbys => self.keep_standbys(scattered()),
             Pass::PlaceStandbys => self.place(at, self.replicas_of(at)),
@@ -217,7 +297,8 @@ impl Assignor {
     fn prepare(&mut self) {
         self.standbys = self.standbys.min(self.processes.len() - 1);
         self.replicas = Table::new(self.tasks, 1 + self.standbys);
-        self.previous = Table::new(self.tasks, 3 + self.standbys);
+        self.previous = Table::new(self.tasks, 2 + self.standbys);
+        self.holders = Holders::new(self.tasks, 3 + self.standbys);
         self.extras = self.tasks % self.members.len();
         let stateful: usize = self.topology.tasks.iter().filter(|range| range.is_stateful).map(|r| r.count).sum();
         self.load_max = (self.tasks + stateful * self.standbys).div_ceil(self.members.len());
@@ -228,20 +309,19 @@ impl Assignor {
         if member == 0 {
             self.prepare();
         }
-        let Candidate { previous, stored, .. } = &self.members[member].candidate;
-        let mut cost = 1;
-        for (tasks, column) in [(&previous.active, 0), (&previous.standby, 1), (&**stored, 1 + self.standbys)] {
-            for (subtopology, tasks) in tasks.parts() {
-                cost += 1 + tasks.len() / ENTRIES_PER_UNIT;
-                let ranges = &self.topology.tasks;
-                let Ok(at) = ranges.binary_search_by(|range| range.subtopology.cmp(subtopology)) else { continue };
-                let partitions = tasks.iter().filter_map(|(partition, ())| usize::try_from(*partition).ok());
-                for partition in partitions.filter(|partition| *partition < ranges[at].count) {
-                    self.previous.add(self.firsts[at] + partition, column, member as u32);
-                }
-            }
+        let Member { candidate: Candidate { previous, stored, .. }, process, .. } = &self.members[member];
+        let holder = |offset| Holder { process: *process as u32, offset };
+        let (topology, firsts, mut cost) = (&*self.topology, &self.firsts[..], 1);
+        for (tasks, column) in [(&previous.active, 0), (&previous.standby, 1)] {
+            cost += visit(topology, firsts, tasks, |task, ()| {
+                self.previous.add(task, column, member as u32);
+                self.holders.add(task, holder(i64::MAX - column as i64));
+                self.processes[*process].was_active += usize::from(column == 0);
+            });
         }
-        cost
+        cost + visit(topology, firsts, stored, |task, offset| {
+            self.holders.add(task, holder(if offset == RUNNING { i64::MAX } else { offset.max(0) }));
+        })
     }
 
     fn subtopology_of(&self, task: usize) -> usize {
@@ -257,20 +337,49 @@ impl Assignor {
         let member = &mut self.members[number as usize];
         let by_load = &mut self.zones[member.zone].by_load;
         by_load.remove(&(member.load, member.rank, number));
+        let of_process = &mut self.processes[member.process].by_load;
+        of_process.remove(&(member.load, number));
         member.load += 1;
         by_load.insert((member.load, member.rank, number));
+        of_process.insert((member.load, number));
     }
 
-    /// Makes a task active on a member in these columns of its previous row, if one has room.
-    fn keep_active(&mut self, task: usize, columns: std::ops::Range<usize>) -> usize {
-        let quota = self.tasks / self.members.len();
-        let known = self.previous.row(task)[columns].iter().filter(|member| **member != NOBODY);
-        if self.replicas.row(task)[0] == NOBODY
-            && let Some((load, member)) = known.map(|member| (self.members[*member as usize].load, *member)).min()
-            && (load < quota || (load == quota && self.extras > 0))
-        {
+    /// True if a process that has had less than its part of the active tasks has the state of this one, and does not run it.
+    fn is_wanted_elsewhere(&self, task: usize) -> bool {
+        let owner = self.members.get(self.previous.row(task)[0] as usize).map(|member| member.process);
+        let has_room =
+            |process: &Process| process.was_active < process.by_load.len() * (self.tasks / self.members.len());
+        self.holders.processes(task).any(|process| Some(process) != owner && has_room(&self.processes[process]))
+    }
+
+    /// Makes a task active on a member, if it is not active yet and the member has room.
+    fn offer(&mut self, task: usize, member: u32) {
+        let (load, quota) = (self.members[member as usize].load, self.tasks / self.members.len());
+        if self.replicas.row(task)[0] == NOBODY && (load < quota || (load == quota && self.extras > 0)) {
             self.extras -= usize::from(load == quota);
             self.give(task, member);
+        }
+    }
+
+    /// Offers a task to the members in these columns of its previous row.
+    fn keep_active(&mut self, task: usize, columns: std::ops::Range<usize>) -> usize {
+        let known = self.previous.row(task)[columns].iter().filter(|member| **member != NOBODY);
+        if let Some((_, member)) = known.map(|member| (self.members[*member as usize].load, *member)).min() {
+            self.offer(task, member);
+        }
+        1
+    }
+
+    /// Returns the member with the fewest tasks in the process that has the `nth` newest state of a task.
+    fn at_state(&self, task: usize, nth: usize) -> Option<u32> {
+        Some(self.processes[self.holders.processes(task).nth(nth)?].by_load.first()?.1)
+    }
+
+    /// Offers a task to this many of the processes that have its state.
+    fn return_to_state(&mut self, task: usize, processes: usize) -> usize {
+        for nth in 0..processes {
+            let Some(member) = self.at_state(task, nth) else { break };
+            self.offer(task, member);
         }
         1
     }
@@ -302,8 +411,11 @@ impl Assignor {
 
     fn keep_standbys(&mut self, task: usize) -> usize {
         let (wanted, mut cost) = (self.replicas_of(task), 1);
-        for column in 0..self.previous.width {
-            let number = self.previous.row(task)[column];
+        for column in 0..self.previous.width + self.holders.width {
+            let number = match column.checked_sub(self.previous.width) {
+                None => self.previous.row(task)[column],
+                Some(nth) => self.at_state(task, nth).unwrap_or(NOBODY),
+            };
             let Some(member) = self.members.get(number as usize) else { continue };
             if self.replicas.members(task).count() == wanted
                 || member.load >= self.load_max

@@ -18,6 +18,18 @@ fn assign(
     before: &BTreeMap<usize, Roles>,
     tagged: bool,
 ) -> BTreeMap<usize, Roles> {
+    assign_with_state(counts, standbys, threads, before, tagged, |_| Tasks::default())
+}
+
+/// `stored` returns what all members of a process report.
+fn assign_with_state(
+    counts: &[usize],
+    standbys: usize,
+    threads: &[Thread],
+    before: &BTreeMap<usize, Roles>,
+    tagged: bool,
+    stored: impl Fn(usize) -> Tasks<i64>,
+) -> BTreeMap<usize, Roles> {
     let range = |(at, count): (usize, &usize)| TaskRange {
         subtopology: at.to_string().into(),
         count: *count,
@@ -31,7 +43,7 @@ fn assign(
             process: process.to_string().into(),
             tags: tagged.then(|| Some((process % 3).to_string().into())).into_iter().collect(),
             previous: Arc::new(before.get(member).cloned().unwrap_or_default()),
-            stored: Arc::default(),
+            stored: Arc::new(stored(*process)),
         });
     }
     while assignor.work().is_some() {}
@@ -58,6 +70,41 @@ fn the_tasks_of_a_lost_member_go_to_their_standbys() {
     }
 }
 
+/// Returns the state directory of one of 4 processes: 16 of 64 tasks, and older state of all others if `with_old` is set.
+fn directory(process: usize, with_old: bool) -> Tasks<i64> {
+    let tasks = (0..64).map(|task| (task, if task as usize / 16 == process { 1000 } else { 10 }));
+    Tasks::from_parts([("0".into(), tasks.filter(|(_, offset)| with_old || *offset == 1000).collect())])
+}
+
+fn assert_at_home(targets: &BTreeMap<usize, Roles>) {
+    for (member, roles) in targets {
+        let strays = roles.active.minus(&directory(member % 4, false));
+        assert_eq!((roles.active.len(), strays), (2, Tasks::default()), "member {member}");
+    }
+}
+
+#[test]
+fn after_a_restart_tasks_return_to_the_process_with_their_newest_state() {
+    let threads: Vec<Thread> = (0..32).map(|member| (member, member % 4)).collect();
+    for (standbys, with_old) in [(0, false), (0, true), (1, false), (1, true)] {
+        let stored = |process| directory(process, with_old);
+        assert_at_home(&assign_with_state(&[64], standbys, &threads, &BTreeMap::new(), false, stored));
+    }
+}
+
+#[test]
+fn a_process_that_comes_back_gets_the_tasks_whose_state_it_has() {
+    let threads: Vec<Thread> = (0..32).map(|member| (member, member % 4)).collect();
+    let stored = |process| directory(process, false);
+    let mut targets = assign_with_state(&[64], 0, &threads, &BTreeMap::new(), false, stored);
+    for restarted in 0..4 {
+        let others: Vec<Thread> = threads.iter().copied().filter(|(_, process)| *process != restarted).collect();
+        let meanwhile = assign_with_state(&[64], 0, &others, &targets, false, stored);
+        targets = assign_with_state(&[64], 0, &threads, &meanwhile, false, stored);
+        assert_at_home(&targets);
+    }
+}
+
 proptest! {
     #[test]
     fn assignments_are_complete_even_and_sticky_with_replicas_apart(
@@ -66,11 +113,13 @@ proptest! {
             1..4,
         ),
         tagged: bool,
+        stored in prop::collection::vec(prop::collection::vec((0..9_i32, -3..4_i64), 0..9), 5),
     ) {
+        let stored = |process: usize| Tasks::from_parts([("0".into(), stored[process].clone())]);
         let mut targets = BTreeMap::new();
         for (counts, standbys, threads) in rounds {
             let threads: Vec<Thread> = threads.into_iter().collect();
-            targets = assign(&counts, standbys, &threads, &targets, tagged);
+            targets = assign_with_state(&counts, standbys, &threads, &targets, tagged, stored);
             let distinct = |values: &mut dyn Iterator<Item = usize>| values.collect::<BTreeSet<_>>().len();
             let (processes, zones) = (distinct(&mut threads.iter().map(|t| t.1)), distinct(&mut threads.iter().map(|t| t.1 % 3)));
             for (at, partition) in counts.iter().enumerate().flat_map(|(at, count)| (0..*count as i32).map(move |p| (at, p))) {
@@ -84,7 +133,7 @@ proptest! {
             let sizes = || targets.values().map(|roles| roles.active.len());
             prop_assert!(sizes().max() <= sizes().min().map(|min| min + 1));
             prop_assert_eq!(sizes().sum::<usize>(), counts.iter().sum::<usize>());
-            let again = assign(&counts, standbys, &threads, &targets, tagged);
+            let again = assign_with_state(&counts, standbys, &threads, &targets, tagged, stored);
             prop_assert!(again.iter().all(|(member, roles)| roles.active == targets[member].active));
         }
     }

@@ -197,7 +197,7 @@ impl StreamsGroup {
         if let Some(offsets) = &request.task_offsets {
             member.task_offsets = known(offsets);
             let mut stored = Tasks::default();
-            member.task_offsets.iter().for_each(|task| stored.push(&task.subtopology_id, task.partition, ()));
+            member.task_offsets.iter().for_each(|task| stored.push(&task.subtopology_id, task.partition, task.offset));
             member.stored = Arc::new(stored);
         }
         if let Some(offsets) = &request.task_end_offsets {

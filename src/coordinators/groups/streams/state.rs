@@ -26,8 +26,8 @@ pub(super) struct Member {
     /// What the member has last reported about its state stores. Records do not have it.
     pub(super) task_offsets: Arc<[TaskOffset]>,
     pub(super) task_end_offsets: Arc<[TaskOffset]>,
-    /// The tasks of `task_offsets`.
-    pub(super) stored: Arc<Tasks>,
+    /// The same offsets as `task_offsets`, for the assignor.
+    pub(super) stored: Arc<Tasks<i64>>,
     /// The member is removed when this is due.
     pub(super) session: Deadline,
     /// The time to revoke tasks. The member is removed when this is due.
