@@ -82,13 +82,16 @@ pub(super) const KEYS: &[Definition] = &[
         Rule::AtLeast(1),
         "The maximum number of share sessions on this broker. A share consumer has one on each broker that it fetches from.",
     ),
-    key(
-        DEAD_LETTER_AUTO_CREATE,
-        Kind::Boolean,
-        Some("false"),
-        Rule::Any,
-        "Whether to create the dead-letter topic of a share group if it does not exist.",
-    ),
+    Definition {
+        dynamic: true,
+        ..key(
+            DEAD_LETTER_AUTO_CREATE,
+            Kind::Boolean,
+            Some("false"),
+            Rule::Any,
+            "Whether to create the dead-letter topic of a share group if it does not exist.",
+        )
+    },
     text(
         DEAD_LETTER_PREFIX,
         Some("dlq."),

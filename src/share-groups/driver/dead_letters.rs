@@ -17,9 +17,8 @@ use crate::host::ShareHost;
 use crate::record_delivery_state::SharePartition;
 use crate::snapshot::Unfinished;
 use bytes::Bytes;
-use coreline_cluster::controller::{Command, NewTopic, Outcome, TopicImage};
-use coreline_cluster::settings::topic_config;
-use coreline_config::DynamicValues;
+use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicImage};
+use coreline_cluster::settings::{dynamic_values, topic_config};
 use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
@@ -218,9 +217,11 @@ impl<H: ShareHost> Shares<H> {
         if !name.starts_with(&prefix) {
             return refuse(format!("the name of topic {name} must begin with \"{prefix}\" ({DEAD_LETTER_PREFIX})"));
         }
-        if self.host.image().topic(name).is_none()
-            && config.flag(DynamicValues { broker: None, default: None }, DEAD_LETTER_AUTO_CREATE)
-        {
+        let is_due = |image: &ClusterImage| {
+            image.topic(name).is_none()
+                && config.flag(dynamic_values(image, self.host.node_id()), DEAD_LETTER_AUTO_CREATE)
+        };
+        if self.host.look(is_due) {
             let configs = [(DEAD_LETTER_ENABLE.to_owned(), "true".to_owned())].into();
             let (name, partitions) = (name.to_owned(), config.num_partitions);
             let topics = vec![NewTopic { name, partitions, replication_factor: -1, assignments: Vec::new(), configs }];
