@@ -2,15 +2,16 @@
 
 use crate::table::table;
 use coreline_client::groups::Groups;
+use coreline_client::groups::share::age_in_words;
 use serde_json::{Value, json};
 
 /// Returns one row for each partition of a share group.
 pub(super) fn offsets_json(groups: &mut Groups, name: &str) -> Result<Vec<Value>, String> {
     let members = groups.describe(name)?.members;
-    let rows = groups.share_offsets(name)?.into_iter().map(|((topic, partition), progress)| {
+    let rows = groups.share_backlog(name)?.into_iter().map(|((topic, partition), progress)| {
         let readers = members.iter().filter(|member| member.assignment.get(&topic).is_some_and(|own| own.contains(&partition)));
         json!({ "group": name, "topic": topic, "partition": partition, "startOffset": progress.start, "lag": progress.lag,
-            "members": readers.count() })
+            "members": readers.count(), "oldestRecordAgeMs": progress.age_ms })
     });
     Ok(rows.collect())
 }
@@ -26,8 +27,14 @@ pub(super) fn cell(value: &Value) -> String {
 
 /// Returns the rows of [`offsets_json`] as a table.
 pub(super) fn offsets_text(groups: &mut Groups, name: &str) -> Result<String, String> {
-    let cells =
-        |row: Value| ["group", "topic", "partition", "startOffset", "lag", "members"].map(|key| cell(&row[key])).into();
+    let cells = |row: Value| {
+        let age = row["oldestRecordAgeMs"].as_i64().filter(|_| row["lag"] != 0).map(age_in_words);
+        let cells = ["group", "topic", "partition", "startOffset", "lag", "members"].map(|key| cell(&row[key]));
+        cells.into_iter().chain([cell(&age.into())]).collect()
+    };
     let rows: Vec<Vec<String>> = offsets_json(groups, name)?.into_iter().map(cells).collect();
-    Ok(format!("\n{}", table(&["group", "topic", "partition", "start-offset", "lag", "members"], 2.., &rows)))
+    Ok(format!(
+        "\n{}",
+        table(&["group", "topic", "partition", "start-offset", "lag", "members", "oldest-record"], 2.., &rows)
+    ))
 }
