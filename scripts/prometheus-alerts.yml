@@ -191,6 +191,42 @@ groups:
           summary: "The consumer lag of group {{ $labels.group }} on topic {{ $labels.topic }} is growing"
           description: "The lag is {{ $value | humanize }} records."
 
+      # The node that reports a share group changes with its coordinator, which must not restart these alerts.
+      - alert: CorelineShareGroupFallsBehind
+        expr: max by (job, group, topic) (coreline_share_group_lag) > 10000 and deriv((max by (job, group, topic) (coreline_share_group_lag))[15m:1m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backlog of share group {{ $labels.group }} on topic {{ $labels.topic }} is growing"
+          description: "{{ $value | humanize }} records are not finished. Start more consumers."
+
+      - alert: CorelineShareGroupOldRecord
+        expr: max by (job, group, topic) (coreline_share_group_oldest_record_age_seconds) > 1800
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A record of topic {{ $labels.topic }} waits for share group {{ $labels.group }}"
+          description: "It is {{ $value | humanizeDuration }} old. coreline group describe shows its partition, and whether that has consumers."
+
+      - alert: CorelineShareGroupUnmeasured
+        expr: max by (job, group, topic) (coreline_share_group_unmeasured_partitions) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backlog of share group {{ $labels.group }} on topic {{ $labels.topic }} is unknown"
+          description: "{{ $value }} partitions have no leader, or the group's coordinator cannot reach it. coreline status reports the cause."
+
+      - alert: CorelineShareGroupDropsRecords
+        expr: increase(coreline_share_records_total{event="dropped"}[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Share groups on {{ $labels.instance }} drop records"
+          description: "No consumer has accepted them, and they have no dead letter. The node logs their groups and offsets."
+
       - alert: CorelineLateTransactions
         expr: sum by (instance) (kafka_server_replicamanager_partitionswithlatetransactionscount) > 0
         for: 10m

@@ -7,11 +7,13 @@
 //! | --- | --- |
 //! | `record_delivery_state` | the state machine of a share-partition: locks, acknowledgements and redelivery |
 //! | `batch_acquisition` | acquires the records of batches that were read |
+//! | `backlog` | what a group has yet to finish, in a partition and in a topic |
 //! | `kafka_state` | reads Kafka's stored state, for an import |
 //! | `session` | share sessions |
 //! | `dead_letter_records` | the records of dead-letter topics |
 //! | `letter_lookup` | whether the log still has the records of dead letters |
 
+pub mod backlog;
 pub mod batch_acquisition;
 pub mod dead_letter_records;
 pub mod driver;

@@ -23,6 +23,23 @@ pub struct ShareReport {
     pub dead_letters: u64,
     /// The share-partitions in use.
     pub partitions: Vec<SharePartitionReport>,
+    /// The backlogs of the groups that the shard coordinates.
+    pub backlogs: Vec<BacklogReport>,
+}
+
+/// The backlog of one group in all partitions of a topic, on all brokers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BacklogReport {
+    /// The share group.
+    pub group: Arc<str>,
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The records that are not finished.
+    pub lag: i64,
+    /// The age of the oldest of them: 0 without one, and `None` if it is unknown.
+    pub age_ms: Option<i64>,
+    /// The number of partitions that could not be measured.
+    pub unknown: u64,
 }
 
 /// One share-partition in use.
@@ -68,12 +85,27 @@ impl Metrics for ShareReport {
         }
         let mut sums: Vec<_> = sums.into_iter().collect();
         sums.sort_by_key(|(_, [lag, ..])| Reverse(*lag));
-        for ((group, topic), values) in sums.into_iter().take(SERIES_MAX) {
-            for (family, value) in
-                [Family::ShareLag, Family::ShareUnfinished, Family::ShareDeadPending].into_iter().zip(values)
-            {
-                page.whole(family, &[("group", group), ("topic", topic)], value as u64);
-            }
+        for ((group, topic), [_, unfinished, dead]) in sums.into_iter().take(SERIES_MAX) {
+            let labels = [("group", group), ("topic", topic)];
+            page.whole(Family::ShareUnfinished, &labels, unfinished as u64);
+            page.whole(Family::ShareDeadPending, &labels, dead as u64);
         }
+        put_backlogs(page, reports().flat_map(|report| &report.backlogs));
+    }
+}
+
+fn put_backlogs<'a>(page: &mut Page, all: impl Iterator<Item = &'a BacklogReport>) {
+    // For a moment after its coordinator has moved to another core, two shards report a group.
+    let distinct: BTreeMap<_, _> = all.map(|each| ((&each.group, &each.topic), each)).collect();
+    let mut all: Vec<&BacklogReport> = distinct.into_values().collect();
+    all.sort_by_key(|each| Reverse((each.lag, each.unknown)));
+    for each in all.into_iter().take(SERIES_MAX) {
+        let labels = [("group", &*each.group), ("topic", &*each.topic)];
+        // Nothing is known to wait, but that is no proof that nothing does.
+        if each.lag > 0 || each.unknown == 0 {
+            page.whole(Family::ShareLag, &labels, each.lag as u64);
+            each.age_ms.into_iter().for_each(|age_ms| page.real(Family::ShareOldest, &labels, age_ms as f64 / 1000.0));
+        }
+        page.whole(Family::ShareUnmeasured, &labels, each.unknown);
     }
 }

@@ -30,6 +30,10 @@ tests:
       - {series: 'coreline_stalls_total{job="coreline", instance="a", shard="0"}', values: '0+1x420'}
       - {series: 'coreline_core_cpu_seconds_total{job="coreline", instance="a", shard="0"}', values: '0+59x420'}
       - {series: 'coreline_group_lag{job="coreline", instance="a", group="g", topic="t"}', values: '10000+10x420'}
+      - {series: 'coreline_share_group_lag{job="coreline", instance="a", group="q", topic="t"}', values: '10000+10x420'}
+      - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="a", group="q", topic="t"}', values: '0+60x420'}
+      - {series: 'coreline_share_group_unmeasured_partitions{job="coreline", instance="a", group="q", topic="t"}', values: '1x420'}
+      - {series: 'coreline_share_records_total{job="coreline", instance="a", event="dropped"}', values: '0x410 3x10'}
       - {series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="coreline", instance="a", shard="0"}', values: '1x420'}
       - {series: 'coreline_mirror_lag_seconds{job="coreline", instance="a", mirror="m", topic="t"}', values: '0+60x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="stopped"}', values: '1x420'}
@@ -63,6 +67,10 @@ tests:
           - {labels: '{alertname="CorelineStalls"}', value: 1}
           - {labels: '{alertname="CorelineBusyCore"}', value: 1}
           - {labels: '{alertname="CorelineGroupFallsBehind"}', value: 1}
+          - {labels: '{alertname="CorelineShareGroupFallsBehind"}', value: 1}
+          - {labels: '{alertname="CorelineShareGroupOldRecord"}', value: 1}
+          - {labels: '{alertname="CorelineShareGroupUnmeasured"}', value: 1}
+          - {labels: '{alertname="CorelineShareGroupDropsRecords"}', value: 1}
           - {labels: '{alertname="CorelineLateTransactions"}', value: 1}
           - {labels: '{alertname="CorelineMirrorFallsBehind"}', value: 1}
           - {labels: '{alertname="CorelineMirrorStopped"}', value: 1}
@@ -104,6 +112,10 @@ tests:
       - {series: 'coreline_stalls_total{job="coreline", instance="a", shard="0"}', values: '5x420'}
       - {series: 'coreline_core_cpu_seconds_total{job="coreline", instance="a", shard="0"}', values: '0+30x420'}
       - {series: 'coreline_group_lag{job="coreline", instance="a", group="g", topic="t"}', values: '20000-10x420'}
+      - {series: 'coreline_share_group_lag{job="coreline", instance="a", group="q", topic="t"}', values: '20000-10x420'}
+      - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="a", group="q", topic="t"}', values: '20x400 1900x2 20x17'}
+      - {series: 'coreline_share_group_unmeasured_partitions{job="coreline", instance="a", group="q", topic="t"}', values: '0x400 1x3 0x16'}
+      - {series: 'coreline_share_records_total{job="coreline", instance="a", event="dropped"}', values: '3x420'}
       - {series: 'coreline_mirror_lag_seconds{job="coreline", instance="a", mirror="m", topic="t"}', values: '0x400 90x3 0x16'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="fetching"}', values: '9x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '0x420'}
@@ -115,6 +127,20 @@ tests:
       - expr: sum_over_time(ALERTS{alertstate="firing"}[7h])
         eval_time: 7h
         exp_samples: []
+
+  - name: the coordinator of a share group with a backlog moves
+    interval: 1m
+    input_series:
+      - {series: 'coreline_share_group_lag{job="coreline", instance="a", group="q", topic="t"}', values: '20000+10x40 stale'}
+      - {series: 'coreline_share_group_lag{job="coreline", instance="b", group="q", topic="t"}', values: '_x41 20410+10x5'}
+      - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="a", group="q", topic="t"}', values: '0+60x40 stale'}
+      - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="b", group="q", topic="t"}', values: '_x41 2460+60x5'}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 42m
+        exp_samples:
+          - {labels: '{alertname="CorelineShareGroupFallsBehind", group="q"}', value: 1}
+          - {labels: '{alertname="CorelineShareGroupOldRecord", group="q"}', value: 1}
 
   - name: of two clusters, one has no active controller
     interval: 1m

@@ -104,6 +104,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
 
     fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
         Box::pin(async {
+            steps.wait_for(self.shares.survey(std::mem::take(&mut report.groups.shares))).await;
             report.features.push(FeatureReport::new(self.shares.report(&async || steps.pause().await).await))
         })
     }

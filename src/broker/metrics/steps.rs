@@ -21,6 +21,13 @@ impl<'a, R: Runtime> Steps<'a, R> {
         Self { runtime, began: Cell::new(runtime.now()), longest }
     }
 
+    /// Waits for work of other tasks, which is no part of a step.
+    pub async fn wait_for(&self, other_work: impl Future<Output = ()>) {
+        self.pause().await;
+        other_work.await;
+        self.began.set(self.runtime.now());
+    }
+
     /// Ends a step. Lets other tasks run if the core was held for its time slice, then begins the next step.
     pub async fn pause(&self) {
         let now = self.runtime.now();

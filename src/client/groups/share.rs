@@ -23,6 +23,8 @@ pub struct Progress {
     pub start: Option<i64>,
     /// The number of records that are not finished; `None` if it is unknown.
     pub lag: Option<i64>,
+    /// The age of the oldest of these records; 0 without one, and `None` if it is unknown.
+    pub age_ms: Option<i64>,
     /// The leader epoch in which the state was written.
     pub leader_epoch: Option<i32>,
 }
@@ -30,6 +32,17 @@ pub struct Progress {
 /// Returns the sum of the known lags; `None` if none is known.
 pub fn total_lag(partitions: &BTreeMap<TopicPartition, Progress>) -> Option<i64> {
     partitions.values().filter_map(|progress| progress.lag).reduce(i64::saturating_add)
+}
+
+/// Says how long a record has waited, in its largest unit: `45 s`, `12 min`, `5 h` or `3 days`.
+#[must_use]
+pub fn age_in_words(age_ms: i64) -> String {
+    match age_ms / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
 }
 
 impl Groups {
@@ -40,8 +53,21 @@ impl Groups {
 
     /// Returns the progress of a share group in all its partitions.
     pub fn share_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
-        let request = OffsetsRequest::new(group);
-        let call = |client: &mut Client| Ok(OffsetsRequest::read(&client.call(&request)?));
+        self.share_progress(group, &OffsetsRequest::new(group))
+    }
+
+    /// As [`Self::share_offsets`], with the ages of the oldest records. The lag counts what a consumer would get now: it includes
+    /// partitions from which the group has not fetched yet, and no deleted records. Kafka responds as to the other method.
+    pub fn share_backlog(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
+        self.share_progress(group, &OffsetsRequest::with_backlog(group))
+    }
+
+    fn share_progress(
+        &mut self,
+        group: &str,
+        request: &OffsetsRequest,
+    ) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
+        let call = |client: &mut Client| Ok(OffsetsRequest::read(&client.call(request)?));
         let code = |read: &Result<Vec<GroupOffsets>, DecodeError>| match read.as_deref() {
             Ok([(_, Err(error)), ..]) => error.code.code(),
             _ => 0,
@@ -55,7 +81,12 @@ impl Groups {
                 let [start, lag] = [each.start_offset, each.lag].map(|number| (number >= 0).then_some(number));
                 found.insert(
                     (topic.name.clone(), each.index),
-                    Progress { start, lag, leader_epoch: Some(each.leader_epoch).filter(|epoch| *epoch >= 0) },
+                    Progress {
+                        start,
+                        lag,
+                        age_ms: each.age_ms,
+                        leader_epoch: Some(each.leader_epoch).filter(|epoch| *epoch >= 0),
+                    },
                 );
             }
         }

@@ -2,6 +2,7 @@
 //! it does this in short steps.
 
 use super::coordinator::{Coordinator, Group};
+use super::share::SharePositions;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -35,6 +36,8 @@ pub struct GroupSurvey {
     pub streams_states: BTreeMap<&'static str, u64>,
     /// The committed offsets, by group and topic.
     pub committed: Vec<CommittedOffsets>,
+    /// The positions of the share groups.
+    pub shares: Vec<SharePositions>,
 }
 
 impl Coordinator {
@@ -51,6 +54,10 @@ impl Coordinator {
             *survey.states.entry(state).or_default() += 1;
             if matches!(slot.group, Group::Streams(_)) {
                 *survey.streams_states.entry(state).or_default() += 1;
+            }
+            if let Group::Share(group) = &slot.group {
+                work += group.progress_len();
+                survey.shares.push(group.positions());
             }
             for (topic, partitions) in slot.offsets.iter() {
                 let offsets: Vec<_> = partitions.iter().map(|(index, value)| (*index, value.offset)).collect();

@@ -150,6 +150,11 @@ impl GroupProgress {
         self.0.keys().copied()
     }
 
+    /// Returns the encoded snapshot of each.
+    pub fn snapshots(&self) -> impl Iterator<Item = (PartitionId, Bytes)> {
+        self.0.iter().map(|(id, stored)| (*id, stored.snapshot.clone()))
+    }
+
     /// Removes the share-partitions of the topics that `select` chooses, and returns them. Each needs a tombstone.
     pub fn remove_topics(&mut self, select: impl Fn(TopicId) -> bool) -> Vec<PartitionId> {
         let removed: Vec<PartitionId> = self.partitions().filter(|id| select(id.topic)).collect();

@@ -120,8 +120,10 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::RestoreRecords => by_codec::<super::backup::RestoreRecordsRequest>(request, body),
         ApiKey::BackupCall => by_codec::<super::backup::BackupCallRequest>(request, body),
         ApiKey::RedriveRecords => by_codec::<super::share::redrive::RedriveRequest>(request, body),
-        ApiKey::ShareCall => by_codec::<super::share::call::ShareCallRequest>(request, body),
         ApiKey::ManageTrash => by_codec::<super::manage_trash::ManageTrashRequest>(request, body),
+        ApiKey::ShareCall => codec::decode::<super::share::call::ShareCallRequest>(request, body.freeze())
+            .map(|call| call.positions())
+            .is_ok(),
         ApiKey::CompactTopic => by_codec::<super::compact_topic::CompactTopicRequest>(request, body),
         ApiKey::MovePartition => by_codec::<super::move_partition::MovePartitionRequest>(request, body),
         ApiKey::NodeCall => by_codec::<super::node_call::NodeCallRequest>(request, body),

@@ -295,10 +295,15 @@ families! {
         "Consumer lag of a group in records, summed over the loaded partitions of a topic. Only the 1,000 largest \
          values are exported.";
     ShareLag Gauge "coreline_share_group_lag" ["group" "topic"]
-        "Records that a share group has not finished, summed over the partitions of a topic that this node serves to it. \
-         Only the 1,000 largest values are exported.";
+        "Records that a share group has not finished, summed over all partitions of a topic. The node of the group's \
+         coordinator reports it, also without consumers. Only the 1,000 largest values are exported.";
+    ShareOldest Gauge "coreline_share_group_oldest_record_age_seconds" ["group" "topic"]
+        "Age of the oldest of these records, by the timestamp of its batch; 0 if there is none.";
+    ShareUnmeasured Gauge "coreline_share_group_unmeasured_partitions" ["group" "topic"]
+        "Partitions whose leaders have not told the lag. While there are any, the lag and the age do not fall.";
     ShareUnfinished Gauge "coreline_share_group_unfinished_records" ["group" "topic"]
-        "Those of these records that were delivered, and count against share.partition.max.record.locks.";
+        "Records that were delivered and are not finished, in the partitions that this node serves to a share group. They \
+         count against share.partition.max.record.locks.";
     ShareDeadPending Gauge "coreline_share_group_pending_dead_letters" ["group" "topic"]
         "Those of these records that wait to be written to the dead-letter topic.";
     ShareRecords Counter "coreline_share_records" ["event"]

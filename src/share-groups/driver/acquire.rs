@@ -32,25 +32,36 @@ pub(super) fn out_of_memory() -> CommandError {
 impl<H: ShareHost> Shares<H> {
     /// Returns the first offset from `from` on that a fetch could acquire now.
     pub(super) fn next_offset(&self, queue: &Queue, state: &SharePartition, from: i64) -> Option<i64> {
+        if queue.is_paused(|| self.now_ms()) {
+            return None;
+        }
         let is_held_back = !self.memory.allows(&queue.account, state.ranges() + 1);
         state.next_offset(from, queue.readable_end(state).min(if is_held_back { state.end() } else { i64::MAX }))
     }
 
-    /// Returns the queue of a partition, and starts it if there is none.
-    pub(super) fn open(self: &Rc<Self>, session: &SessionKey, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
+    /// Returns the queue of a partition, and starts it if there is none. With `has_room`, another queue has ended for it.
+    pub(super) fn open(
+        self: &Rc<Self>,
+        session: &SessionKey,
+        id: PartitionId,
+        has_room: bool,
+    ) -> Result<Rc<Queue>, CommandError> {
         let group = &session.group;
         // A successor may have confirmed acknowledgements that this queue does not know.
         self.host.check_lease(id)?;
         if let Some(queue) = self.find(group, id) {
             queue.check()?;
-            return if queue.has_session(session) || self.memory.admits(group) {
+            if queue.paused_until_ms.get().is_some() && self.memory.admits(group) {
+                queue.paused_until_ms.set(None);
+            }
+            return if has_room || queue.has_session(session) || self.memory.admits(group) {
                 Ok(queue)
             } else {
                 Err(out_of_memory())
             };
         }
         let leader_epoch = self.leader_epoch(&self.host.image(), id)?;
-        if !self.memory.admits(group) {
+        if !has_room && !self.memory.admits(group) {
             return Err(out_of_memory());
         }
         let queue = Rc::new(Queue::new(Arc::clone(group), id, leader_epoch, self.memory.open(group), self.now_ms()));
@@ -61,10 +72,11 @@ impl<H: ShareHost> Shares<H> {
 
     /// Acquires what is available now. If that is nothing, puts the fetch in line at each partition.
     pub(super) async fn acquire_here(self: Rc<Self>, from: ShardId, acquire: Acquire) -> ShareReply {
-        let Acquire { session, partitions, mut allowance, min_bytes, mut max_bytes, waiter } = acquire;
+        let Acquire { session, mut partitions, mut allowance, min_bytes, mut max_bytes, waiter } = acquire;
         let (mut results, mut queues, now_ms) = (Vec::new(), Vec::with_capacity(partitions.len()), self.now_ms());
-        for id in partitions {
-            match self.open(&session, id) {
+        let with_room = self.make_room(&session, &mut partitions, now_ms);
+        for (place, id) in partitions.into_iter().enumerate() {
+            match self.open(&session, id, place < with_room) {
                 Ok(queue) => {
                     queue.used_ms.set(now_ms);
                     if now_ms - queue.verified_ms.get() >= VERIFIED_EVERY_MS {

@@ -50,6 +50,9 @@ pub(super) struct Queue {
     /// When a consumer last fetched, and when the coordinator was last asked whether this is still the owner.
     pub(super) used_ms: Cell<i64>,
     pub(super) verified_ms: Cell<i64>,
+    pub(super) created_ms: i64,
+    /// Until when it delivers nothing, because another partition [waits for its memory](super::turns).
+    pub(super) paused_until_ms: Cell<Option<i64>>,
     /// Held from a read until its records are acquired: otherwise all fetches would read the same ones.
     pub(super) turn: Rc<Semaphore>,
     /// The size of the records that were last read, to choose the size of the next read.
@@ -82,6 +85,8 @@ impl Queue {
             rearmed: Notify::default(),
             used_ms: Cell::new(now_ms),
             verified_ms: Cell::new(now_ms),
+            created_ms: now_ms,
+            paused_until_ms: Cell::new(None),
             turn: Semaphore::new(1),
             record_bytes: Cell::new(256),
             sessions: RefCell::default(),
@@ -104,6 +109,12 @@ impl Queue {
             self.written.notified().await;
         }
         Ok(())
+    }
+
+    /// Returns true if a new queue would load the same state: there is no lock, backoff, dead letter or pending write.
+    pub(super) fn is_all_stored(&self) -> bool {
+        let is_at_rest = |state: &SharePartition| state.dead() == 0 && state.next_deadline().is_none();
+        self.durable.get() == self.version.get() && self.state.borrow().as_ref().is_some_and(is_at_rest)
     }
 
     pub(super) fn check(&self) -> Result<(), CommandError> {

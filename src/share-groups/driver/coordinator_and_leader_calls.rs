@@ -11,7 +11,9 @@ use coreline_coordinators::groups::share::ShareGroupStatus;
 use coreline_coordinators::groups::{Client, Request, Response};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
-use coreline_formats::protocol::share::call::{APPEND, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE};
+use coreline_formats::protocol::share::call::{
+    APPEND, BACKLOG, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE,
+};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -60,6 +62,9 @@ impl<H: ShareHost> Shares<H> {
 
     /// Answers a request of this broker or of another.
     pub(crate) async fn answer(self: &Rc<Self>, request: ShareCallRequest) -> Result<ShareCallResponse, CommandError> {
+        if request.operation == BACKLOG {
+            return self.answer_backlog(&request).await;
+        }
         let ids: Vec<PartitionId> = request.ids().collect();
         let ShareCallRequest { operation, group, epoch, sequence, payload, .. } = request;
         let request = match (operation, &ids[..]) {

@@ -32,15 +32,13 @@ impl<H: ShareHost> Shares<H> {
                 within(self.host.runtime(), left, queue.rearmed.notified()).await;
                 continue;
             }
-            let pass = |state: &mut SharePartition| (state.expire(now_ms), state.next_deadline(), state.dead());
-            let Some((has_expired, deadline, dead)) = self.update(queue, pass) else { return };
+            let pass = |state: &mut SharePartition| (state.expire(now_ms), state.next_deadline());
+            let Some((has_expired, deadline)) = self.update(queue, pass) else { return };
             if has_expired {
                 queue.request_write();
                 self.wake_next(queue);
             }
-            let is_busy =
-                deadline.is_some() || dead > 0 || queue.durable.get() < queue.version.get() || queue.rivals() > 0;
-            if !is_busy && now_ms - queue.used_ms.get() >= IDLE_MS {
+            if now_ms - queue.used_ms.get() >= IDLE_MS && queue.is_all_stored() && queue.rivals() == 0 {
                 return;
             }
             queue.armed_ms.set(deadline.unwrap_or(now_ms + IDLE_MS).max(now_ms + TICK_MS));

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A group is *large* if it has more than an equal part of the first half. So a group whose consumers never finish their
-//! records holds back only itself.
+//! records holds back only itself. Partitions that get no queue take [turns](super::turns) with those that have one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,6 +39,13 @@ pub(super) struct Account {
     of_group: Rc<Cell<usize>>,
 }
 
+impl Account {
+    /// Returns the size of all queues of the same group.
+    pub(super) fn bytes_of_group(&self) -> usize {
+        self.of_group.get()
+    }
+}
+
 impl Memory {
     pub(super) fn new(planned: usize) -> Self {
         Self { planned, used: Cell::new(0), groups: RefCell::default() }
@@ -46,6 +53,10 @@ impl Memory {
 
     pub(super) fn used(&self) -> usize {
         self.used.get()
+    }
+
+    pub(super) fn bytes_of(&self, group: &str) -> usize {
+        self.groups.borrow().get(group).map_or(0, |bytes| bytes.get())
     }
 
     /// Opens the account of a new queue.

@@ -1,11 +1,13 @@
 //! The messages between the core of a share consumer's connection and the cores of its partitions. They travel as events:
 //! an acknowledgement waits for another broker, and a call of the mesh must not be held that long.
 
+use crate::backlog::Backlog;
 use crate::batch_acquisition::Delivery;
 use crate::record_delivery_state::Allowance;
 use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::share::call::Position;
 use coreline_formats::protocol::share::redrive::{RedriveRequest, Verdict};
 use coreline_formats::protocol::share::{Acknowledgement, Acquired};
 use coreline_security::time_quota::TimeQuota;
@@ -54,6 +56,8 @@ pub enum ShareTask {
     Acquire(Acquire),
     /// Make the records of dead letters available again, and reply when that is durable.
     Redrive(PartitionId, Box<RedriveRequest>),
+    /// Compare the positions of groups with the logs.
+    Measure(Vec<(PartitionId, Position)>),
 }
 
 /// A fetch of partitions of one shard.
@@ -84,4 +88,6 @@ pub enum ShareReply {
     Acquire(Vec<(PartitionId, Result<Delivery, CommandError>)>, Allowance),
     /// What has become of each letter.
     Redrive(Result<Vec<Verdict>, CommandError>),
+    /// The backlog at each position, as far as it is known.
+    Measure(Vec<Option<Backlog>>),
 }

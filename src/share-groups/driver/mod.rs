@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A `Queue` is one share-partition while it is in use. It is created by the first fetch, and ends when the partition gets
-//! another leader or core, when the coordinator fences it, or when it is idle. Locks are not durable: after that, records that
+//! another leader or core, when the coordinator fences it, or when it is idle or must make room. Locks are not durable: after that, records that
 //! were held are delivered again, and their earlier holders can no longer acknowledge them.
 //!
 //! | file | job |
@@ -23,6 +23,8 @@
 //! | `release_undelivered_records` | begins the locks of records that were sent, and takes back those that were not |
 //! | `active_share_partition` | the state of a share-partition in use, and its waiting fetches |
 //! | `memory_limit` | the memory of the queues, and its limits |
+//! | `turns` | which queues end when others lack memory |
+//! | `backlog_survey`, `backlog_at_leader` | the lag and the oldest record of groups, with or without queues |
 //! | `state_persistence` | the task of a queue: loads and writes its state |
 //! | `lock_and_idle_timer` | ends locks, backoffs and idle queues |
 //! | `offset_reset` | where a new group begins |
@@ -34,6 +36,8 @@
 mod acknowledge;
 mod acquire;
 mod active_share_partition;
+mod backlog_at_leader;
+mod backlog_survey;
 mod coordinator_and_leader_calls;
 mod dead_letters;
 mod fetch_across_cores;
@@ -45,6 +49,7 @@ mod redrive;
 mod release_undelivered_records;
 mod session_limit_and_end;
 mod state_persistence;
+mod turns;
 
 pub(crate) use fetch_across_cores::Wanted;
 pub use messages::{Acquire, Settlement, ShareMessage, ShareReply, ShareTask};
@@ -62,6 +67,7 @@ use coreline_io::sync::{OneshotSender, oneshot};
 use coreline_io::{Clock, TaskGroup, Tasks};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
+use futures_util::FutureExt;
 use futures_util::future::Either;
 use memory_limit::Memory;
 use std::cell::{Cell, RefCell};
@@ -88,6 +94,9 @@ pub struct Shares<H: ShareHost> {
     /// By partition and group.
     queues: RefCell<BTreeMap<PartitionId, ByGroup>>,
     memory: Memory,
+    turns: turns::Turns,
+    surveys: backlog_survey::Surveys,
+    oldest_times: RefCell<backlog_at_leader::OldestTimes>,
     /// The settings of groups in the current image; the empty name stands for those without settings of their own.
     settings: RefCell<BTreeMap<Arc<str>, Arc<ShareSettings>>>,
     /// The index of the image that `settings` and `queues` follow.
@@ -122,6 +131,9 @@ impl<H: ShareHost> Shares<H> {
             host: Rc::clone(host),
             queues: RefCell::default(),
             memory: Memory::new(host.config().share_bytes_of_shard(host.shards())),
+            turns: turns::Turns::default(),
+            surveys: backlog_survey::Surveys::default(),
+            oldest_times: RefCell::default(),
             settings: RefCell::default(),
             image_index: Cell::default(),
             calls: RefCell::default(),
@@ -259,7 +271,11 @@ impl<H: ShareHost> Shares<H> {
             ShareTask::Admit(key, core) => {
                 Either::Left(Either::Left(std::future::ready(ShareReply::Admit(self.admit_here(key, core)))))
             }
-            ShareTask::Redrive(id, request) => Either::Left(Either::Right(Rc::clone(self).redrive_here(id, request))),
+            // These two are boxed, because fetches share their future with them.
+            ShareTask::Redrive(id, request) => {
+                Either::Left(Either::Right(Rc::clone(self).redrive_here(id, request).boxed_local()))
+            }
+            ShareTask::Measure(all) => Either::Left(Either::Right(Rc::clone(self).measure_here(all).boxed_local())),
             ShareTask::Acknowledge(key, all) => Either::Right(Either::Left(self.acknowledge_here(&key, all))),
             ShareTask::Acquire(acquire) => Either::Right(Either::Right(Rc::clone(self).acquire_here(from, acquire))),
         }
@@ -310,6 +326,7 @@ impl<H: ShareHost> Shares<H> {
             outcomes: self.outcomes.get(),
             dead_letters: self.dead_letters.get(),
             partitions,
+            backlogs: self.report_backlogs(pause).await,
         }
     }
 }

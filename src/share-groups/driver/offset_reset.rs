@@ -1,20 +1,24 @@
 //! Decides where a share group begins in a partition for which it has no state (`share.auto.offset.reset`).
 
 use super::Shares;
-use super::active_share_partition::Queue;
 use crate::host::ShareHost;
 use coreline_config::share_keys::OffsetReset;
-use coreline_formats::ids::LeaderEpoch;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::Clock;
 use coreline_store::{Isolation, OffsetQuery, ReadError};
 
 impl<H: ShareHost> Shares<H> {
     /// Applies `share.auto.offset.reset`.
-    pub(super) async fn first_start_offset(&self, queue: &Queue) -> Result<i64, ReadError> {
-        let find = |query| self.host.find_offset(queue.id, query, LeaderEpoch(queue.leader_epoch.get()));
+    pub(super) async fn first_start_offset(
+        &self,
+        group: &str,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+    ) -> Result<i64, ReadError> {
+        let find = |query| self.host.find_offset(id, query, epoch);
         // First, so that a record which arrives during a search without a result is not skipped.
         let latest = find(OffsetQuery::Latest(Isolation::ReadUncommitted)).await?;
-        let found = match self.settings(&queue.group).reset {
+        let found = match self.settings(group).reset {
             OffsetReset::Latest => None,
             OffsetReset::Earliest => find(OffsetQuery::Earliest).await?,
             OffsetReset::ByDuration(ms) => {

@@ -47,12 +47,12 @@ impl<H: ShareHost> Shares<H> {
     }
 
     pub(super) async fn redrive_here(self: Rc<Self>, id: PartitionId, request: Box<RedriveRequest>) -> ShareReply {
-        // Boxed, because fetches share their future with this rare task.
-        ShareReply::Redrive(Box::pin(self.reopen(id, &request)).await)
+        ShareReply::Redrive(self.reopen(id, &request).await)
     }
 
     async fn reopen(self: &Rc<Self>, id: PartitionId, request: &RedriveRequest) -> Result<Vec<Verdict>, CommandError> {
-        let queue = self.open(&SessionKey { group: request.group.as_str().into(), member: "".into(), id: 0 }, id)?;
+        let queue =
+            self.open(&SessionKey { group: request.group.as_str().into(), member: "".into(), id: 0 }, id, false)?;
         queue.used_ms.set(self.now_ms());
         self.commit(&queue).await?;
         let letters_in =

@@ -8,7 +8,7 @@ use crate::record_delivery_state::SharePartition;
 use crate::redriven::Redriven;
 use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
-use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::share::call::{CLAIM, ShareCallRequest, ShareCallResponse, WRITE};
 use coreline_io::{Clock, Tasks};
 use coreline_pacing::backoff::Backoff;
@@ -59,12 +59,23 @@ impl<H: ShareHost> Shares<H> {
             ErrorCode::KafkaStorageError => CommandError::new(error.code, error.message),
             _ => CommandError::new(ErrorCode::NotLeaderOrFollower, error.message),
         };
+        let current = LeaderEpoch(queue.leader_epoch.get());
         let mut snapshot = match claimed.payload.is_empty() {
-            true => Snapshot::at(self.first_start_offset(queue).await.map_err(unreadable)?),
+            true => Snapshot::at(self.first_start_offset(&queue.group, queue.id, current).await.map_err(unreadable)?),
             false => Snapshot::decode(&claimed.payload).map_err(|error| invalid(error.to_string()))?,
         };
         let ends = self.host.load_end_offsets(queue.id).await.map_err(unreadable)?;
-        let common_end = self.common_end(queue, &mut snapshot, ends.log_end.0).await.map_err(unreadable)?;
+        let current = LeaderEpoch(queue.leader_epoch.get());
+        let common_end =
+            self.common_end((queue.id, current), &mut snapshot, ends.log_end.0).await.map_err(unreadable)?;
+        if common_end < snapshot.end {
+            tracing::warn!(target: "coreline_broker::share::upkeep",
+                group = %queue.group,
+                partition = %self.name_of(queue.id),
+                "a share group goes back from offset {} to {common_end}: the log does not have the records that it had passed",
+                snapshot.end
+            );
+        }
         let state = SharePartition::restore(&snapshot, common_end, self.settings(&queue.group));
         queue.check()?;
         queue.ends.set(ends);
@@ -74,24 +85,21 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Returns the offset up to which a stored state is about the records that the log has now, and updates its lineage.
-    async fn common_end(&self, queue: &Queue, snapshot: &mut Snapshot, log_end: i64) -> Result<i64, ReadError> {
-        let (current, mut common_end) = (LeaderEpoch(queue.leader_epoch.get()), snapshot.end.min(log_end));
+    pub(super) async fn common_end(
+        &self,
+        (id, current): (PartitionId, LeaderEpoch),
+        snapshot: &mut Snapshot,
+        log_end: i64,
+    ) -> Result<i64, ReadError> {
+        let mut common_end = snapshot.end.min(log_end);
         while let Some(epoch) = snapshot.lineage.newest() {
-            let EpochEnd { leader_epoch, end_offset } = self.host.epoch_end(queue.id, epoch, current).await?;
+            let EpochEnd { leader_epoch, end_offset } = self.host.epoch_end(id, epoch, current).await?;
             if snapshot.lineage.compare((leader_epoch, end_offset), &mut common_end) {
                 break;
             }
         }
         if snapshot.lineage.newest().is_none() {
             snapshot.lineage.note(current, Offset(common_end));
-        }
-        if common_end < snapshot.end {
-            tracing::warn!(target: "coreline_broker::share::upkeep",
-                group = %queue.group,
-                partition = %self.name_of(queue.id),
-                "a share group goes back from offset {} to {common_end}: the log does not have the records that it had passed",
-                snapshot.end
-            );
         }
         Ok(common_end)
     }

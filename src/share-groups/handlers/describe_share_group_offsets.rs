@@ -1,16 +1,17 @@
 //! DescribeShareGroupOffsets: the start offsets that the coordinator has stored, and the lag (KIP-1226), for which it asks the
-//! leaders of the partitions.
+//! leaders of the partitions. Coreline's tools also get the age of the oldest unfinished record.
 
 use super::check_group;
 use crate::driver::{Shares, refusal};
 use crate::host::ShareHost;
+use coreline_coordinators::groups::share::SharePositions;
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::offsets::{PartitionOffset, TopicOffsets, WantedGroup, encode};
 use coreline_formats::protocol::{Request, ResponseFrame};
-use coreline_io::Tasks;
+use coreline_io::{Clock, Tasks};
 use coreline_security::Resource;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
@@ -26,10 +27,10 @@ pub async fn handle<H: ShareHost>(
     wanted: Vec<WantedGroup>,
 ) -> ResponseFrame {
     let (mut groups, mut complete) = (Vec::new(), BTreeSet::new());
-    for WantedGroup { id, topics } in wanted {
+    for WantedGroup { id, topics, with_backlog } in wanted {
         // A description of all partitions can be large, so a request gets it once.
         if topics.is_some() || complete.insert(id.clone()) {
-            let described = describe(shares, rights, request, id.as_str().into(), topics).await;
+            let described = describe(shares, rights, request, id.as_str().into(), topics, with_backlog).await;
             groups.push((id, described));
             shares.host.runtime().yield_if_due().await;
         }
@@ -43,6 +44,7 @@ async fn describe<H: ShareHost>(
     request: &Request,
     group: Arc<str>,
     wanted: Option<Vec<(String, Vec<i32>)>>,
+    with_backlog: bool,
 ) -> Result<Vec<TopicOffsets>, CommandError> {
     shares.check_enabled()?;
     check_group(rights, Operation::Describe, &group)?;
@@ -52,19 +54,33 @@ async fn describe<H: ShareHost>(
         Err(error) if is_missing(&error) => BTreeMap::new(),
         listed => listed?.into_iter().collect(),
     };
-    let wanted = match wanted {
-        Some(wanted) => wanted,
-        None => {
-            let mut topics = shares.find_group(&group, false).await?.map(|status| status.topics).unwrap_or_default();
-            topics.retain(|topic| rights.sees(Operation::Describe, Resource::Topic(&topic.name)));
-            topics.into_iter().map(|topic| (topic.name.to_string(), (0..topic.partitions).collect())).collect()
-        }
-    };
     let image = shares.host.image();
-    let ids: BTreeSet<TopicId> =
-        wanted.iter().filter_map(|(name, _)| image.topic(name)).map(|topic| topic.id).collect();
-    let needs_lag = |id: &PartitionId| request.header.api_version >= 1 && ids.contains(&id.topic);
-    let ends = shares.high_watermarks(stored.keys().copied().filter(needs_lag)).await;
+    let mut topics = match wanted.is_none() || with_backlog {
+        true => shares.find_group(&group, false).await?.map(|status| status.topics).unwrap_or_default(),
+        false => Vec::new(),
+    };
+    topics.retain(|topic| rights.sees(Operation::Describe, Resource::Topic(&topic.name)));
+    let wanted = wanted.unwrap_or_else(|| {
+        // A group without consumers has not heard of added partitions, but their records wait for it.
+        let now = |id| image.topic_by_id(id).filter(|_| with_backlog).map(|topic| topic.partitions.len() as i32);
+        let all = topics
+            .iter()
+            .map(|topic| (topic.name.to_string(), (0..now(topic.id).unwrap_or(topic.partitions)).collect()));
+        all.collect()
+    });
+    let seen = wanted.iter().filter(|(name, _)| rights.sees(Operation::Describe, Resource::Topic(name)));
+    let ids: BTreeSet<TopicId> = seen.filter_map(|(name, _)| image.topic(name)).map(|topic| topic.id).collect();
+    let (mut ends, mut backlogs) = (BTreeMap::new(), BTreeMap::new());
+    if with_backlog {
+        topics.retain(|topic| ids.contains(&topic.id));
+        let snapshots = stored.iter().filter(|(id, _)| ids.contains(&id.topic));
+        let snapshots = snapshots.map(|(id, stored)| (*id, stored.snapshot.clone())).collect();
+        let found = shares.backlogs(&[SharePositions { group, topics, snapshots }]).await;
+        backlogs.extend(found.into_iter().filter_map(|(_, id, backlog)| Some((id, backlog?))));
+    } else if request.header.api_version >= 1 {
+        ends = shares.high_watermarks(stored.keys().copied().filter(|id| ids.contains(&id.topic))).await;
+    }
+    let wall_ms = shares.host.runtime().wall_ms();
     let mut states = BTreeMap::new();
     for (id, stored) in stored {
         if let Ok(snapshot) = Snapshot::decode(&stored.snapshot) {
@@ -79,9 +95,10 @@ async fn describe<H: ShareHost>(
         let allowed = rights.check(Operation::Describe, Resource::Topic(&name));
         let id = image.topic(&name).filter(|_| allowed.is_ok()).map(|topic| topic.id).unwrap_or_default();
         let partition = |index| {
-            let state = states.get(&PartitionId { topic: id, index: PartitionIndex(index) });
-            let (start_offset, leader_epoch, lag) = state.copied().unwrap_or((-1, 0, -1));
-            PartitionOffset { index, start_offset, leader_epoch, lag, error: allowed.err().map(refusal) }
+            let id = PartitionId { topic: id, index: PartitionIndex(index) };
+            let (start_offset, leader_epoch, lag) = states.get(&id).copied().unwrap_or((-1, 0, -1));
+            let (lag, age_ms) = backlogs.get(&id).map_or((lag, None), |backlog| (backlog.lag, backlog.age_ms(wall_ms)));
+            PartitionOffset { index, start_offset, leader_epoch, lag, age_ms, error: allowed.err().map(refusal) }
         };
         TopicOffsets { name, id, partitions: indexes.into_iter().map(partition).collect() }
     };

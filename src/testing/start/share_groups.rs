@@ -220,7 +220,7 @@ fn a_consumer_that_finishes_no_record_harms_no_other_group() {
 #[test]
 fn a_queue_is_consumed_described_and_reset_and_survives_a_kill() {
     let dir = directory();
-    let settings = [ANY_PORT, "coreline.cores=2"];
+    let settings = [ANY_PORT, metrics::ANY_PORT, "coreline.cores=2"];
     let node = Node::start(dir.path(), &settings);
     node.ok(&["produce", "t"], &lines(0..20));
     // More often than a record may be delivered: a consumer must not acquire what it does not print.
@@ -230,10 +230,23 @@ fn a_queue_is_consumed_described_and_reset_and_survives_a_kill() {
     node.kill();
     let node = Node::start(dir.path(), &settings);
     let row = |start: i64| json!([{ "group": "q", "topic": "t", "partition": 0, "startOffset": start, "lag": 20 - start, "members": 0 }]);
-    assert_eq!(node.json(&["group", "describe", "q", "--json"]), row(12));
+    let described = || {
+        let mut rows = node.json(&["group", "describe", "q", "--json"]);
+        let age = rows[0].as_object_mut().and_then(|row| row.remove("oldestRecordAgeMs"));
+        assert!(age.is_some_and(|age| age.is_u64()), "{rows}");
+        rows
+    };
+    assert_eq!(described(), row(12));
+    let (page, labels) = (scrape(endpoint(&node)), [("group", "q"), ("topic", "t")]);
+    assert_eq!(sum(&page, "coreline_share_group_lag", &labels), 8.);
+    assert!(sum(&page, "coreline_share_group_oldest_record_age_seconds", &labels) > 0.);
     let table = node.ok(&["group", "describe", "q"], "");
     assert!(
-        table.split_whitespace().collect::<Vec<_>>().join(" ").ends_with("START-OFFSET LAG MEMBERS q t 0 12 8 0"),
+        table
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+            .contains("START-OFFSET LAG MEMBERS OLDEST-RECORD q t 0 12 8 0 "),
         "{table}"
     );
     for path in ["/console/groups", "/console/groups/one?group=q"] {
@@ -242,7 +255,7 @@ fn a_queue_is_consumed_described_and_reset_and_survives_a_kill() {
     }
     assert_eq!(node.ok(&["consume", "t", "--share", "q", "--exit"], ""), lines(12..20));
     node.ok(&["group", "reset", "q", "--all-topics", "--shift-by", "-3", "--execute"], "");
-    assert_eq!(node.json(&["group", "describe", "q", "--json"]), row(17));
+    assert_eq!(described(), row(17));
     assert_eq!(node.ok(&["consume", "t", "--share", "q", "--exit"], ""), lines(17..20));
     assert!(node.fails(&["group", "delete-offsets", "q", "--topic", "t:0"], "").contains("whole topics"));
     assert_eq!(node.ok(&["group", "delete-offsets", "q", "--topic", "t"], ""), "deleted t\n");

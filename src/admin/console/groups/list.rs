@@ -63,7 +63,7 @@ fn ask(work: &Work, user: &User, query: &Params, known: &BTreeMap<String, i64>) 
     for Listed { group, .. } in asked.iter().filter(|listed| listed.kind == SHARE) {
         work.check()?;
         // A group that was deleted meanwhile gets dashes.
-        let lag = cluster.share_offsets(group).ok().as_ref().and_then(total_lag);
+        let lag = cluster.share_backlog(group).ok().as_ref().and_then(total_lag);
         lags.extend(lag.map(|lag| (group.clone(), [(String::new(), lag)].into())));
         members.extend(cluster.describe_as(SHARE, group).map(|described| (group.clone(), described.members.len())));
     }

@@ -73,7 +73,7 @@ fn ask(work: &Work, name: &str) -> Result<Option<(Found, Shared)>, Trouble> {
     if listed.kind == SHARE {
         return Ok(Some((
             Found { group, committed: BTreeMap::new(), ends: BTreeMap::new() },
-            groups.share_offsets(name)?,
+            groups.share_backlog(name)?,
         )));
     }
     let committed = groups.offsets(name)?;

@@ -3,7 +3,7 @@
 use super::{mood_of, or_dash};
 use crate::console::page_elements::{address, badge, facts, number, pager, rows_of_page};
 use crate::request::Params;
-use coreline_client::groups::share::{Progress, total_lag};
+use coreline_client::groups::share::{Progress, age_in_words, total_lag};
 use coreline_client::groups::{Description, TopicPartition};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -17,10 +17,13 @@ pub(super) fn describe(group: &Description, partitions: &BTreeMap<TopicPartition
     let readers = |(topic, index): &TopicPartition| {
         members.iter().filter(|member| member.assignment.get(topic).is_some_and(|own| own.contains(index))).count()
     };
+    let age = |age_ms: Option<i64>| age_ms.map_or_else(|| or_dash(None), age_in_words);
+    let waiting_for = |progress: &Progress| progress.age_ms.filter(|_| progress.lag != Some(0));
     html! {
         (facts([
             ("State", badge(mood_of(state), state)),
             ("Lag", html! { (or_dash(total_lag(partitions))) }),
+            ("Oldest record", html! { (age(partitions.values().filter_map(waiting_for).max())) }),
             ("Members", html! { (number(members.len() as i64)) }),
             ("Type", html! { "Share" }),
             ("Coordinator", html! { "broker " (coordinator.1) }),
@@ -32,7 +35,7 @@ pub(super) fn describe(group: &Description, partitions: &BTreeMap<TopicPartition
                 table {
                     tr {
                         th { "Topic" } th.number { "Partition" } th.number { "Lag" } th.number { "Start offset" }
-                        th.number { "Members" }
+                        th.number { "Members" } th.number { "Oldest record" }
                     }
                     @for (partition, progress) in partitions.iter().skip(shown.start).take(shown.len()) {
                         tr {
@@ -41,6 +44,7 @@ pub(super) fn describe(group: &Description, partitions: &BTreeMap<TopicPartition
                             td.number { (or_dash(progress.lag)) }
                             td.number { (or_dash(progress.start)) }
                             td.number { (readers(partition)) }
+                            td.number { (age(waiting_for(progress))) }
                         }
                     }
                 }
@@ -77,10 +81,16 @@ mod tests {
         let assignment = BTreeMap::from([("t".to_owned(), vec![0])]);
         let member = Member { client_id: "<b>".to_owned(), assignment, ..Member::default() };
         let group = Description { members: vec![member; 2], ..Description::default() };
-        let progress = [Progress { start: Some(7), lag: Some(1234), leader_epoch: None }, Progress::default()];
+        let progress = [
+            Progress { start: Some(7), lag: Some(1234), age_ms: Some(200_000), leader_epoch: None },
+            Progress::default(),
+        ];
         let partitions = (0..).zip(progress).map(|(index, progress)| (("t".to_owned(), index), progress)).collect();
         let page =
             describe(&group, &partitions, &Params::default()).into_string().replace("</td><td class=\"number\">", "|");
-        assert!(page.contains("|0|1,234|7|2<") && page.contains("|1|–|–|0<") && page.contains("&lt;b&gt;"), "{page}");
+        assert!(
+            page.contains("|0|1,234|7|2|3 min<") && page.contains("|1|–|–|0|–<") && page.contains("&lt;b&gt;"),
+            "{page}"
+        );
     }
 }

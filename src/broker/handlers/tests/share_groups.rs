@@ -1,4 +1,5 @@
-//! Share groups: locks across leader epochs, quotas and outages of the object store, and records that are given up.
+//! Share groups: locks across leader epochs, quotas and outages of the object store, records that are given up, backlogs, and
+//! the memory limit.
 
 use super::harness::*;
 use super::producing::{produce, topic_data};
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4, SHARE_VERSION};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
+use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::share::client::FetchRequest;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, FetchLimits, ShareRequest};
@@ -19,6 +21,7 @@ use coreline_jobs::Stuck;
 use futures_util::future::join_all;
 use kafka_protocol::messages as m;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -77,12 +80,16 @@ const TAKES_LETTERS: (&str, &str) = ("errors.deadletterqueue.group.enable", "tru
 const FEW_OFFSETS_PARTITIONS: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1")];
 
 async fn configure(client: &mut Client, settings: &[(&str, &str)]) {
+    configure_resource(client, (32, "queue"), settings).await;
+}
+
+async fn configure_resource(client: &mut Client, (kind, name): (i8, &str), settings: &[(&str, &str)]) {
     use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let set =
         |(key, value): &(&str, &str)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-    let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("queue"));
+    let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
     let request = m::IncrementalAlterConfigsRequest::default()
-        .with_resources(vec![group.with_configs(settings.iter().map(set).collect())]);
+        .with_resources(vec![resource.with_configs(settings.iter().map(set).collect())]);
     let response = client.ask(1, &request).await;
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
@@ -266,6 +273,98 @@ fn dead_letters_without_their_topic_are_reported_until_they_are_written_or_given
                 configure(&mut admin, &[(DEAD_LETTERS.0, "")]).await;
             }
             assert_eq!(observe(&node).await, (if is_repaired { [0, 3, 0] } else { [0, 0, 3] }, Vec::new()));
+        });
+    }
+}
+
+#[test]
+fn a_running_broker_can_be_told_to_create_dead_letter_topics() {
+    let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        let mut admin = start_queue(&node, 3, &[DEAD_LETTERS]).await;
+        Worker::new(&node, 0).await.handle(3, AcknowledgeType::Reject).await;
+        assert_eq!(observe(&node).await.0, [3, 0, 0]);
+        configure_resource(&mut admin, (4, ""), &[("errors.deadletterqueue.auto.create.topics.enable", "true")]).await;
+        assert_eq!(observe(&node).await, ([0, 3, 0], Vec::new()));
+    });
+}
+
+/// Scrapes the node after a second. Returns the memory of its queues, and the lag and the age of each backlog.
+async fn backlogs(node: &Node) -> (usize, Vec<(i64, Option<i64>)>) {
+    node.runtime().sleep(Duration::from_secs(1)).await;
+    let (mut bytes, mut found, all) = (0, Vec::new(), node.handlers.borrow().clone());
+    for handlers in all {
+        let features = handlers.report().await.features;
+        let report: &ShareReport = features.iter().find_map(FeatureReport::get).expect("share groups report");
+        bytes += report.bytes;
+        found.extend(report.backlogs.iter().map(|each| (each.lag, each.age_ms.map(|age_ms| age_ms / 60_000))));
+    }
+    (bytes, found)
+}
+
+#[test]
+fn the_backlog_is_reported_before_and_after_a_group_has_consumers() {
+    let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        let mut client = start_queue(&node, 0, &[]).await;
+        assert_eq!(backlogs(&node).await, (0, vec![(0, Some(0))]));
+        for minutes in [30, 20, 10] {
+            let mut job = BatchBuilder::with_capacity(100);
+            job.push(node.runtime().wall_ms() - minutes * 60_000, None, Some(b"job"));
+            let batch = job.finish(Offset(0), LeaderEpoch(0)).into();
+            let data = topic_data(12, "t", uuid::Uuid::nil(), vec![(0, Some(batch))]);
+            assert_eq!(write(&mut client, &produce(-1, vec![data])).await, [0]);
+        }
+        assert_eq!(backlogs(&node).await, (0, vec![(3, Some(30))]));
+        Worker::new(&node, 0).await.handle(1, AcknowledgeType::Accept).await;
+        assert_eq!(backlogs(&node).await.1, [(2, Some(20))]);
+        node.runtime().sleep(Duration::from_secs(250)).await;
+        assert_eq!(backlogs(&node).await, (0, vec![(2, Some(24))]), "the idle queue has ended");
+        Worker::new(&node, 1).await.handle(2, AcknowledgeType::Accept).await;
+        assert_eq!(backlogs(&node).await.1, [(0, Some(0))]);
+    });
+}
+
+#[test]
+fn partitions_beyond_the_memory_limit_take_turns() {
+    // The group may have 448 queues.
+    const PARTITIONS: i32 = 460;
+    for accepts in [true, false] {
+        let node = Node::start(1, &[("offsets.topic.num.partitions", "1"), ("queued.max.request.bytes", "8388608")]);
+        node.world.block_on(async {
+            let mut admin =
+                start_queue(&node, 0, &[("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "10")])
+                    .await;
+            node.create("many", PARTITIONS, &[("retention.ms", "-1")]).await;
+            let batches = (0..PARTITIONS).map(|index| (index, Some(batch(&["job"])))).collect();
+            write(&mut admin, &produce(-1, vec![topic_data(12, "many", uuid::Uuid::nil(), batches)])).await;
+            let Worker { mut client, mut request, .. } = Worker::new(&node, 0).await;
+            let topic = node.image().topic("many").expect("exists").id;
+            let id = |index| PartitionId { topic, index: PartitionIndex(index) };
+            request.partitions.extend((0..PARTITIONS).map(|index| (id(index), Some(Vec::new()))));
+            request.fetch = Some(FetchLimits { max_bytes: 1 << 20, max_records: 500, ..FetchLimits::default() });
+            let (mut served, mut refusals) = (BTreeSet::new(), 0);
+            while served.len() < PARTITIONS as usize {
+                // No record reaches the delivery limit in so few fetches.
+                assert!(request.epoch < 10, "only {} partitions were served", served.len());
+                let response = FetchRequest::read(client.ask(2, &FetchRequest::new(&request)).await).expect("decodes");
+                request.epoch += 1;
+                request.partitions.clear();
+                for each in response.responses.iter().flat_map(|topic| &topic.partitions) {
+                    assert_eq!(each.acknowledge_error_code, 0, "a queue with a lock has ended");
+                    refusals += usize::from(each.error_code != 0);
+                    if !each.acquired_records.is_empty() {
+                        assert!(served.insert(each.partition_index) || !accepts, "a finished record is delivered");
+                        let kind = if accepts { AcknowledgeType::Accept } else { AcknowledgeType::Release };
+                        let ack = Acknowledgement { first: 0, last: 0, kind };
+                        request.partitions.insert(id(each.partition_index), Some(vec![ack]));
+                    }
+                }
+                // Records that are released come back in the same response, so these queues are never at rest unless they pause.
+                node.runtime().sleep(Duration::from_secs(if accepts { 1 } else { 11 })).await;
+            }
+            let (bytes, _) = backlogs(&node).await;
+            assert!(refusals > 0 && bytes <= (4 << 20) / 8 * 7, "{refusals} refusals, {bytes} bytes");
         });
     }
 }

@@ -21,6 +21,22 @@ mod state;
 pub use records::TopicPartitionsInfo;
 pub use state::ShareGroup;
 
+use bytes::Bytes;
+use coreline_formats::ids::PartitionId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// How far a share group has come in all its partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SharePositions {
+    /// The group.
+    pub group: Arc<str>,
+    /// The topics in which it may have state, with the numbers of partitions that it has last seen.
+    pub topics: Vec<TopicPartitionsInfo>,
+    /// The encoded snapshots of the share-partitions that were claimed or reset.
+    pub snapshots: BTreeMap<PartitionId, Bytes>,
+}
+
 /// What the APIs for offsets of share groups need to know about a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareGroupStatus {

@@ -14,7 +14,7 @@ use super::records::{
     ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue, ShareGroupMetadataValue,
     ShareGroupStatePartitionMetadataValue, ShareKey,
 };
-use super::{ShareGroupStatus, TopicPartitionsInfo};
+use super::{ShareGroupStatus, SharePositions, TopicPartitionsInfo};
 use crate::groups::long_steps::are_many;
 use crate::share_state::progress::GroupProgress;
 use bytes::Bytes;
@@ -100,6 +100,11 @@ impl ShareGroup {
             epoch: self.metadata.epoch,
             topics: self.topics.values().filter_map(visible).collect(),
         }
+    }
+
+    pub(in crate::groups) fn positions(&self) -> SharePositions {
+        let (topics, snapshots) = (self.topics.values().cloned().collect(), self.progress.snapshots().collect());
+        SharePositions { group: Arc::clone(&self.id), topics, snapshots }
     }
 
     /// Applies a record while the partition is being loaded. The caller handles the tombstone of the group itself.

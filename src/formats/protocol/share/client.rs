@@ -1,11 +1,13 @@
 //! The client's side of the versions that the codec crate lacks, for the command line and the console.
 
 use super::fetch::{FetchLimits, ShareRequest};
-use super::offsets::{GroupOffsets, PartitionOffset, TopicOffsets};
+use super::offsets::{BACKLOG_TAG, GroupOffsets, PartitionOffset, TopicOffsets};
 use crate::error_code::{CommandError, ErrorCode};
 use crate::ids::TopicId;
 use crate::protocol::ApiKey;
-use crate::protocol::wire::{DecodeError, Reader, put_length, put_no_tags, put_nullable_string, put_string};
+use crate::protocol::wire::{
+    DecodeError, Reader, put_length, put_no_tags, put_nullable_string, put_string, put_varint,
+};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ShareFetchResponse;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -132,11 +134,25 @@ impl OffsetsRequest {
     /// Asks for all share-partitions of a group.
     #[must_use]
     pub fn new(group: &str) -> Self {
+        Self::of_group(group, false)
+    }
+
+    /// Also asks for the age of the oldest unfinished record of each.
+    #[must_use]
+    pub fn with_backlog(group: &str) -> Self {
+        Self::of_group(group, true)
+    }
+
+    fn of_group(group: &str, with_backlog: bool) -> Self {
         let buf = &mut BytesMut::new();
         put_length(buf, true, 1);
         put_string(buf, true, group);
-        // No list of topics, and no tagged fields of the group and of the request.
-        buf.put_slice(&[0; 3]);
+        // No list of topics, and no tagged fields of the group.
+        buf.put_slice(&[0, 0, u8::from(with_backlog)]);
+        if with_backlog {
+            put_varint(buf, BACKLOG_TAG);
+            put_varint(buf, 0);
+        }
         Self(buf.split().freeze())
     }
 
@@ -152,11 +168,20 @@ impl OffsetsRequest {
         let partition = |r: &mut Reader<'_>| {
             let (index, start_offset, leader_epoch) =
                 (r.i32("partition")?, r.i64("start offset")?, r.i32("leader epoch")?);
-            Ok(PartitionOffset { index, start_offset, leader_epoch, lag: r.i64("lag")?, error: error(r)? })
+            let (lag, error, mut age_ms) = (r.i64("lag")?, error(r)?, None);
+            r.tags(|tag, bytes| {
+                if tag == BACKLOG_TAG {
+                    age_ms = Some(Reader::new(bytes).i64("age")?);
+                }
+                Ok(())
+            })?;
+            Ok(PartitionOffset { index, start_offset, leader_epoch, lag, age_ms, error })
         };
         let topic = |r: &mut Reader<'_>| {
             let (name, id) = (r.string(true, "topic name")?.to_owned(), TopicId(r.uuid("topic id")?));
-            Ok(TopicOffsets { name, id, partitions: r.structs("partitions", partition)? })
+            let partitions =
+                (0..r.array(true, "partitions")?).map(|_| partition(r)).collect::<Result<_, DecodeError>>()?;
+            Ok(TopicOffsets { name, id, partitions })
         };
         let r = &mut Reader::new(&response.0);
         r.i32("throttle time")?;
@@ -200,11 +225,12 @@ mod tests {
         }
 
         #[test]
-        fn the_client_reads_the_offsets_that_the_broker_writes(name: String, index: i32, start_offset: i64, lag: i64, noise: Vec<u8>) {
+        fn the_client_reads_the_offsets_that_the_broker_writes(name: String, index: i32, start_offset: i64, lag: i64, age_ms: Option<i64>, noise: Vec<u8>) {
             let request = header(ApiKey::DescribeShareGroupOffsets, 1);
-            let wanted = offsets::WantedGroup { id: name.clone(), topics: None };
-            prop_assert_eq!(offsets::parse(&request, &OffsetsRequest::new(&name).0), Ok(vec![wanted]));
-            let partitions = vec![PartitionOffset { index, start_offset, leader_epoch: 3, lag, error: None }];
+            let wanted = offsets::WantedGroup { id: name.clone(), topics: None, with_backlog: age_ms.is_some() };
+            let sent = if age_ms.is_some() { OffsetsRequest::with_backlog(&name) } else { OffsetsRequest::new(&name) };
+            prop_assert_eq!(offsets::parse(&request, &sent.0), Ok(vec![wanted]));
+            let partitions = vec![PartitionOffset { index, start_offset, leader_epoch: 3, lag, age_ms, error: None }];
             let topics = vec![TopicOffsets { name: name.clone(), id: TopicId::default(), partitions }];
             let groups = vec![(name, Ok(topics)), (String::new(), Err(CommandError::new(ErrorCode::InvalidGroupId, "why")))];
             // After the size, the correlation id and the tagged fields of the header.

@@ -1,12 +1,18 @@
 //! DescribeShareGroupOffsets, versions 0 and 1. Version 1 adds the lag (KIP-1226).
+//!
+//! Coreline adds the tagged field [`BACKLOG_TAG`], which Kafka and earlier releases skip. At the end of a request, it is empty and asks
+//! for the backlog. In a partition of the response, it has the age of the oldest unfinished record in milliseconds, as an int64.
 
 use super::fetch::put_error;
 use crate::error_code::CommandError;
 use crate::ids::TopicId;
 use crate::protocol::frame::{Request, ResponseFrame, begin_response, finish_response};
 use crate::protocol::schema;
-use crate::protocol::wire::{DecodeError, Reader, put_length, put_no_tags, put_string};
+use crate::protocol::wire::{DecodeError, Reader, put_length, put_no_tags, put_string, put_varint};
 use bytes::BufMut;
+
+/// The tag of the backlog. Kafka counts its own tags from 0.
+pub const BACKLOG_TAG: u32 = 10_000;
 
 /// A group that a request names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +21,8 @@ pub struct WantedGroup {
     pub id: String,
     /// Topic names with partitions; `None` for all of the group.
     pub topics: Option<Vec<(String, Vec<i32>)>>,
+    /// True if the leaders are to look for the oldest unfinished records, and to count only what their logs still have.
+    pub with_backlog: bool,
 }
 
 /// The state of one share-partition.
@@ -28,6 +36,8 @@ pub struct PartitionOffset {
     pub leader_epoch: i32,
     /// The number of unfinished records; -1 if unknown.
     pub lag: i64,
+    /// The age of the oldest unfinished record; 0 without one, and `None` if it is unknown or was not asked for.
+    pub age_ms: Option<i64>,
     /// The error of this partition.
     pub error: Option<CommandError>,
 }
@@ -52,11 +62,19 @@ pub type GroupOffsets = (String, Result<Vec<TopicOffsets>, CommandError>);
 /// A body that does not match the schema.
 pub fn parse(request: &Request, body: &[u8]) -> Result<Vec<WantedGroup>, DecodeError> {
     schema::check(request.api.schema, request.header.api_version, true, body)?;
-    Reader::new(body).structs("groups", |r| {
+    let r = &mut Reader::new(body);
+    let mut groups = r.structs("groups", |r| {
         let id = r.string(true, "group id")?.to_owned();
         let topic = |r: &mut Reader<'_>| Ok((r.string(true, "topic name")?.to_owned(), r.i32s(true, "partitions")?));
-        Ok(WantedGroup { id, topics: r.nullable_structs("topics", topic)? })
-    })
+        Ok(WantedGroup { id, topics: r.nullable_structs("topics", topic)?, with_backlog: false })
+    })?;
+    let mut with_backlog = false;
+    r.tags(|tag, _| {
+        with_backlog |= tag == BACKLOG_TAG;
+        Ok(())
+    })?;
+    groups.iter_mut().for_each(|group| group.with_backlog = with_backlog);
+    Ok(groups)
 }
 
 /// Encodes the response to `request`.
@@ -82,7 +100,12 @@ pub fn encode(request: &Request, groups: &[GroupOffsets]) -> ResponseFrame {
                     buf.put_i64(partition.lag);
                 }
                 put_error(buf, partition.error.as_ref());
-                put_no_tags(buf, true);
+                put_varint(buf, u32::from(partition.age_ms.is_some()));
+                if let Some(age_ms) = partition.age_ms {
+                    put_varint(buf, BACKLOG_TAG);
+                    put_varint(buf, 8);
+                    buf.put_i64(age_ms);
+                }
             }
             put_no_tags(buf, true);
         }
