@@ -130,7 +130,7 @@ impl Reached {
         Self(self.0 | 1 << one as u32)
     }
 
-    fn has(self, one: Reach) -> bool {
+    pub(crate) fn has(self, one: Reach) -> bool {
         self.and(one) == self
     }
 }

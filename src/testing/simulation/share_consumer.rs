@@ -18,7 +18,7 @@ use crate::world::World;
 use coreline::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline::log::batch;
 use coreline::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
-use coreline::protocol::share::client::FetchRequest;
+use coreline::protocol::share::client::{FetchRequest, OffsetsRequest};
 use coreline::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::sim::SimRng;
 use coreline_io::{Clock, Monotonic};
@@ -84,6 +84,7 @@ pub(crate) struct Ledger {
     pub(crate) refused: usize,
     pub(crate) exclusive: usize,
     pub(crate) renewed: usize,
+    pub(crate) throttled: usize,
 }
 
 impl Ledger {
@@ -301,6 +302,15 @@ pub(crate) async fn has_finished(world: &World, index: i32, end: i64) -> Result<
     let answer = coordinator(world).await?.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
     let start = answer.groups[0].topics.first().map(|topic| topic.partitions[0].start_offset);
     if start >= Some(end) { Ok(()) } else { Err(format!("the end is {end}: {answer:?}")) }
+}
+
+/// Succeeds if the group's coordinator reports this lag for a partition, and knows the age of its oldest record.
+pub(crate) async fn has_backlog(world: &World, index: i32, lag: i64) -> Result<(), String> {
+    let response = coordinator(world).await?.call(1, &OffsetsRequest::with_backlog(GROUP), REQUEST_TIMEOUT).await;
+    let groups = OffsetsRequest::read(&response.map_err(lost)?).expect("a response");
+    let mut partitions = groups[0].1.iter().flatten().flat_map(|topic| &topic.partitions);
+    let is_right = partitions.any(|each| (each.index, each.lag) == (index, lag) && each.age_ms.is_some());
+    if is_right { Ok(()) } else { Err(format!("expected a lag of {lag}: {groups:?}")) }
 }
 
 /// Returns the offsets that the dead letters name, with their delivery counts.

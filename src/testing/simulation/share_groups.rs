@@ -1,8 +1,11 @@
 //! Share groups while brokers lose power, are cut off or delayed, and partitions move between cores. Further tests add partitions,
-//! close connections with waiting fetches, and reuse offsets. The consumers and their checks are in `share_consumer`.
+//! close connections with waiting fetches, limit the rate, tier the log and reuse offsets. The consumers and their checks are in
+//! `share_consumer`.
 
 use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
+use crate::coverage::Reach;
+use crate::features::with_object_store;
 use crate::groups::text;
 use crate::mirror;
 use crate::nemesis::ms;
@@ -12,7 +15,7 @@ use crate::records::{self, Codec, RecordId};
 use crate::scenario::Scenario;
 use crate::share_consumer::{
     DEAD_LETTERS, DELIVERY_LIMIT, GROUP, LOCK, Ledger, SETTINGS, consume, coordinator, create_group, dead_letters,
-    find, has_finished,
+    find, has_backlog, has_finished,
 };
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_seeded_cluster};
 use crate::world::World;
@@ -23,6 +26,7 @@ use coreline::protocol::move_partition::MovePartitionRequest;
 use coreline::protocol::share::AcknowledgeType::{self, Accept, Release};
 use coreline::protocol::share::client::FetchRequest;
 use coreline::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
+use coreline_io::objects::ObjectFaults;
 use coreline_io::sim::{SimRng, seeds};
 use coreline_io::{Clock, TaskGroup, Tasks};
 use futures_util::future::{LocalBoxFuture, join};
@@ -151,6 +155,8 @@ struct Worker {
     id: PartitionId,
     member: String,
     epoch: i32,
+    /// True if the last response has told it to pause.
+    is_throttled: Rc<Cell<bool>>,
 }
 
 impl Worker {
@@ -158,7 +164,13 @@ impl Worker {
         let partition = find(world, TOPIC, index).await?;
         let connection = Connection::open_to(world, "worker", partition.leader.ok_or(Lost)?).await?;
         let id = PartitionId { topic: TopicId(partition.id), index: PartitionIndex(index) };
-        Ok(Self { connection, id, member: world.rng().below(1 << 60).to_string(), epoch: 0 })
+        Ok(Self {
+            connection,
+            id,
+            member: world.rng().below(1 << 60).to_string(),
+            epoch: 0,
+            is_throttled: Rc::default(),
+        })
     }
 
     /// Sends acknowledgements and a fetch for one record at once. The future returns its offset and its delivery count.
@@ -179,8 +191,10 @@ impl Worker {
         self.epoch += 1;
         let response: LocalBoxFuture<'static, _> =
             Box::pin(self.connection.call(2, &FetchRequest::new(&request), Duration::from_secs(30)));
+        let is_throttled = Rc::clone(&self.is_throttled);
         async move {
             let response = FetchRequest::read(response.await?).expect("a response");
+            is_throttled.set(response.throttle_time_ms > 0);
             let ranges =
                 response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|each| &each.acquired_records);
             Ok(ranges.map(|range| (range.first_offset, range.delivery_count)).next())
@@ -195,6 +209,7 @@ async fn finish(cluster: &mut Cluster, ledger: &mut Ledger, index: i32, end: i64
         let (mut worker, mut ack) = (Worker::connect(world, index).await.map_err(lost)?, None);
         while let Some((offset, count)) = worker.send(ack, 100).await.map_err(lost)? {
             ledger.receive(offset, count);
+            ledger.throttled += usize::from(worker.is_throttled.get());
             ack = match rng.below(10) {
                 0 | 1 => return Err("the worker has crashed".to_owned()),
                 2 => {
@@ -299,6 +314,7 @@ fn no_record_is_finished_unseen_through_added_partitions_and_closed_connections(
                     cluster.hosts.restart_all(Some(true)).await;
                     cluster.hosts.wait_until_ready().await;
                     cluster.all_in_sync().await;
+                    cluster.until("the backlog", async |world| has_backlog(world, index, end).await).await;
                 } else {
                     crash_before_the_response(cluster, ledger, index).await;
                 }
@@ -306,6 +322,47 @@ fn no_record_is_finished_unseen_through_added_partitions_and_closed_connections(
             }
             let dropped = ledgers.iter().map(|ledger| ledger.receipts.len() - ledger.accepted.len()).sum::<usize>();
             assert!(dropped > 0, "no record has reached the delivery limit");
+        });
+    }
+}
+
+async fn limit_fetches(cluster: &mut Cluster, bytes_per_second: f64) {
+    use m::alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let workers = EntityData::default().with_entity_type(text("client-id")).with_entity_name(Some(text("worker")));
+    let rate = OpData::default().with_key(text("consumer_byte_rate")).with_value(bytes_per_second);
+    let quota = EntryData::default().with_entity(vec![workers]).with_ops(vec![rate]);
+    let request = m::AlterClientQuotasRequest::default().with_entries(vec![quota]);
+    let alter = async |world: &World| {
+        let connection = Connection::open(world, "admin").await.map_err(lost)?;
+        let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        if response.entries[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
+    };
+    cluster.until("set a quota", alter).await;
+}
+
+#[test]
+fn no_record_is_finished_unseen_through_a_quota_a_slow_object_store_and_a_failover() {
+    let tiered = [("remote.storage.enable", "true"), ("segment.ms", "50"), ("local.retention.ms", "50")];
+    for seed in seeds(1) {
+        println!("seed {seed}");
+        with_seeded_cluster(seed, with_object_store(scenario()), &tiered, async |cluster| {
+            allow_short_locks(cluster).await;
+            begin(cluster, &SETTINGS[..2]).await;
+            limit_fetches(cluster, 150.0).await;
+            let (mut ledger, end) = (Ledger::default(), write_to(cluster, 0, 10).await);
+            cluster.hosts.pass(Duration::from_secs(2)).await;
+            let leader = cluster.leader().await;
+            cluster.kill(&[leader]);
+            cluster.next_leader(leader).await;
+            // Each download outlasts a lock.
+            for client in &cluster.world.object_clients {
+                client.faults.update(|faults| ObjectFaults { delay: LOCK + ms(200), ..faults });
+            }
+            cluster.until("the backlog", async |world| has_backlog(world, 0, end).await).await;
+            finish(cluster, &mut ledger, 0, end).await;
+            cluster.until("no backlog", async |world| has_backlog(world, 0, 0).await).await;
+            let is_cold = cluster.world.reached.get().has(Reach::ColdRead);
+            assert!(is_cold && ledger.throttled > 0, "the run has tested too little: {}", ledger.throttled);
         });
     }
 }
@@ -346,6 +403,7 @@ fn records_at_offsets_that_an_unclean_election_has_reused_are_delivered() {
         cluster.write(6).await;
         cluster.start(ahead);
         cluster.check_all().await;
+        cluster.until("the backlog", async |world| has_backlog(world, 0, 6).await).await;
         assert_eq!(accept_all(cluster).await, Vec::from_iter(3..9));
     });
 }
