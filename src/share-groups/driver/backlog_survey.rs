@@ -48,7 +48,7 @@ pub(super) struct Surveys {
 fn partitions_of(positions: &SharePositions, image: &ClusterImage) -> Vec<(PartitionId, Bytes)> {
     let seen: BTreeMap<TopicId, i32> = positions.topics.iter().map(|topic| (topic.id, topic.partitions)).collect();
     let topics: BTreeSet<TopicId> = positions.snapshots.keys().map(|id| id.topic).chain(seen.keys().copied()).collect();
-    let topics = topics.into_iter().filter_map(|id| image.topic_by_id(id));
+    let topics = topics.into_iter().filter_map(|id| image.visible_topic_by_id(id));
     let ids = topics.flat_map(|topic| (0..topic.partitions.len()).map(move |index| topic.partition_id(index)));
     let with_snapshot = |id: PartitionId| {
         let stored = positions.snapshots.get(&id).cloned();
@@ -166,7 +166,7 @@ impl<H: ShareHost> Shares<H> {
             (self.host.image(), self.host.runtime().wall_ms(), self.surveys.found.borrow().clone());
         let mut reports = Vec::with_capacity(found.len());
         for ((group, topic), TopicBacklog { sum, unknown, .. }) in found {
-            if let Some(topic) = image.topic_by_id(topic).map(|topic| Arc::clone(&topic.name)) {
+            if let Some(topic) = image.visible_topic_by_id(topic).map(|topic| Arc::clone(&topic.name)) {
                 reports.push(BacklogReport { group, topic, lag: sum.lag, age_ms: sum.age_ms(wall_ms), unknown });
             }
             pause().await;
