@@ -6,7 +6,7 @@ Expected: both times, one node reports a lag of 300 and the age of the oldest jo
 With --control, no node is restarted or killed.
 """
 
-from confluent_kafka import ShareConsumer
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster, finish, wait_for
 
 JOBS = 300

@@ -7,8 +7,8 @@ Expected: the memory holds 448 of them, they take turns with the others, and all
 """
 
 import time
-from confluent_kafka import ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster, finish
 
 JOBS = 400 if CONTROL else 600
@@ -29,7 +29,7 @@ with Cluster(
     consumer, served, end = ShareConsumer(cluster.client(group_id="workers")), set(), time.time() + 90
     consumer.subscribe(["jobs"])
     while len(served) < JOBS and time.time() < end:
-        served.update(record.partition() for record in consumer.poll(0.5) if not record.error())
+        served.update(record.partition() for record in consumer.poll(0.5) if record.value())
     consumer.commit_sync()
     lag = cluster.metric(1, "coreline_share_group_lag")
     consumer.close()
