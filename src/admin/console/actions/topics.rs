@@ -11,9 +11,12 @@ use coreline_client::settings::{TOPIC, change_settings};
 use coreline_client::topic_changes::{END, Mode, add_partitions, check, create_topics, delete_records, delete_topics};
 use coreline_client::topic_volumes::{Volume, measure};
 use coreline_cluster::controller::TopicImage;
+use coreline_cluster::settings::dynamic_values;
+use coreline_config::deletion::{is_protected, protected_message, trash_ms};
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{topic_key, validate_topic};
 use coreline_connection::Client;
+use coreline_formats::ids::BrokerId;
 use coreline_registry::access::TOPIC as SCHEMAS;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -234,10 +237,15 @@ fn check_not_system(topic: &TopicImage) -> Result<(), Refusal> {
     Err(conflict(format!("{} holds {holds}, so the console neither empties nor deletes it", topic.name)))
 }
 
+fn check_unprotected(topic: &TopicImage) -> Result<(), Refusal> {
+    if is_protected(&topic.configs) { Err(conflict(protected_message(&topic.name))) } else { Ok(()) }
+}
+
 async fn empty(input: Input) -> Result<Plan, Refusal> {
     let topic = input.topic()?;
     let name = topic.name.to_string();
     check_not_system(topic)?;
+    check_unprotected(topic)?;
     if !coreline_broker::controller::settings::topic_config(&input.app.config, &input.image, topic).0.deletes {
         return Err(conflict(format!("{name} cannot be emptied, because its cleanup.policy does not include delete")));
     }
@@ -260,11 +268,19 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let topic = input.topic()?;
     let (name, partitions) = (topic.name.to_string(), topic.partitions.len());
     check_not_system(topic)?;
+    check_unprotected(topic)?;
     let effect = html! {
         p {
             "The topic " strong { (name) } " will be deleted with its " (counted(partitions, "partition")) ", "
             (contents(&input, &name).await?) ", and the offsets that groups have committed for it. Its schemas and ACLs remain."
         }
+    };
+    let config = &input.app.config;
+    let default_ms = config.trash_ms(dynamic_values(&input.image, BrokerId(config.node_id)));
+    let loss = if trash_ms(&topic.configs).unwrap_or(default_ms) > 0 {
+        "The topic can be recovered with coreline topic undelete, but only until it is purged from the trash."
+    } else {
+        "A deleted topic cannot be recovered."
     };
     let (command, names) = (Command::new("coreline topic delete").argument(&name), [name.clone()]);
     let apply = input.call(move |client| {
@@ -272,7 +288,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
         results.iter().try_for_each(|result| check(&names[0], result.error_code, result.error_message.as_ref()))
     });
     let plan = Plan::leading_to(address(&["console", "topics"], &[]), effect, command, apply);
-    Ok(plan.destroying("A deleted topic cannot be recovered.", name))
+    Ok(plan.destroying(loss, name))
 }
 
 #[cfg(test)]
