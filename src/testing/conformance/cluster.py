@@ -132,7 +132,7 @@ def seen(node, own=False):
     described = re.sub(r"TopicId: \S+", "TopicId: ID", re.sub(r"Configs: .*", "Configs: …", described))
     lines += [" ".join(line.split()) for line in described.splitlines()]
     features = tool(own, "features", *server, "describe").splitlines()
-    lines += [line.split("\tEpoch")[0].replace("\t", " ") for line in features if re.match("Feature: (group|metadata|transaction)", line)]
+    lines += [" ".join(line.split("Epoch")[0].split()) for line in features if re.match("Feature: (group|metadata|transaction)", line)]
     lines.append(re.sub(": .*", ": ID", tool(own, "cluster", "cluster-id", *server).strip()))
     lines += sorted(" ".join(row.split()) for row in tool(own, "cluster", "list-endpoints", *server).splitlines())
     return lines
