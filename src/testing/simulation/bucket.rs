@@ -153,7 +153,9 @@ async fn tiered_losses(world: &World, backup: &Backup) -> Vec<(PartitionId, Stri
         manifest.revive(needed.start);
         let mut missing = bucket.missing_offsets(*id, &manifest).await.expect("this client has no faults");
         missing.retain(|range| range.start < needed.end && needed.start < range.end);
-        if manifest.start > needed.start || !missing.is_empty() {
+        // An unclean election may have set all of them aside, after which the log start moves freely.
+        let is_released = manifest.start > needed.start && !world.scenario.features.unclean;
+        if is_released || !missing.is_empty() {
             losses
                 .push((*id, format!("it needs {needed:?}, {missing:?} are missing, and the manifest is {manifest:?}")));
         }
