@@ -6,6 +6,7 @@ use crate::restore::{NO_BACKUP, parse_point};
 use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Head};
 use coreline_client::in_words::{counted, not_found, printable};
+use coreline_cluster::controller::TopicImage;
 use coreline_formats::ids::TopicId;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -33,6 +34,9 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
     if head.restore.is_some() {
         return Err("a restore is under way. Repeat the command once the restored cluster has a backup".to_owned());
     }
+    let has_name = |topic: &TopicImage| {
+        &*topic.name == name || topic.trashed.as_ref().is_some_and(|trashed| &*trashed.name == name)
+    };
     let (mut found, mut existing) = (BTreeSet::new(), BTreeSet::new());
     for backup in backups_in(head) {
         let is_newest = [head.latest, head.additions.partial].contains(&Some(backup));
@@ -41,7 +45,7 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
             Err(why) if is_newest => return Err(why),
             Err(_) => continue,
         };
-        found.extend(image.topics().filter(|topic| &*topic.name == name).map(|topic| topic.id));
+        found.extend(image.topics().filter(|topic| has_name(topic)).map(|topic| topic.id));
         existing.extend(image.topics().map(|topic| topic.id).filter(|id| is_newest && !head.deleted.contains(id)));
     }
     match &found - &existing {
