@@ -136,7 +136,7 @@ impl<H: MirrorHost> TopicRestores<H> {
                 let is_here = |topic: &&TopicImage| {
                     is_restoring(&new, topic) && self.owner(topic, 0).is_ok_and(|(shard, _)| shard == self.host.id())
                 };
-                if let Some(topic) = after.filter(is_here) {
+                if let Some(topic) = after.filter(is_here).filter(|topic| !topic.is_trashed()) {
                     let job = known.unwrap_or_else(|| self.host.jobs().track(Kind::Backup, &*topic.name));
                     note_wait(&job);
                     self.jobs.borrow_mut().insert(topic.id, job);
@@ -165,7 +165,7 @@ impl<H: MirrorHost> TopicRestores<H> {
     fn locate(&self, id: PartitionId) -> Result<(ShardId, LeaderEpoch), CommandError> {
         let image = self.host.image();
         let unknown = || CommandError::new(ErrorCode::UnknownTopicId, "The topic does not exist.");
-        let topic = image.topic_by_id(id.topic).ok_or_else(unknown)?;
+        let topic = image.topic_by_id(id.topic).filter(|topic| !topic.is_trashed()).ok_or_else(unknown)?;
         if !is_restoring(&image, topic) || image.mirrors.read_only(topic.id).is_some() {
             return Err(invalid(format!("Topic {} is not being restored.", topic.name)));
         }
