@@ -1,7 +1,10 @@
 //! All disks are lost after the last write and a backup, and the cluster is restored from the object store. Each topic must have
-//! the same records at the same offsets, take writes, and be backed up again.
+//! the same records at the same offsets, take writes, and be backed up again. Some runs restore it as a rehearsal instead, which must
+//! leave the store alone.
 //!
 //! The steps are those of `coreline restore`, with the same library code. The command's own file handling is not simulated.
+
+mod one_topic;
 
 use crate::all_logs::AllLogs;
 use crate::broker::{DATA_DIR, Hosts};
@@ -17,30 +20,59 @@ use coreline::backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnatio
 use coreline::controller::ClusterImage;
 use coreline::ids::BrokerId;
 use coreline::log::partition_metadata;
-use coreline::tiering::{Bucket, Incarnation};
+use coreline::tiering::{Bucket, Incarnation, TierError, rehearsal};
 use coreline_io::Clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+const REHEARSALS_ONE_IN: u64 = 4;
+
 pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     let archive = Archive::new(bucket::of_operator(world));
     await_backup(hosts, &archive).await;
     let before = AllLogs::read(world, hosts).await;
-    world.fault("all disks are lost, and the cluster is restored");
+    let is_rehearsal = world.rng().one_in(REHEARSALS_ONE_IN);
+    world.fault(&format!("all disks are lost, and the cluster is restored; as a rehearsal: {is_rehearsal}"));
     hosts.all.iter_mut().for_each(|host| host.crash_for(false, Duration::ZERO));
-    if let Err(why) = restore(world, hosts, &archive).await {
+    if let Err(why) = restore(world, hosts, &archive, is_rehearsal).await {
         fail(format!("the restore fails: {why}"));
     }
     hosts.wait_until_ready().await;
+    let stored = changeable_objects(world, &archive).await;
     before.check(world, hosts).await;
     let mut probe = Probe::new(world);
     hosts.until("create a topic after the restore", async || probe.create().await).await;
     for index in 0..probe::PARTITIONS {
         hosts.until("write after the restore", async || probe.write(index, ALL).await).await;
     }
+    if is_rehearsal {
+        hosts.pass(Duration::from_secs(1)).await;
+        let now = changeable_objects(world, &archive).await;
+        return world.check(if now == stored {
+            Ok(())
+        } else {
+            Err(format!("a rehearsal has changed {stored} to {now}"))
+        });
+    }
     await_backup(hosts, &archive).await;
+    if world.metadata.image().features.has_recorded_decisions() {
+        one_topic::run(world, hosts).await;
+    }
+}
+
+/// Describes the head, the owner and the manifests, with their versions, and the objects of backups.
+async fn changeable_objects(world: &World, archive: &Archive) -> String {
+    let tiered = async {
+        let bucket = Bucket::of_owner(bucket::of_operator(world)).await?.expect("the cluster has used the store");
+        let mut manifests = Vec::new();
+        for id in bucket.partitions().await? {
+            manifests.push(bucket.manifest(id).await?);
+        }
+        Ok::<_, TierError>((bucket.owner().await?, manifests))
+    };
+    format!("{:?}", (archive.head().await, archive.names().await, tiered.await))
 }
 
 /// Waits for a complete backup that has begun after this call.
@@ -64,8 +96,8 @@ fn nodes(world: &World) -> Nodes {
     }
 }
 
-async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive) -> Result<(), String> {
-    let text = |error: coreline::tiering::TierError| error.to_string();
+async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive, is_rehearsal: bool) -> Result<(), String> {
+    let text = |error: TierError| error.to_string();
     let bucket = Bucket::of_owner(bucket::of_operator(world)).await.map_err(text)?.ok_or("the store has no owner")?;
     let now_ms = world.client.wall_ms();
     let (plan, backup) = loop {
@@ -74,14 +106,22 @@ async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive) -> Result<
         head.begin_restore(&backup.image()?, nodes(world), now_ms, world.rng().next_u64());
         head.restore.iter_mut().for_each(|plan| plan.finished = plan.nodes.ids());
         // A write of the old cluster may still be under way.
-        if archive.put_head(&head, Some(version)).await?.is_some() {
+        if is_rehearsal || archive.put_head(&head, Some(version)).await?.is_some() {
             break (head.restore.expect("it has begun"), backup);
         }
     };
     let old = backup.image()?;
-    let new = plan.image(&old)?;
-    bucket.take_for_restore(Incarnation::of(&new), now_ms).await.map_err(text)?;
-    for (id, chain) in backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some()) {
+    let mut new = plan.image(&old)?;
+    if is_rehearsal {
+        rehearsal::convert(
+            &mut new,
+            1,
+            backup.chains.iter().filter_map(|(id, chain)| Some((*id, chain.tiered?.start))),
+        );
+    } else {
+        bucket.take_for_restore(Incarnation::of(&new), now_ms).await.map_err(text)?;
+    }
+    for (id, chain) in backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some() && !is_rehearsal) {
         bucket
             .rewind(*id, (incarnation_index(&old), chain.start), plan.epoch, plan.metadata_index)
             .await
