@@ -42,7 +42,8 @@ fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<Met
     // An invalid value is reported even if the topic does not exist.
     let mut values = alter(change.resource.scope(), own, &change.operations)?;
     let (resource, _) = found?;
-    let is_kept = |key: &String| !change.replace || deletion::GUARDS.contains(&key.as_str());
+    let is_guard = |key: &str| deletion::GUARDS.contains(&key) || key == coreline_config::backup::RESTORING_FROM;
+    let is_kept = |key: &String| !change.replace || is_guard(key);
     let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
     let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
     let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
