@@ -21,6 +21,8 @@ from nodes import reserve_ports, until
 
 PREFIX = "coreline.remote.storage."
 KEY, SECRET = "example-key", "example-secret"
+# The settings of a user of SeaweedFS who cannot write.
+READER = {PREFIX + "access.key.id": "example-reader", PREFIX + "secret.access.key": SECRET}
 
 
 class Directory:
@@ -91,6 +93,8 @@ class S3(Proxied):
         super().__init__(home)
         self.metadata_requests = 0
         users = {"identities": [{"name": "test", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}]}
+        reader = {"accessKey": READER[PREFIX + "access.key.id"], "secretKey": SECRET}
+        users["identities"].append({"name": "reader", "credentials": [reader], "actions": ["Read", "List"]})
         (home / "users.json").write_text(json.dumps(users))
         (home / "weed").mkdir()
         ports = [f"-{part}.port{kind}={reserve_ports()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
