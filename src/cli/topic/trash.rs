@@ -163,6 +163,9 @@ pub(super) fn purge(client: &mut Client, args: &PurgeArgs, as_json: bool) -> Res
 
 /// Says which of the topics that were just deleted can come back.
 pub(super) fn note_kept(client: &mut Client, deleted: &BTreeSet<TopicId>) {
+    if deleted.is_empty() {
+        return;
+    }
     // The deletion has succeeded, even if this broker has no trash.
     let kept = contents(client).unwrap_or_default().into_iter().filter(|topic| deleted.contains(&TopicId(topic.id)));
     let periods: Vec<i64> = kept.map(|topic| topic.expires_ms.saturating_sub(topic.deleted_ms)).collect();
