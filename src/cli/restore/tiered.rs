@@ -119,7 +119,9 @@ impl Manifests {
             }
         }
         let mut unknown = BTreeMap::<(&str, TopicId), (usize, u64)>::new();
-        for (id, (found, _)) in self.0.iter().filter(|(id, _)| old.partition(**id).is_none()) {
+        // A topic that was deleted before the backup is only held for earlier ones.
+        let is_unknown = |id: PartitionId| old.partition(id).is_none() && !old.object_store.is_discarded(id.topic);
+        for (id, (found, _)) in self.0.iter().filter(|(id, _)| is_unknown(**id)) {
             let Some(manifest) = found.as_ref().ok().filter(|manifest| manifest.has_records()) else { continue };
             let (partitions, size) = unknown.entry((&manifest.topic, id.topic)).or_default();
             (*partitions, *size) = (*partitions + 1, *size + manifest.bytes());

@@ -50,15 +50,15 @@ with single(*SETTINGS) as cluster:
     for topic, settings in TOPICS.items():
         cluster.create(topic, [[1]], **settings)
         assert cluster.produce(topic, [0] * 20, 100) == 20
-    good = after_next_backup()
+    # Thinning may drop a backup, so those before it must have the same records.
+    good = [after_next_backup() for _ in range(12)][-1]
     for topic in ("plain", "tiered"):
         assert cluster.produce(topic, [0] * 5, 100) == 5
         cluster.run("topic", "delete-records", topic, "--before", "22")
     cluster.run("topic", "alter", "expiring", "--config", "retention.ms=200")
     cluster.run("topic", "delete", "gone", "tiered-gone")
     assert wait_for(lambda: cluster.readable("expiring") == 0, 30)
-    for _ in range(4):
-        bad = after_next_backup()
+    bad = [after_next_backup() for _ in range(8)][-1]
     if CONTROL:
         finish(refused("no kept backup is as old", "restore", "--at", good), "an earlier time is refused")
 
