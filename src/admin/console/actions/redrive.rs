@@ -81,7 +81,12 @@ async fn redrive(input: Input) -> Result<Plan, Refusal> {
     let effect = effect(&found, &name);
     let apply = input.work(move |work| {
         within_limits(work, |limits| found.apply(&work.access, limits))?;
-        Ok(found.check_complete()?)
+        found.check_complete()?;
+        if found.count(|status| *status == Status::Redriven) > 0 {
+            Ok(())
+        } else {
+            Err("no record was redriven".into())
+        }
     });
     Ok(Plan::leading_to(address(&["console", "groups", "one"], &[("group", &name)]), effect, command, apply))
 }
