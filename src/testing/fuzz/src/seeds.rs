@@ -369,6 +369,9 @@ pub(crate) fn group_records() -> Vec<Vec<u8>> {
     // A share-partition of group "g" with two unfinished ranges. Kafka has no such record.
     let (key, owner) = (format!("2710000167{}", "01".repeat(20)), "00".repeat(22));
     seeds.push([framed(&key), framed(&format!("{owner}00000000000000140200050401010006000200"))].concat());
+    // One without ranges, with a span of redriven letters.
+    let letters = format!("0001{}01000000020009", "02".repeat(20));
+    seeds.push([framed(&key), framed(&format!("{owner}000000000000001400{letters}"))].concat());
     let membership = include_str!("../../../coordinators/groups/testdata/membership_records.txt").lines().skip(1);
     seeds.extend(membership.map(|line| line.split(' ').flat_map(framed).collect()));
     seeds.push(seeds.concat());
