@@ -162,7 +162,7 @@ def one_voter():
     show([1])
     # Says that voters can change.
     features = run_tool(False, "features", *server, "describe")[1].splitlines()
-    say(*[line.split("\tEpoch")[0].replace("\t", " ") for line in features if "kraft.version" in line])
+    say(*[" ".join(line.split("Epoch")[0].split()) for line in features if "kraft.version" in line])
     make_topic(1, 1)
     refused("the last voter", *remove(1, DIRECTORIES[1], *server))
     refused("an unknown node", *remove(9, DIRECTORIES[1], *server))
