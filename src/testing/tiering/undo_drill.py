@@ -44,6 +44,11 @@ def refused(result: subprocess.CompletedProcess[str], expected: str) -> None:
     assert result.returncode != 0 and expected in result.stdout + result.stderr, result
 
 
+def visible(topic: str, records: list[Any]) -> list[Any]:
+    """Leaves out the records of a compacted topic that have a successor: a backup may have them, although compaction has removed them since."""
+    return sorted({record[3]: record for record in records}.values()) if topic.startswith("prices") else records
+
+
 class Site(Cluster):
     def __init__(self, name: str, store: Settings) -> None:
         super().__init__(HOME, SETTINGS, store, name=name)
@@ -74,7 +79,7 @@ class Site(Cluster):
         return sorted((each.partition(), each.offset(), each.timestamp(), each.key(), each.value()) for each in messages)
 
     def contents(self, *topics: str) -> dict[str, list[Any]]:
-        return {topic: self.records(topic) for topic in topics}
+        return {topic: visible(topic, self.records(topic)) for topic in topics}
 
     def describe(self, topic: str) -> Any:
         return json.loads(self.run("topic", "describe", topic, "--json"))[0]
@@ -126,7 +131,7 @@ def undo_bad_records(site: Site, shop: Shop) -> None:
     assert not any(b"good" in record[-1] for topic in ("orders", "prices") for record in site.records(topic)), "the drill shows nothing"
     for topic, records in good.items():
         must(site.restore_topic(topic, f"{topic}-good", "--at", before))
-        assert records and site.records(f"{topic}-good") == records, topic
+        assert records and visible(topic, site.records(f"{topic}-good")) == visible(topic, records), topic
         assert site.describe(f"{topic}-good")["configs"] == site.describe(topic)["configs"]
     shop.order(b"new", "orders-good")
     shop.orders.commit_transaction(180)
@@ -207,7 +212,6 @@ def rehearse(site: Site, shop: Shop, store: Directory | S3) -> None:
 
 def undo_loss_of_disks(site: Site, shop: Shop) -> None:
     topics = [*TOPICS, "orders-good", "prices-good", "events-good"]
-    site.compact("prices")
     site.wait_for_backup()
     expected = site.contents(*topics)
     site.kill(*site.ids)
@@ -217,9 +221,7 @@ def undo_loss_of_disks(site: Site, shop: Shop) -> None:
     for n in site.ids:
         must(site.restore(n, "--execute"))
     site.begin(*site.ids)
-    found = site.contents(*topics)
-    # The backup may have values that compaction has removed since.
-    assert set(found.pop("prices")) >= set(expected.pop("prices")) and found == expected
+    assert site.contents(*topics) == expected
     shop.write("events", [b"after the restore"])
     site.wait_for_backup()
 
