@@ -196,8 +196,9 @@ impl Host {
         node.balance = scenario.balances().then_some(BalanceRules { interval, stay, busy });
         let has_store = scenario.features.has_object_store() && !self.omissions.store_url;
         node.object_store = has_store.then(|| bucket::of_server(&self.world, self.server, self.omissions.store_mount));
-        // Only the checks of random runs, which have topics of their own, need it.
-        node.on_metadata = (!scenario.topics.is_empty()).then(|| self.world.metadata.hook());
+        // Only the checks of random runs, which have topics of their own, and of the trash need it.
+        let is_watched = !scenario.topics.is_empty() || scenario.features.trash;
+        node.on_metadata = is_watched.then(|| self.world.metadata.hook());
         let disks = node.disks.clone();
         let shards = start::<BrokerMesh, _, _, _>(self.node(), self.shards, move |ctx| run_shard(ctx, node.clone()));
         let shutdown = shards.shutdown.clone();

@@ -101,7 +101,9 @@ pub(crate) async fn bring_back(world: &World) {
 fn a_tiered_topic_comes_back_to_brokers_that_have_missed_or_forgotten_each_step() {
     const TOPIC: &str = small_cluster::TOPIC;
     let settings = [KEPT, ("remote.storage.enable", "true"), ("segment.ms", "100"), ("local.retention.ms", "50")];
-    with_cluster_of(with_object_store(scenario()), &[], async |cluster| {
+    let mut scenario = with_object_store(scenario());
+    scenario.features.trash = true;
+    with_cluster_of(scenario, &[], async |cluster| {
         for (feature, level) in [(METADATA_VERSION, RELEASE_4_4), (FORMAT_VERSION, 1)] {
             cluster.until("raise a level", async |world| raise_level(world, feature, level).await).await;
         }
