@@ -117,7 +117,8 @@ impl<R: Runtime> Tiers<R> {
             None if local.start > 0 && self.bucket.has_objects(led.id).await? => return Err(outdated()),
             None => None,
         };
-        let is_in_use = |stored: &Manifest| stored.closed_ms.is_none() && stored.generation == led.term.generation;
+        // Production may have enabled tiered storage anew, and uploaded the same records again.
+        let is_in_use = |stored: &Manifest| stored.closed_ms.is_none() && stored.generation >= led.term.generation;
         let mut manifest = Manifest { start: local.start, end: local.start, ..Manifest::default() };
         if let Some(mut stored) = stored.filter(is_in_use) {
             if stored.end < local.start {

@@ -67,6 +67,18 @@ fn a_rehearsal_reports_a_log_that_fills_the_disk_and_a_store_that_it_cannot_use(
 }
 
 #[test]
+fn a_rehearsal_serves_what_production_has_uploaded_in_a_later_generation() {
+    let production = Single::new(1, 0..16, small_options());
+    let (bucket, id) = (&production.tiers.bucket, partition(0));
+    production.world.block_on(async {
+        let (mut manifest, version) = bucket.manifest(id).await.expect("readable").expect("a manifest");
+        manifest.generation += 1;
+        bucket.put_manifest(id, &mut manifest, Some(version)).await.expect("written");
+    });
+    assert_eq!(rehearse(&production, 32).read_all(), Ok((0, production.broker.between(0, 32))));
+}
+
+#[test]
 fn the_metadata_of_a_rehearsal_have_another_id_and_no_active_mirror() {
     let mut image = ClusterImage::default();
     image.cluster_id = "a-of-b".to_owned();
