@@ -175,7 +175,12 @@ impl Restore {
         let (plan, replaces, obstacle) = match joined {
             Some(plan) => (plan.clone(), None, None),
             None => {
-                if head.awaits(&old, node, now_ms()) {
+                // Only the last backup tells of the cluster that runs now, whichever one is chosen.
+                let last = match head.latest.filter(|last| last.index != choice.latest.index) {
+                    Some(last) => archive.backup(last.index).await?.and_then(|backup| backup.image()).ok(),
+                    None => None,
+                };
+                if head.awaits(last.as_ref().unwrap_or(&old), node, now_ms()) {
                     return Err(format!(
                         "the restored cluster is running without node {node}, and has replaced the backup that it was \
                          restored from. Do not restore this node: run `coreline storage format` with the cluster id {}, \
