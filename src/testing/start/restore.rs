@@ -73,6 +73,20 @@ fn a_backup_is_served_as_a_new_topic_and_by_a_rehearsal() {
     assert!(node.fails(&restore("absent", "other"), "").contains("in any backup"));
     node.ok(&["produce", "plain-2"], "e\n");
     assert_eq!(records(&node, "plain-2")[3][0], 4);
+
+    let gone = format!("coreline.restoring.from=0000000001-ffff000000000000/{}", text("topic_id"));
+    node.ok(&["topic", "create", "stale", "--config", &gone], "");
+    assert!(node.fails(&restore("plain", "stale"), "").contains("no longer kept"));
+    node.ok(&["topic", "delete", "stale"], "");
+    // The last record is only in backups that have the topic in the trash.
+    node.ok(&["topic", "alter", "plain-2", "--config", "coreline.topic.trash.ms=600000"], "");
+    node.ok(&["produce", "plain-2"], "f\n");
+    node.ok(&["topic", "delete", "plain-2"], "");
+    let is_trashed = |plan: &Value| plan["topic"].as_str().is_some_and(|name| name.starts_with("plain-2~"));
+    eventually("no plan has the topic from the trash", || plan("plain-2").filter(is_trashed));
+    node.ok(&[&restore("plain-2", "plain-3")[..], &["--set", "coreline.deletion.protection=true"]].concat(), "");
+    assert_eq!(node.values("plain-3"), ["b", "c", "d", "e", "f"]);
+    assert!(node.fails(&["topic", "delete", "plain-3"], "").contains("POLICY_VIOLATION"));
     let production = node.json(&["status", "--json"])["cluster_id"].clone();
     node.stop();
 

@@ -176,6 +176,9 @@ def undo_deletions(site: Site, shop: Shop, store: Directory | S3) -> None:
         leader = site.describe("archive")["partitions"][0]["leader"]
         site.kill(leader)
         must(restoring.result())
+    until("the leader is fenced", lambda: all(leader not in (partition["leader"], *partition["isr"]) for partition in site.describe("events")["partitions"]))
+    must(site.restore_topic("events", "events-again"))
+    assert all(len(partition["replicas"]) == 3 for partition in site.describe("events-again")["partitions"])
     site.begin(leader)
     assert site.records("archive") == before["archive"]
 
@@ -212,15 +215,20 @@ def rehearse(site: Site, shop: Shop, store: Directory | S3) -> None:
 
 def undo_loss_of_disks(site: Site, shop: Shop) -> None:
     topics = [*TOPICS, "orders-good", "prices-good", "events-good"]
-    site.wait_for_backup()
+    before = site.wait_for_backup()
     expected = site.contents(*topics)
     site.kill(*site.ids)
     for node in site.nodes.values():
         shutil.rmtree(node.data)
     until("the old cluster counts as dead", lambda: not json.loads(site.restore(1, "--json").stdout)["warning"])
-    for n in site.ids:
-        must(site.restore(n, "--execute"))
-    site.begin(*site.ids)
+    for n in 1, 2:
+        must(site.restore(n, "--at", before, "--execute"))
+    site.start(1, 2)
+    # Node 3 is late: the cluster has a backup of its own by now.
+    site.wait_for_backup()
+    refused(site.restore(3, "--at", before, "--execute", "--force"), "is running without node 3")
+    site.format(3)
+    site.begin(3)
     assert site.contents(*topics) == expected
     shop.write("events", [b"after the restore"])
     site.wait_for_backup()

@@ -15,10 +15,11 @@ use super::{RestoreArgs, choose_unchanged};
 use crate::table::table;
 use crate::terminal::note;
 use coreline_backup::{Archive, Backup, Name, incarnation_index};
-use coreline_client::in_words::{bytes, not_found, printable};
+use coreline_client::in_words::{bytes, counted, not_found, printable};
 use coreline_client::topic_changes::Mode;
-use coreline_cluster::controller::TopicImage;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::backup::RESTORING_FROM;
+use coreline_config::deletion::PROTECTION;
 use coreline_config::{TOPIC_KEYS, topic_key};
 use coreline_tiering::Bucket;
 use serde_json::json;
@@ -36,6 +37,13 @@ const DELETING: [&str; 5] =
 
 type Settings = BTreeMap<String, String>;
 
+/// Finds a topic by its name, or else the last one that had this name before it went to the trash.
+fn find<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a TopicImage> {
+    let trashed = image.trash().filter(|(topic, trashed)| &*trashed.name == name || &*topic.name == name);
+    let last = trashed.max_by_key(|(_, trashed)| trashed.at_ms).map(|(topic, _)| topic);
+    image.topic(name).map(|topic| &**topic).or(last)
+}
+
 /// Returns the backup that the flags name. By default, that is the one that an earlier run has begun, or the last one with the topic.
 async fn choose(
     args: &RestoreArgs,
@@ -44,7 +52,14 @@ async fn choose(
     begun: Option<Name>,
 ) -> Result<(Choice, Backup), String> {
     let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
-    let has_topic = |backup: &Backup| backup.image().is_ok_and(|image| image.topic(topic).is_some());
+    let has_topic = |backup: &Backup| backup.image().is_ok_and(|image| find(&image, topic).is_some());
+    if let Some(name) = begun
+        && let Err(why) = archive.backup(name).await?
+    {
+        return Err(format!(
+            "the restore has begun from backup {name}, which is no longer kept: {why}. Delete the new topic, and restore it again"
+        ));
+    }
     let selection = begun.filter(|_| !args.selection.is_given()).map_or(args.selection, Into::into);
     let chosen = choose_unchanged(archive, &head, &selection).await?;
     if args.selection.is_given() || has_topic(&chosen.1) {
@@ -90,8 +105,7 @@ pub(super) async fn run(
     let begun_backup = begun.as_ref().and_then(|mark| Name::parse(mark.split_once('/')?.0));
     let (choice, backup) = choose(args, store.1, from, begun_backup).await?;
     let (old, name) = (backup.image()?, choice.latest.index);
-    let topic = old
-        .topic(from)
+    let topic = find(&old, from)
         .ok_or_else(|| not_found("topic", from) + &format!(" in the backup of {}", when(choice.latest.time_ms)))?;
     if choice.deleted.contains(&topic.id) {
         return Err(format!("topic {} was purged from the backups", printable(from)));
@@ -111,7 +125,9 @@ pub(super) async fn run(
     }
     let mut settings = own_settings(topic, &args.set)?;
     settings.insert(RESTORING_FROM.to_owned(), mark);
-    let shape = (topic.partitions.len(), topic.partitions.first().map_or(1, |partition| partition.target().count()));
+    let had_replicas = topic.partitions.first().map_or(1, |partition| partition.target().count());
+    let replicas = had_replicas.min(target.brokers);
+    let shape = (topic.partitions.len(), replicas);
     let effective =
         if begun.is_some() { target.settings()? } else { target.create(shape, &settings, Mode::ValidateOnly)? };
     if begun.is_none() {
@@ -121,10 +137,15 @@ pub(super) async fn run(
     let retention = settings.get("retention.ms").filter(|_| begun.is_none()).or(effective.get("retention.ms"));
     let policy = settings.get("cleanup.policy").or(effective.get("cleanup.policy"));
     let expiry = retention.filter(|ms| *ms != "-1" && policy.is_some_and(|policy| policy.contains("delete")));
-    let warnings = Vec::from_iter(choice.warning.clone().into_iter().chain(expiry.map(|ms| {
+    let mut warnings = Vec::from_iter(choice.warning.clone().into_iter().chain(expiry.map(|ms| {
         format!("records keep their timestamps, so retention.ms={ms} deletes older ones. To keep them, add --set retention.ms=-1")
     })));
-    let plan = TopicPlan { choice: &choice, topic, to, sources: &sources, warnings, is_resumed: begun.is_some() };
+    warnings.extend(
+        (replicas < had_replicas)
+            .then(|| format!("the topic had {had_replicas} replicas, but the cluster has fewer brokers")),
+    );
+    let plan =
+        TopicPlan { choice: &choice, topic, to, replicas, sources: &sources, warnings, is_resumed: begun.is_some() };
     crate::finish(Ok((if args.common.json { plan.json() } else { plan.text() }, true)));
     if !args.execute {
         if !args.dry_run.is_on {
@@ -138,11 +159,13 @@ pub(super) async fn run(
     if args.dry_run.is_on {
         return Ok(());
     }
+    // An incomplete topic must be deletable.
+    let protection = settings.remove(PROTECTION);
     if begun.is_none() {
         target.create(shape, &settings, Mode::Apply)?;
     }
     let copied = copy::partitions(&target, &sources, args.accept_loss).await;
-    copied.and_then(|()| target.finish()).map_err(|why| {
+    copied.and_then(|()| target.finish(protection.as_deref())).map_err(|why| {
         format!(
             "{why}\nTopic {} is incomplete, and clients cannot use it. Repeat the command, or delete the topic",
             printable(to)
@@ -157,6 +180,7 @@ struct TopicPlan<'a> {
     choice: &'a Choice,
     topic: &'a TopicImage,
     to: &'a str,
+    replicas: usize,
     sources: &'a [Source<'a>],
     warnings: Vec<String>,
     is_resumed: bool,
@@ -173,13 +197,14 @@ impl TopicPlan<'_> {
             vec![source.id.index.to_string(), source.start.to_string(), source.end().to_string(), bytes(source.bytes())]
         };
         let mut text = format!(
-            "Topic {} (id {}) of backup {} of {} {} {}.\n\n{}",
+            "Topic {} (id {}) of backup {} of {} {} {}, with {}.\n\n{}",
             printable(&self.topic.name),
             self.topic.id,
             self.choice.latest.index,
             when(self.choice.latest.time_ms),
             if self.is_resumed { "continues as" } else { "becomes" },
             printable(self.to),
+            counted(self.replicas, "replica"),
             table(&["partition", "log start", "log end", "size"], .., &Vec::from_iter(self.sources.iter().map(row)))
         );
         let (notes, losses) = (self.lines(|source| source.notes.clone()), self.lines(|source| source.losses.clone()));
@@ -192,7 +217,7 @@ impl TopicPlan<'_> {
     fn json(&self) -> String {
         let partition = |source: &Source<'_>| json!({ "partition": source.id.index.0, "log_start_offset": source.start, "log_end_offset": source.end(), "bytes": source.bytes() });
         let plan = json!({
-            "topic": &*self.topic.name, "topic_id": self.topic.id.to_string(), "as": self.to, "is_resumed": self.is_resumed,
+            "topic": &*self.topic.name, "topic_id": self.topic.id.to_string(), "as": self.to, "replicas": self.replicas, "is_resumed": self.is_resumed,
             "backup": self.choice.latest.index.to_string(), "backup_time_ms": self.choice.latest.time_ms,
             "partitions": Vec::from_iter(self.sources.iter().map(partition)), "advice": self.warnings,
             "left_out": self.lines(|source| source.notes.clone()), "lost": self.lines(|source| source.losses.clone()),

@@ -4,9 +4,11 @@ use super::Settings;
 use coreline_client::in_words::{not_hosted, printable};
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::{TOPIC, change_settings};
+use coreline_client::status::registered_brokers;
 use coreline_client::topic_changes::{Mode, check, create_topics};
 use coreline_client::{ClusterAccess, Outage, Trouble, call_coreline, str_bytes};
 use coreline_config::backup::RESTORING_FROM;
+use coreline_config::deletion::PROTECTION;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
@@ -36,7 +38,8 @@ pub(super) struct Target {
     name: String,
     /// Nil until the topic exists. A topic that takes its name later must not get its records.
     id: Uuid,
-    brokers: usize,
+    /// Those that are down count, too.
+    pub(super) brokers: usize,
 }
 
 fn checked(response: RestoreRecordsResponse) -> Result<RestoreRecordsResponse, Trouble> {
@@ -68,7 +71,9 @@ impl Target {
         checked(call_coreline(&mut client, &RestoreRecordsRequest::default())?)?;
         let cluster = client.metadata(Some(&[name]))?;
         let id = cluster.topics.get(name).filter(|topic| topic.error_code == 0).map_or(Uuid::nil(), |topic| topic.id);
-        Ok(Self { access, name: name.to_owned(), id, brokers: cluster.nodes.len() })
+        let brokers =
+            registered_brokers(&mut client)?.ok_or("the broker does not list the brokers that are down")?.len();
+        Ok(Self { access, name: name.to_owned(), id, brokers })
     }
 
     fn client(&self) -> Result<Client, Trouble> {
@@ -100,17 +105,14 @@ impl Target {
         self.settings()?.remove(RESTORING_FROM).filter(|mark| !mark.is_empty()).map(Some).ok_or_else(exists)
     }
 
-    /// Creates the topic with these numbers of partitions and replicas, as far as there are brokers. Returns its effective settings.
+    /// Creates the topic with these numbers of partitions and replicas. Returns its effective settings.
     pub(super) fn create(
         &mut self,
         (partitions, replicas): (usize, usize),
         settings: &Settings,
         mode: Mode,
     ) -> Result<Settings, String> {
-        let shape = (
-            i32::try_from(partitions).unwrap_or(i32::MAX),
-            i16::try_from(replicas.min(self.brokers)).unwrap_or(i16::MAX),
-        );
+        let shape = (i32::try_from(partitions).unwrap_or(i32::MAX), i16::try_from(replicas).unwrap_or(i16::MAX));
         let settings = settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let created = create_topics(&mut self.client()?, std::slice::from_ref(&self.name), shape, settings, mode)?;
         let created = created.first().ok_or("the broker has not created the topic")?;
@@ -128,12 +130,12 @@ impl Target {
         Ok(Sender { leaders, name: self.name.clone(), id: self.id, is_current: false })
     }
 
-    /// Lets clients use the topic.
-    pub(super) fn finish(&self) -> Result<(), String> {
+    /// Lets clients use the topic, and gives it this value of the deletion protection.
+    pub(super) fn finish(&self, protection: Option<&str>) -> Result<(), String> {
         // Settings are changed by name, and the topic may have been replaced.
         self.sender()?.end_of(0)?;
         patiently(|| {
-            let change = [(RESTORING_FROM, None)].into_iter();
+            let change = [(RESTORING_FROM, None)].into_iter().chain(protection.map(|value| (PROTECTION, Some(value))));
             let refused = change_settings(&mut self.client()?, TOPIC, &self.name, change, Mode::Apply)?;
             refused.map_or(Ok(()), |refused| check(&self.name, refused.error_code, refused.error_message.as_ref()))
         })
