@@ -562,8 +562,9 @@ impl Client {
 
     pub(super) async fn receive<T: CodecRequest>(&mut self, version: i16) -> Option<(i32, T::Response)> {
         let mut frame = self.receive_frame().await?;
-        let key = ApiKey::try_from(T::KEY).unwrap();
-        let header = ResponseHeader::decode(&mut frame, key.response_header_version(version)).unwrap();
+        // The codec does not know Coreline's own APIs, which all have the first header.
+        let header_version = ApiKey::try_from(T::KEY).map_or(0, |key| key.response_header_version(version));
+        let header = ResponseHeader::decode(&mut frame, header_version).unwrap();
         let response = T::Response::decode(&mut frame, version.min(<T::Response as Message>::VERSIONS.max)).unwrap();
         assert!(frame.is_empty(), "{} bytes after the response", frame.len());
         Some((header.correlation_id, response))
