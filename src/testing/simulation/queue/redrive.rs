@@ -29,7 +29,8 @@ pub(crate) async fn run(world: &World, ledger: &RefCell<Ledger>, is_over: impl F
     let (rng, mut redriven) = (world.rng(), Redriven::new());
     while !is_over() {
         world.client.sleep(Duration::from_millis(rng.below(1500))).await;
-        if !world.metadata.image().features.has_recorded_decisions() {
+        // Only random runs, which have topics of their own, follow the metadata. The other tests raise the level first.
+        if !world.scenario.topics.is_empty() && !world.metadata.image().features.has_recorded_decisions() {
             continue;
         }
         let Ok(mut request) = read(world).await else { continue };
