@@ -46,6 +46,7 @@ impl StreamsGroup {
             check_progress(&self.members[id].current, known_epoch, owned.as_ref(), &configured)?;
         }
         let was_empty = self.members.is_empty();
+        let is_new = replaced.is_none() && !self.members.contains_key(id);
         self.update(cx, client, request, replaced, &topology, &configured)?;
         // From here on, the request cannot be refused.
         let settings = cx.streams_settings(&self.id);
@@ -57,6 +58,10 @@ impl StreamsGroup {
         response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
         response.acceptable_recovery_lag = Some(ACCEPTABLE_RECOVERY_LAG);
         self.note_reports(request, &topology);
+        self.member_or_new(id).successor = None;
+        if is_new {
+            self.find_predecessor(id);
+        }
         let delayed = self.assign(cx, &configured);
         // A member that is behind may have missed the response with its assignment.
         let is_behind = known_epoch == 0 || known_epoch != self.members[id].current.epoch;
@@ -145,6 +150,8 @@ impl StreamsGroup {
         let info = updated(before.map(|member| member.info.clone()).unwrap_or_default(), client, request);
         let bump = match (before, &replaced) {
             (None, _) => true,
+            // It is alive, so the member that has waited to replace it gets tasks of its own.
+            (Some(member), _) if member.successor.is_some() => true,
             // An assignment in progress has the old member.
             (_, Some(_)) if self.job.is_some() || self.members.contains_key(id) => true,
             (Some(Member { info: old, .. }), _) => {

@@ -28,6 +28,10 @@ pub(super) struct Member {
     pub(super) task_end_offsets: Arc<[TaskOffset]>,
     /// The same offsets as `task_offsets`, for the assignor.
     pub(super) stored: Arc<Tasks<i64>>,
+    /// The member of the same process that has joined since this one was last heard, and may be its replacement.
+    pub(super) successor: Option<Arc<str>>,
+    /// The member whose `successor` this one has become when it joined.
+    pub(super) predecessor: Option<Arc<str>>,
     /// The member is removed when this is due.
     pub(super) session: Deadline,
     /// The time to revoke tasks. The member is removed when this is due.
