@@ -56,7 +56,7 @@ impl Groups {
         self.share_progress(group, &OffsetsRequest::new(group))
     }
 
-    /// As [`Self::share_offsets`], with the ages of the oldest records. The lag counts what a consumer would get now: it includes
+    /// As [`Self::share_offsets`], with the ages of the oldest records. The lag follows the logs: it includes
     /// partitions from which the group has not fetched yet, and no deleted records. Kafka responds as to the other method.
     pub fn share_backlog(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
         self.share_progress(group, &OffsetsRequest::with_backlog(group))

@@ -88,6 +88,14 @@ impl<H: ShareHost> Shares<H> {
                 Err(error) => results.push((id, Err(error))),
             }
         }
+        // A partition that this core does not lead has another code.
+        let is_refused = |result: &Result<_, CommandError>| {
+            result.as_ref().is_err_and(|error| error.code == ErrorCode::UnknownServerError)
+        };
+        self.begin_refused(
+            &session.group,
+            results.iter().filter(|(_, result)| is_refused(result)).map(|(id, _)| *id).collect(),
+        );
         let has_enough =
             min_bytes <= 1 || queues.iter().map(|(_, queue)| self.bytes_ready(queue)).sum::<u64>() >= min_bytes as u64;
         let (mut idle, downloads_until) = (Vec::new(), self.host.fetch_deadline());

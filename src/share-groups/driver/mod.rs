@@ -24,6 +24,7 @@
 //! | `active_share_partition` | the state of a share-partition in use, and its waiting fetches |
 //! | `memory_limit` | the memory of the queues, and its limits |
 //! | `turns` | which queues end when others lack memory |
+//! | `refused_partitions` | where a new group begins in partitions that wait for their turn |
 //! | `backlog_survey`, `backlog_at_leader` | the lag and the oldest record of groups, with or without queues |
 //! | `state_persistence` | the task of a queue: loads and writes its state |
 //! | `lock_and_idle_timer` | ends locks, backoffs and idle queues |
@@ -46,6 +47,7 @@ mod memory_limit;
 mod messages;
 mod offset_reset;
 mod redrive;
+mod refused_partitions;
 mod release_undelivered_records;
 mod session_limit_and_end;
 mod state_persistence;
@@ -95,6 +97,7 @@ pub struct Shares<H: ShareHost> {
     queues: RefCell<BTreeMap<PartitionId, ByGroup>>,
     memory: Memory,
     turns: turns::Turns,
+    refused: RefCell<refused_partitions::Refused>,
     surveys: backlog_survey::Surveys,
     oldest_times: RefCell<backlog_at_leader::OldestTimes>,
     /// The settings of groups in the current image; the empty name stands for those without settings of their own.
@@ -132,6 +135,7 @@ impl<H: ShareHost> Shares<H> {
             queues: RefCell::default(),
             memory: Memory::new(host.config().share_bytes_of_shard(host.shards())),
             turns: turns::Turns::default(),
+            refused: RefCell::default(),
             surveys: backlog_survey::Surveys::default(),
             oldest_times: RefCell::default(),
             settings: RefCell::default(),

@@ -15,6 +15,9 @@ impl<H: ShareHost> Shares<H> {
         id: PartitionId,
         epoch: LeaderEpoch,
     ) -> Result<i64, ReadError> {
+        if let Some(start) = self.start_at_refusal(group, id) {
+            return Ok(start);
+        }
         let find = |query| self.host.find_offset(id, query, epoch);
         // First, so that a record which arrives during a search without a result is not skipped.
         let latest = find(OffsetQuery::Latest(Isolation::ReadUncommitted)).await?;

@@ -47,6 +47,8 @@ impl<H: ShareHost> Shares<H> {
                 sessions.remove(&member);
             }
         }
+        // Once the group is empty, its offsets can be deleted.
+        self.refused.borrow_mut().remove(&key.group);
         for queue in self.queues.borrow().values().filter_map(|groups| groups.get(&key.group)) {
             if queue.remove_session(key) && self.update(queue, |state| state.release(&key.member)) == Some(true) {
                 queue.request_write();

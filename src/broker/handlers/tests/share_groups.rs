@@ -4,6 +4,7 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
 use super::replicas::{NODES, partitions, start_with_group, to_first, write};
+use crate::cores::resolve::led_partition;
 use crate::metrics::{FeatureReport, ShareReport};
 use bytes::Bytes;
 use coreline_cluster::controller::MetadataRecord;
@@ -327,26 +328,34 @@ fn the_backlog_is_reported_before_and_after_a_group_has_consumers() {
 
 #[test]
 fn partitions_beyond_the_memory_limit_take_turns() {
-    // The group may have 448 queues.
+    // The group may have 448 queues on a core, and fetches only partitions of the first.
     const PARTITIONS: i32 = 460;
     for accepts in [true, false] {
         let node = Node::start(1, &[("offsets.topic.num.partitions", "1"), ("queued.max.request.bytes", "8388608")]);
         node.world.block_on(async {
-            let mut admin =
-                start_queue(&node, 0, &[("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "10")])
-                    .await;
-            node.create("many", PARTITIONS, &[("retention.ms", "-1")]).await;
-            let batches = (0..PARTITIONS).map(|index| (index, Some(batch(&["job"])))).collect();
-            write(&mut admin, &produce(-1, vec![topic_data(12, "many", uuid::Uuid::nil(), batches)])).await;
+            let mut admin = start_queue(&node, 0, &[("share.delivery.count.limit", "10")]).await;
+            node.create("many", (PARTITIONS + 20) * SHARDS as i32, &[("retention.ms", "-1")]).await;
+            let (image, handlers) = (node.image(), node.handlers.borrow()[0].clone());
+            let many = image.topic("many").expect("exists");
+            let is_on_first =
+                |index: &i32| led_partition(handlers.shard(), many, *index).is_ok_and(|(at, _)| at.shard.0 == 0);
+            let indexes: Vec<i32> =
+                (0..many.partitions.len() as i32).filter(is_on_first).take(PARTITIONS as usize).collect();
             let Worker { mut client, mut request, .. } = Worker::new(&node, 0).await;
-            let topic = node.image().topic("many").expect("exists").id;
-            let id = |index| PartitionId { topic, index: PartitionIndex(index) };
-            request.partitions.extend((0..PARTITIONS).map(|index| (id(index), Some(Vec::new()))));
+            let id = |index| PartitionId { topic: many.id, index: PartitionIndex(index) };
+            request.partitions.extend(indexes.iter().map(|index| (id(*index), Some(Vec::new()))));
             request.fetch = Some(FetchLimits { max_bytes: 1 << 20, max_records: 500, ..FetchLimits::default() });
+            // The group begins at the latest offsets of this fetch, also in the partitions that are refused.
+            client.ask(2, &FetchRequest::new(&request)).await;
+            request.epoch += 1;
+            node.runtime().sleep(Duration::from_secs(1)).await;
+            let batches = indexes.iter().map(|index| (*index, Some(batch(&["job"])))).collect();
+            write(&mut admin, &produce(-1, vec![topic_data(12, "many", uuid::Uuid::nil(), batches)])).await;
+            assert_eq!(backlogs(&node).await.1.iter().map(|(lag, _)| lag).sum::<i64>(), i64::from(PARTITIONS));
             let (mut served, mut refusals) = (BTreeSet::new(), 0);
             while served.len() < PARTITIONS as usize {
                 // No record reaches the delivery limit in so few fetches.
-                assert!(request.epoch < 10, "only {} partitions were served", served.len());
+                assert!(request.epoch < 11, "only {} partitions were served", served.len());
                 let response = FetchRequest::read(client.ask(2, &FetchRequest::new(&request)).await).expect("decodes");
                 request.epoch += 1;
                 request.partitions.clear();
@@ -364,7 +373,7 @@ fn partitions_beyond_the_memory_limit_take_turns() {
                 node.runtime().sleep(Duration::from_secs(if accepts { 1 } else { 11 })).await;
             }
             let (bytes, _) = backlogs(&node).await;
-            assert!(refusals > 0 && bytes <= (4 << 20) / 8 * 7, "{refusals} refusals, {bytes} bytes");
+            assert!(refusals > 0 && bytes < PARTITIONS as usize * 8192, "{refusals} refusals, {bytes} bytes");
         });
     }
 }
