@@ -82,6 +82,9 @@ pub(crate) struct RestoreArgs {
     /// Continue without records that are corrupt or missing. Transactions may then be restored in part.
     #[arg(long)]
     accept_loss: bool,
+    /// Do nothing if this node is formatted or restored already. For a command that runs before each start, as in a container.
+    #[arg(long, conflicts_with = "topic")]
+    ignore_formatted: bool,
     #[command(flatten)]
     common: CommonArgs,
     #[command(flatten)]
@@ -231,6 +234,10 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<String, String> {
 
 async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let config = args.settings.config()?;
+    if args.ignore_formatted && properties_of_any(&config.data_dir)?.is_some() {
+        note(format_args!("{} is already formatted, so nothing is restored.", config.data_dir.display()));
+        return Ok(());
+    }
     let store = Rc::new(Patient(StoreSettings::store(&config)?));
     let store = if args.rehearse || args.topic.is_some() { read_only(store) } else { store };
     if let Some(names) = args.topic.as_deref().zip(args.new_name.as_deref()) {

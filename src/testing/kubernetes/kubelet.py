@@ -19,6 +19,8 @@ CORE = f"/api/v1/namespaces/{NAMESPACE}"
 NODES, ZONES = 6, 3
 EXTERNAL_NAME = "external-dns.alpha.kubernetes.io/hostname"
 POLL_S = 0.5
+# The pause before an init container that has failed runs again.
+RESTART_S = 2
 
 
 def in_background(work: Callable[[], None]) -> None:
@@ -121,6 +123,10 @@ class Pod:
             self.deleted.wait()
             process.terminate()
 
+        for spec in self._spec.get("initContainers", []):
+            while self._runtime.start(self._container(spec)).wait() != 0:
+                if self.deleted.wait(RESTART_S):
+                    return False
         process = self._runtime.start(self.container)
         in_background(terminate)
         in_background(lambda: self._probe("livenessProbe", process, liveness))

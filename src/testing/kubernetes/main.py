@@ -2,7 +2,9 @@
 
 import json
 import ssl
+import subprocess
 import sys
+import time
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -26,6 +28,7 @@ def values(home: Path, program: Path) -> None:
         "replica=5": "replica",
         "cores=1500m": "cores",
         "controllers=2": "controllers",
+        "restore.enabled=true": "requires tieredStorage.url",
         "replicas=2": "expected at least 3",
         "users[0].name=a,users[0].secretName=a": "users requires tls.secretName",
         "external.type=LoadBalancer": "a name for each load balancer",
@@ -82,10 +85,10 @@ def drain(release: Release) -> None:
     wait_for_replacement(release, f"{NAME}-1", old)
 
 
-def lose_volumes(release: Release) -> None:
+def lose_volumes(release: Release, volumes: int) -> None:
     name = f"{NAME}-0"
     old = release.kubelet.nodes()[name]
-    for path in (f"persistentvolumeclaims/data-0-{name}", f"persistentvolumeclaims/data-1-{name}", f"pods/{name}"):
+    for path in (*(f"persistentvolumeclaims/data-{volume}-{name}" for volume in range(volumes)), f"pods/{name}"):
         release.api.call("DELETE", f"{CORE}/{path}")
     wait_for_replacement(release, name, old)
     check("it has new volumes", release.kubelet.nodes()[name].container.mounts["/var/lib/coreline/data-0"] != old.container.mounts["/var/lib/coreline/data-0"])
@@ -126,7 +129,7 @@ def plain(home: Path, program: Path) -> None:
     release.scale_up(5)
     refuse_unsafe_changes(release)
     release.scale_down(3)
-    lose_volumes(release)
+    lose_volumes(release, volumes=2)
     # On the volumes that the decommissioned broker has left.
     release.scale_up(4)
     load.finish()
@@ -193,13 +196,18 @@ def single(home: Path, program: Path) -> None:
     load.finish()
 
 
-def tiered(home: Path, program: Path) -> None:
-    config = SMALL | {f"{PREFIX}endpoint": f"http://{HOST_IP}:9000", "remote.log.manager.task.interval.ms": 500, "log.retention.check.interval.ms": 500}
+def install_with_store(home: Path, program: Path, settings: dict[str, int]) -> tuple[Release, S3]:
+    config = SMALL | {f"{PREFIX}endpoint": f"http://{HOST_IP}:9000"} | settings
     release = Release(home, program, {"config": config, "tieredStorage": {"url": "s3://tiers/chart", "secretName": "bucket"}})
     store = S3(home)
     forward((HOST_IP, 9000), lambda: ("127.0.0.1", store.port))
     release.secret("bucket", {"accessKeyId": KEY, "secretAccessKey": SECRET})
     release.install()
+    return release, store
+
+
+def tiered(home: Path, program: Path) -> None:
+    release, store = install_with_store(home, program, {"remote.log.manager.task.interval.ms": 500, "log.retention.check.interval.ms": 500})
     # Under continuous writes, the active segment never becomes old enough for local retention.
     release.coreline("topic", "alter", TOPIC, "--config=remote.storage.enable=true", "--config=local.retention.ms=1000", "--config=segment.ms=2000")
     load = Load({"bootstrap.servers": f"{SERVICE}:9092"})
@@ -208,6 +216,49 @@ def tiered(home: Path, program: Path) -> None:
     load.finish()
     records = run(program, "consume", TOPIC, "--exit", "--bootstrap-server", f"{SERVICE}:9092").split()
     check("they are read from the bucket", sorted(map(int, records)) == list(range(load.sent)), len(records))
+    store.close()
+
+
+def drill(home: Path, program: Path) -> None:
+    release, store = install_with_store(home, program, {"coreline.backup.interval.ms": 2000, "coreline.topic.trash.ms": 3_600_000})
+    config, server = "--config=/etc/coreline/server.properties", f"{SERVICE}:9092"
+
+    def values_of(topic: str) -> list[str]:
+        return sorted(run(program, "consume", topic, "--exit", "--bootstrap-server", server).split())
+
+    def is_backed_up(records: int) -> bool:
+        exists, plan = attempt(*release.command("restore", config, f"--topic={TOPIC}", "--as=unused", "--json"))
+        return exists and sum(int(partition["log_end_offset"]) for partition in json.loads(plan)["partitions"]) >= records
+
+    load = Load({"bootstrap.servers": server})
+    load.finish()
+    good = values_of(TOPIC)
+    eventually("a backup has the good records", lambda: is_backed_up(len(good)))
+    # Older backups are thinned out, so several must have them.
+    good_until = int(time.time()) + 20
+    eventually("10 intervals have passed", lambda: time.time() > good_until)
+    subprocess.run([program, "produce", TOPIC, "--bootstrap-server", server], input=b"bad\n" * 10, check=True)
+    eventually("a backup has the bad records", lambda: is_backed_up(len(good) + 10))
+    at = time.strftime("--at=%Y-%m-%dT%H:%M:%SZ", time.gmtime(good_until))
+    release.coreline("restore", config, f"--topic={TOPIC}", "--as=good", at, "--execute")
+    check("the topic is restored without the bad records", values_of("good") == good)
+
+    release.coreline("topic", "delete", TOPIC)
+    release.coreline("topic", "undelete", TOPIC)
+    check("the deleted topic is back", values_of(TOPIC) == good + ["bad"] * 10)
+
+    cluster = release.status()["cluster_id"]
+    release.upgrade("helm stops the cluster", stopped=True)
+    eventually("no pod is left", lambda: not release.api.items(f"{CORE}/pods"))
+    release.api.call("DELETE", f"{CORE}/persistentvolumeclaims")
+    eventually("no volume is left", lambda: not release.api.items(f"{CORE}/persistentvolumeclaims"))
+    release.upgrade("helm restores the cluster", stopped=False, restore={"enabled": True, "flags": [at]})
+    check("it has its id, and the good records", release.status()["cluster_id"] == cluster and values_of(TOPIC) == good)
+    check("the pods qualify for exclusive cores", all(pod["status"]["qosClass"] == "Guaranteed" for pod in release.api.items(f"{CORE}/pods")))
+    drain(release)
+    release.upgrade("helm disables the restore", restore={"enabled": False})
+    lose_volumes(release, volumes=1)
+    check("the records are still there", values_of(TOPIC) == good)
     store.close()
 
 
@@ -244,4 +295,6 @@ def compose(home: Path, program: Path) -> None:
 if __name__ == "__main__":
     home, program, part = sys.argv[1:]
     print(f"== {part}")
-    {"values": values, "plain": plain, "secure": secure, "single": single, "tiered": tiered, "compose": compose}[part](Path(home), Path(program))
+    {"values": values, "plain": plain, "secure": secure, "single": single, "tiered": tiered, "drill": drill, "compose": compose}[part](
+        Path(home), Path(program)
+    )

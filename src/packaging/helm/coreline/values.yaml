@@ -70,6 +70,12 @@ tieredStorage:
   # Whether credentials may come from a workload identity or the instance-metadata service.
   instanceCredentials: false
 
+# Fills empty volumes from the backup in tieredStorage.url. See src/docs/kubernetes.md, and disable it again afterwards.
+restore:
+  enabled: false
+  # Further flags of `coreline restore`, such as --at=2026-01-31T12:00:00Z.
+  flags: []
+
 # Serves the web console and the schema registry on port 8081.
 console: false
 

@@ -129,3 +129,29 @@ initContainers:
       {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* What a node and its restore both need. */}}
+{{- define "coreline.nodeEnvAndMounts" -}}
+env:
+  - name: NODE_ID
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+  - name: ZONE
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+  - name: HOST_IP
+    valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+  {{- with (.Values.tieredStorage).secretName }}
+  - name: TIER_ACCESS_KEY_ID
+    valueFrom: {secretKeyRef: {name: {{ quote . }}, key: accessKeyId}}
+  - name: TIER_SECRET_ACCESS_KEY
+    valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secretAccessKey}}
+  {{- end }}
+  - {name: CLUSTER_ID, value: {{ include "coreline.clusterId" . | quote }}}
+  - {name: STORAGE_FORMAT_ARGS, value: "--initial-controllers={{ include "coreline.initialControllers" . }}"}
+  {{- include "coreline.commandEnv" . | nindent 2 }}
+volumeMounts:
+  {{- include "coreline.configMounts" . | nindent 2 }}
+  - {name: tmp, mountPath: /tmp}
+  {{- range until (int .Values.storage.volumes) }}
+  - {name: data-{{ . }}, mountPath: /var/lib/coreline/data-{{ . }}}
+  {{- end }}
+{{- end }}

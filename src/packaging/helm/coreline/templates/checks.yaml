@@ -11,6 +11,9 @@
 {{- if and (eq .Values.external.type "LoadBalancer") (not (contains "{id}" .Values.external.host)) }}
 {{- fail "external.host: expected a name for each load balancer, such as kafka-{id}.example.org" }}
 {{- end }}
+{{- if and (.Values.restore).enabled (not (.Values.tieredStorage).url) }}
+{{- fail "restore.enabled requires tieredStorage.url, the object store that has the backup" }}
+{{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
 {{- $installed := .metadata.annotations | default dict }}
 {{- range $key, $value := include "coreline.fixedValues" $ | fromYaml }}

@@ -46,6 +46,28 @@ spec:
           labelSelector:
             matchLabels: {{- include "coreline.nodeLabels" . | nindent 14 }}
       {{- end }}
+      {{- if (.Values.restore).enabled }}
+      initContainers:
+        - name: restore
+          {{- include "coreline.container" . | nindent 10 }}
+          args:
+            - restore
+            - --config=/etc/coreline/server.properties
+            - --kafka-variables
+            - --override=advertised.listeners={{ include "coreline.advertisedListeners" . }}
+            - --controllers={{ regexReplaceAll ":9093:[^,]+" (include "coreline.initialControllers" .) ":9093" }}
+            - --brokers={{ until (int .Values.replicas) | join "," }}
+            - --execute
+            - --ignore-formatted
+            {{- range .Values.restore.flags }}
+            - {{ quote . }}
+            {{- end }}
+          {{- include "coreline.nodeEnvAndMounts" . | nindent 10 }}
+          # Unless each container has equal requests and limits, the pod gets no exclusive cores.
+          resources:
+            requests: {cpu: {{ .Values.cores | quote }}, memory: {{ .Values.memory }}}
+            limits: {cpu: {{ .Values.cores | quote }}, memory: {{ .Values.memory }}}
+      {{- end }}
       containers:
         - name: coreline
           {{- include "coreline.container" . | nindent 10 }}
@@ -54,22 +76,7 @@ spec:
             - --config=/etc/coreline/server.properties
             - --kafka-variables
             - --override=advertised.listeners={{ include "coreline.advertisedListeners" . }}
-          env:
-            - name: NODE_ID
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            - name: ZONE
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            - name: HOST_IP
-              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
-            {{- with (.Values.tieredStorage).secretName }}
-            - name: TIER_ACCESS_KEY_ID
-              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: accessKeyId}}
-            - name: TIER_SECRET_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secretAccessKey}}
-            {{- end }}
-            - {name: CLUSTER_ID, value: {{ include "coreline.clusterId" . | quote }}}
-            - {name: STORAGE_FORMAT_ARGS, value: "--initial-controllers={{ include "coreline.initialControllers" . }}"}
-            {{- include "coreline.commandEnv" . | nindent 12 }}
+          {{- include "coreline.nodeEnvAndMounts" . | nindent 10 }}
           ports:
             - {name: client, containerPort: 9092}
             - {name: controller, containerPort: 9093}
@@ -96,12 +103,6 @@ spec:
           resources:
             requests: {cpu: {{ .Values.cores | quote }}, memory: {{ .Values.memory }}}
             limits: {cpu: {{ .Values.cores | quote }}, memory: {{ .Values.memory }}}
-          volumeMounts:
-            {{- include "coreline.configMounts" . | nindent 12 }}
-            - {name: tmp, mountPath: /tmp}
-            {{- range until (int .Values.storage.volumes) }}
-            - {name: data-{{ . }}, mountPath: /var/lib/coreline/data-{{ . }}}
-            {{- end }}
       volumes:
         {{- include "coreline.configVolumes" . | nindent 8 }}
         - {name: tmp, emptyDir: {}}
