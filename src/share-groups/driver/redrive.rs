@@ -23,6 +23,8 @@ const DURABLE_WITHIN: Duration = Duration::from_secs(3);
 /// How long a request reads the log. Downloads from the object store continue, so a later request finds their records.
 const READ_WITHIN: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 64 << 10;
+/// Redrives open no further queue while the memory plan is exceeded by this part.
+const OVERDRAFT_PART: usize = 16;
 
 /// The offset and the leader epoch of a record.
 type Record = (i64, i32);
@@ -47,21 +49,38 @@ impl<H: ShareHost> Shares<H> {
     }
 
     pub(super) async fn redrive_here(self: Rc<Self>, id: PartitionId, request: Box<RedriveRequest>) -> ShareReply {
-        ShareReply::Redrive(self.reopen(id, &request).await)
+        let queue = match self.open_for_redrive(&request.group, id) {
+            Ok(queue) => queue,
+            Err(error) => return ShareReply::Redrive(Err(error)),
+        };
+        let result = self.reopen(&queue, &request).await;
+        // A redrive of many partitions must not fill the memory with queues from which nobody has fetched.
+        if queue.used_ms.get() == queue.created_ms && queue.rivals() == 0 && queue.is_all_stored() {
+            self.end(&queue, refusal(ErrorCode::NotLeaderOrFollower));
+        }
+        ShareReply::Redrive(result)
     }
 
-    async fn reopen(self: &Rc<Self>, id: PartitionId, request: &RedriveRequest) -> Result<Vec<Verdict>, CommandError> {
-        let queue =
-            self.open(&SessionKey { group: request.group.as_str().into(), member: "".into(), id: 0 }, id, false)?;
-        queue.used_ms.set(self.now_ms());
-        self.commit(&queue).await?;
+    /// Returns the queue of a partition. A new one ends with the request, so it need not wait for its turn: it may exceed the
+    /// memory plan, by a small part for all redrives together.
+    fn open_for_redrive(self: &Rc<Self>, group: &str, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
+        let planned = self.host.config().share_bytes_of_shard(self.host.shards());
+        if self.find(group, id).is_none() && self.memory.used() >= planned + planned / OVERDRAFT_PART {
+            let message = "Share groups and other redrives use all memory that this core has for them.";
+            return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
+        }
+        self.open(&SessionKey { group: group.into(), member: "".into(), id: 0 }, id, true)
+    }
+
+    async fn reopen(&self, queue: &Queue, request: &RedriveRequest) -> Result<Vec<Verdict>, CommandError> {
+        self.commit(queue).await?;
         let letters_in =
             PartitionId { topic: TopicId(request.letters_in.0), index: PartitionIndex(request.letters_in.1) };
         let open = |state: &mut SharePartition| {
             let open = request.letters.iter().filter(|letter| !state.redriven.contains(letters_in, letter.position));
             open.map(record_of).collect()
         };
-        let found = self.find_records(&queue, self.update(&queue, open).unwrap_or_default()).await?;
+        let found = self.find_records(queue, self.update(queue, open).unwrap_or_default()).await?;
         let image = self.host.image();
         let judge = |state: &mut SharePartition| {
             if !request.validate_only {
@@ -80,12 +99,12 @@ impl<H: ShareHost> Shares<H> {
             request.letters.iter().map(verdict).collect()
         };
         let verdicts: Vec<Verdict> =
-            self.update(&queue, judge).ok_or_else(|| refusal(ErrorCode::NotLeaderOrFollower))?;
+            self.update(queue, judge).ok_or_else(|| refusal(ErrorCode::NotLeaderOrFollower))?;
         let records = verdicts.iter().filter(|verdict| **verdict == Verdict::Redriven).count();
         // The write also wakes a waiting fetch. `Earlier` needs it, too: the request before may not be durable yet.
-        self.commit(&queue).await?;
+        self.commit(queue).await?;
         if records > 0 && !request.validate_only {
-            tracing::info!(target: "coreline_broker::share::dead_letters", group = %queue.group, partition = %self.name_of(id), records, "dead letters were redriven");
+            tracing::info!(target: "coreline_broker::share::dead_letters", group = %queue.group, partition = %self.name_of(queue.id), records, "dead letters were redriven");
         }
         Ok(verdicts)
     }
