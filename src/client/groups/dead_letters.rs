@@ -94,6 +94,9 @@ pub fn read(
     check: &dyn Fn(usize) -> Result<(), Trouble>,
 ) -> Result<Letters, Trouble> {
     let partitions = leaders.partitions(&Topics::Named(vec![topic.to_owned()]))?;
+    // A topic that was undeleted under another name has kept its id.
+    let names: BTreeMap<Uuid, String> =
+        leaders.refresh(None)?.topics.iter().map(|(name, found)| (found.id, name.clone())).collect();
     let id_in = |cluster: &Cluster| cluster.topics.get(topic).map(|found| found.id).unwrap_or_default();
     let (topic_id, cluster_id) = (id_in(leaders.cluster()), leaders.cluster().id.clone().unwrap_or_default());
     let (isolation_level, reset) = (IsolationLevel::ReadUncommitted, Some(OffsetSpec::Earliest));
@@ -103,10 +106,13 @@ pub fn read(
     while !reader.at_end() {
         for fetched in reader.poll(POLL)? {
             for record in fetched.records.iter().filter(|record| header(record, "group") == Some(group)) {
-                let Some((source, letter)) = parse(record, fetched.partition, &cluster_id) else {
+                let Some((mut source, letter)) = parse(record, fetched.partition, &cluster_id) else {
                     letters.invalid += 1;
                     continue;
                 };
+                if let Some(name) = letter.record.topic_id.and_then(|id| names.get(&id)) {
+                    source.topic.clone_from(name);
+                }
                 let known = letters.by_source.entry(source).or_default();
                 if known.last().is_some_and(|last| last.position >= letter.position) {
                     return Err(format!("{topic} was truncated while it was read: try again").into());

@@ -8,7 +8,8 @@ use coreline_formats::protocol::share::AcknowledgeType::{Accept, Reject};
 use serde_json::Value;
 use std::path::Path;
 
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
+    "coreline.topic.trash.ms=3600000",
     "coreline.cores=2",
     "offsets.topic.num.partitions=1",
     "group.share.partition.max.record.locks=100",
@@ -132,6 +133,8 @@ fn letters_without_their_records_are_named() {
     assert_eq!(redrive(&node, "--offset 99"), ["99 its topic was deleted"]);
     node.ok(&["produce", "t"], &lines(0..3));
     assert_eq!(redrive(&node, "--topic t --offset 0"), ["0 its topic was deleted and created again"]);
+    node.ok(&["topic", "undelete", "t", "--as", "old"], "");
+    assert_eq!(redrive(&node, "--topic old --offset 1,2"), ["2", &format!("2 {truncated}")]);
     assert!(node.ok(&["group", "redrive", "q"], "").ends_with("; invalid: 1\n"));
     assert!(node.fails(&["group", "redrive", "none"], "").contains("group \"none\" does not exist"));
     assert!(node.fails(&["group", "redrive", "q", "--dead-letter-topic", "none"], "").contains("does not exist"));
