@@ -18,7 +18,8 @@ from pathlib import Path
 
 from checks import TOP, run
 
-sys.path.append(str(TOP / "src/packaging"))
+# First, because src/testing has a module `licences`, too.
+sys.path.insert(0, str(TOP / "src/packaging"))
 from container_image import COMMAND, ENTRYPOINT, PATH, USER, add_program  # noqa: E402
 
 # The address of this process, and of all Kubernetes nodes.
