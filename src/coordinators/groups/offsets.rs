@@ -19,6 +19,9 @@ pub struct GroupOffsets {
     pub(super) topics: BTreeMap<Arc<str>, BTreeMap<i32, OffsetCommitValue>>,
     /// Offsets of ongoing transactions.
     pub(super) pending: Pending,
+    /// Offsets that a transaction has committed after another topic took the name, until they are stored under their topic's
+    /// [present name](super::renamed_topics).
+    pub(super) displaced: BTreeMap<(TopicId, i32), OffsetCommitValue>,
 }
 
 impl GroupOffsets {
@@ -46,11 +49,12 @@ impl GroupOffsets {
 
     /// Sets the committed offset of a partition. It supersedes all pending offsets of the partition.
     pub fn insert(&mut self, topic: &str, partition: i32, value: OffsetCommitValue) {
+        self.pending.supersede((topic, value.topic_id), partition, u64::MAX);
         self.set_committed(topic, partition, value);
-        self.pending.supersede(topic, partition, u64::MAX);
     }
 
     pub(super) fn set_committed(&mut self, topic: &str, partition: i32, value: OffsetCommitValue) {
+        self.displaced.remove(&(value.topic_id, partition));
         match self.topics.get_mut(topic) {
             Some(partitions) => {
                 partitions.insert(partition, value);

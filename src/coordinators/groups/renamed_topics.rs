@@ -77,6 +77,12 @@ fn move_offsets(
     effects: &mut Effects,
     former: Option<&DeletedTopics>,
 ) -> bool {
+    for ((id, partition), value) in std::mem::take(&mut offsets.displaced) {
+        let Some(name) = topics.renamed(id) else { continue };
+        effects.divide();
+        effects.records.push(Record { key: offset_commit_key(group, &name, partition), value: Some(value.encode()) });
+        offsets.insert(&name, partition, value);
+    }
     let (mut moves, pending) = (find_moves(offsets, topics, former), offsets.pending.partitions());
     let sources: BTreeSet<_> = moves.iter().map(|each| (Arc::clone(&each.from), each.partition)).collect();
     // Offsets that replace others which move, too, come last and in one batch: a crash in between must lose none.

@@ -8,7 +8,7 @@
 //! committed.
 
 use super::coordinator::{Context, Coordinator, Group, Groups, slot_or_new};
-use super::offsets::{GroupOffsets, commit_value, slot_for_commit};
+use super::offsets::{GroupOffsets, belongs_to, commit_value, slot_for_commit};
 use super::records::{Key, OffsetCommitValue, ReplayError, offset_commit_key};
 use super::renamed_topics::check_name;
 use super::{Record, Token};
@@ -39,6 +39,8 @@ struct PendingOffset {
     epoch: ProducerEpoch,
     /// `None` if a later commit has superseded it.
     value: Option<OffsetCommitValue>,
+    /// True if a later commit was for another topic with the same name. Neither replaces the other.
+    is_displaced: bool,
 }
 
 impl Pending {
@@ -75,11 +77,15 @@ impl Pending {
         found
     }
 
-    /// Marks the pending offsets of a partition as superseded, if their number is below `before`.
-    pub(super) fn supersede(&mut self, topic: &str, partition: i32, before: u64) {
+    /// Marks the pending offsets of a partition as superseded, if their number is below `before`. Those of another topic than
+    /// the one with this `id` are only displaced.
+    pub(super) fn supersede(&mut self, (topic, id): (&str, TopicId), partition: i32, before: u64) {
         for all in self.producers.values_mut() {
             let of_partition = all.iter_mut().filter(|((name, index), _)| **name == *topic && *index == partition);
-            of_partition.filter(|(_, pending)| pending.number < before).for_each(|(_, pending)| pending.value = None);
+            for (_, pending) in of_partition.filter(|(_, pending)| pending.number < before) {
+                pending.value.take_if(|value| belongs_to(value, id));
+                pending.is_displaced = pending.value.is_some();
+            }
         }
     }
 }
@@ -93,7 +99,7 @@ impl GroupOffsets {
         value: OffsetCommitValue,
     ) {
         self.pending.last += 1;
-        let pending = PendingOffset { number: self.pending.last, epoch, value: Some(value) };
+        let pending = PendingOffset { number: self.pending.last, epoch, value: Some(value), is_displaced: false };
         self.pending.producers.entry(producer).or_default().insert((topic, partition), pending);
     }
 
@@ -104,8 +110,12 @@ impl GroupOffsets {
         let all: Vec<_> = all.extract_if(.., |_, pending| i32::from(pending.epoch.0) < ended.before).collect();
         for ((topic, partition), pending) in all {
             if let Some(value) = pending.value.filter(|_| ended.commit) {
-                self.set_committed(&topic, partition, value);
-                self.pending.supersede(&topic, partition, pending.number);
+                if pending.is_displaced {
+                    self.displaced.insert((value.topic_id, partition), value);
+                } else {
+                    self.pending.supersede((&topic, value.topic_id), partition, pending.number);
+                    self.set_committed(&topic, partition, value);
+                }
             }
         }
         let has_later = self.pending.producers.get(&producer).is_some_and(|all| !all.is_empty());
