@@ -24,7 +24,7 @@ pub(super) const KEYS: &[Definition] = &[
         Kind::Int,
         Some("5"),
         Rule::Between(0, 100),
-        "While a log directory has less free space than this, topics that have a replica in it are purged from the trash, the oldest first. 0 disables this.",
+        "While a log directory has less free space than this, topics that take space in it are purged from the trash, the largest first. 0 disables this.",
     ),
 ];
 

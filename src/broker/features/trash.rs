@@ -6,26 +6,55 @@ use super::host::ShardHost;
 use crate::Shard;
 use crate::disks::absolute;
 use crate::disks::space::{DiskSpace, disk_space};
+use crate::handlers::describe_log_dirs::sizes;
 use crate::metrics::{ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
+use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::{Job, Kind};
 use coreline_monitoring::metrics::{Family, Value};
-use futures_util::future::{LocalBoxFuture, select};
+use coreline_shards::ShardId;
+use futures_util::future::{LocalBoxFuture, join, select};
 use std::cell::Cell;
+use std::cmp::Reverse;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The time between two rounds. Files are removed in the background, so a disk needs a moment to show what a purge has freed.
+/// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Files are removed in the background, so a disk needs some time to show what a purge has freed.
+const REMOVED_WITHIN: Duration = Duration::from_secs(30);
+/// A topic with fewer bytes on a disk is not purged for their sake.
+const WORTH_BYTES_MIN: u64 = 64 << 10;
 /// The most topics in one command.
 const BATCH_MAX: usize = 1024;
 const TIMEOUT_MS: i32 = 30_000;
+
+/// A topic in the trash, as one disk sees it.
+struct Candidate {
+    entry: TrashEntry,
+    bytes: u64,
+    is_tiered: bool,
+}
+
+/// Returns as few topics as free the missing bytes: the largest first. Most records of a tiered topic take no space on the disk,
+/// so it comes last, and only if it frees at least 10 % of what is missing.
+fn choose(mut candidates: Vec<Candidate>, missing_bytes: u64) -> Vec<TrashEntry> {
+    candidates
+        .retain(|topic| topic.bytes >= WORTH_BYTES_MIN && (!topic.is_tiered || topic.bytes >= missing_bytes / 10));
+    candidates.sort_by_key(|topic| (topic.is_tiered, Reverse(topic.bytes)));
+    let mut freed_bytes = 0;
+    let needed = candidates.into_iter().take(BATCH_MAX).take_while(|topic| {
+        freed_bytes += topic.bytes;
+        freed_bytes - topic.bytes < missing_bytes
+    });
+    needed.map(|topic| topic.entry).collect()
+}
 
 /// Only the first shard of a broker does anything.
 struct Trash<R: Runtime> {
@@ -42,7 +71,7 @@ impl<R: Runtime> Feature<R> for Trash<R> {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 {
             drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "empty the trash", async move {
-                select(pin!(self.shard.shutdown.requested()), pin!(self.run())).await;
+                select(pin!(self.shard.shutdown.requested()), pin!(join(self.run(), self.report_offline()))).await;
             }));
         }
     }
@@ -61,26 +90,55 @@ impl<R: Runtime> Feature<R> for Trash<R> {
 impl<R: Runtime> Trash<R> {
     async fn run(&self) {
         let job = self.shard.jobs.track(Kind::Retention, "the trash");
-        // It doubles while a disk stays nearly full: one topic may be enough, or a thousand too few.
-        let mut batch = 1;
+        let mut settled_at = self.shard.runtime.now();
         loop {
             while self.shard.image().trash_len() == 0 {
                 job.idle();
-                batch = 1;
                 self.shard.controller.changed().await;
             }
-            let round = async { self.expire(&job).await.and(self.make_room(&job, batch).await) };
-            match Box::pin(round).await {
-                Ok(has_purged) => {
-                    job.idle();
-                    batch = if has_purged { (2 * batch).min(BATCH_MAX) } else { 1 };
+            let round = async {
+                let expired = self.expire(&job).await;
+                if self.shard.runtime.now() >= settled_at && self.make_room(&job).await? {
+                    settled_at = self.shard.runtime.now().plus(REMOVED_WITHIN);
                 }
+                expired
+            };
+            match Box::pin(round).await {
+                Ok(()) => job.idle(),
                 Err(error) => job.waits_for(
                     format_args!("topics cannot be purged: {}", error.message.trim_end_matches('.')),
                     "check the controller quorum",
                 ),
             }
             self.shard.runtime.sleep(INTERVAL).await;
+        }
+    }
+
+    /// Reports offline partitions in the trash. No client sees them, but they hold up backups and transactions.
+    async fn report_offline(&self) {
+        let job = self.shard.jobs.track(Kind::Repair, "the trash");
+        loop {
+            let (image, mut offline) = (self.shard.image(), Vec::new());
+            if image.trash_len() > 0 && runner(&image) == Some(self.shard.node_id()) {
+                for (topic, trashed) in image.trash() {
+                    if topic.partitions.iter().any(|partition| image.leader_of(partition).is_none()) {
+                        offline.push(&trashed.name);
+                    }
+                    self.shard.runtime.yield_if_due().await;
+                }
+            }
+            match offline.first() {
+                None => job.idle(),
+                Some(name) => job.blocked(
+                    format_args!("deleted topics have offline partitions: {} in all, such as {name}", offline.len()),
+                    format_args!("start their brokers, or run `coreline topic purge {name}`"),
+                ),
+            }
+            if self.shard.image().index == image.index {
+                // An old image must not stay in memory during the wait.
+                drop(image);
+                self.shard.controller.changed().await;
+            }
         }
     }
 
@@ -100,15 +158,15 @@ impl<R: Runtime> Trash<R> {
         }
     }
 
-    /// Purges up to `batch` topics for each disk that is nearly full. Returns true if there were any.
-    async fn make_room(&self, job: &Job, batch: usize) -> Result<bool, CommandError> {
+    /// Purges topics from each disk that is nearly full. Returns true if there were any.
+    async fn make_room(&self, job: &Job) -> Result<bool, CommandError> {
         let (percent, mut has_purged) = (self.shard.config.integer(MIN_FREE_PERCENT).unsigned_abs(), false);
         for (disk, name, DiskSpace { free_bytes, size_bytes }) in self.disks().await {
-            if free_bytes >= size_bytes / 100 * percent {
+            let missing_bytes = (size_bytes / 100 * percent).saturating_sub(free_bytes);
+            if missing_bytes == 0 {
                 continue;
             }
-            let mut topics = self.oldest_on(disk).await;
-            topics.truncate(batch);
+            let topics = choose(self.candidates_on(disk).await, missing_bytes);
             let count = topics.len();
             if count > 0 {
                 let reason = PurgeReason::DiskSpace(format!("{name} on broker {}", self.shard.node_id()));
@@ -134,18 +192,26 @@ impl<R: Runtime> Trash<R> {
         Vec::from_iter(disk_space(&self.shard.runtime, directory).await.map(|space| (0, absolute(directory), space)))
     }
 
-    /// Returns the topics in the trash that have a replica on a disk of this broker, in the order of their deletion.
-    async fn oldest_on(&self, disk: u16) -> Vec<TrashEntry> {
+    /// Returns the topics in the trash with the space that they take on a disk of this broker.
+    async fn candidates_on(&self, disk: u16) -> Vec<Candidate> {
         let (image, me, mut found) = (self.shard.image(), self.shard.node_id(), Vec::new());
         let is_on_disk = |id| self.shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
         for (topic, trashed) in image.trash() {
-            let mut partitions = topic.partitions.iter().enumerate();
-            if partitions.any(|(index, partition)| partition.is_on(me) && is_on_disk(topic.partition_id(index))) {
-                found.push(TrashEntry::of((topic, trashed)));
+            let mut bytes = 0;
+            for core in ShardId::all(self.shard.shards) {
+                let here = topic.partitions_on(me, core.0, self.shard.shards as u16).map(|(id, _)| id);
+                let ids: Vec<_> = here.filter(|id| is_on_disk(*id)).collect();
+                if !ids.is_empty() {
+                    bytes += sizes(&self.shard, core, ids).await.iter().map(|(_, local, _)| local).sum::<u64>();
+                }
             }
+            found.push(Candidate {
+                entry: TrashEntry::of((topic, trashed)),
+                bytes,
+                is_tiered: may_have_objects(topic),
+            });
             self.shard.runtime.yield_if_due().await;
         }
-        found.sort_by_key(|entry| entry.at_ms);
         found
     }
 
@@ -164,5 +230,27 @@ impl<R: Runtime> Trash<R> {
         }
         job.advanced();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_topics_that_free_space_are_purged_for_it() {
+        const MIB: u64 = 1 << 20;
+        let topics = [(12_000, false), (MIB, false), (20 * MIB, false), (2 * MIB, true), (50 * MIB, true)];
+        let table: [(u64, &[i64]); 4] =
+            [(MIB, &[2]), (21 * MIB, &[2, 1]), (100 * MIB, &[2, 1, 4]), (900 * MIB, &[2, 1])];
+        for (missing_bytes, expected) in table {
+            let candidates = (0..).zip(topics).map(|(at_ms, (bytes, is_tiered))| Candidate {
+                entry: TrashEntry { id: Default::default(), at_ms },
+                bytes,
+                is_tiered,
+            });
+            let chosen = choose(candidates.collect(), missing_bytes);
+            assert_eq!(chosen.iter().map(|entry| entry.at_ms).collect::<Vec<_>>(), expected);
+        }
     }
 }

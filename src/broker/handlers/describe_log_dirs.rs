@@ -130,7 +130,7 @@ fn partition(index: PartitionIndex, size: u64) -> DescribeLogDirsPartition {
 }
 
 /// Returns the local and remote sizes of partitions of one shard, in bytes. Partitions that cannot be read are left out.
-async fn sizes<R: Runtime>(
+pub(crate) async fn sizes<R: Runtime>(
     shard: &Rc<Shard<R>>,
     owner: ShardId,
     ids: Vec<PartitionId>,

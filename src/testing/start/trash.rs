@@ -57,6 +57,7 @@ fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
         let dir = directory();
         let node = Node::start(dir.path(), &settings);
         node.ok(&["topic", "create", "t"], "");
+        node.ok(&["produce", "t"], &format!("{}\n", "x".repeat(200_000)));
         node.ok(&["topic", "delete", "t"], "");
         eventually("the topic stays", || node.log().contains(reason).then_some(()));
         assert!(node.fails(&["topic", "undelete", "t"], "").contains("The trash has no topic 't'"));

@@ -26,7 +26,10 @@ fn check_partitions(
         1 => " (1 more partition is affected)".to_owned(),
         more => format!(" ({more} more partitions are affected)"),
     };
-    Err(format!("{}-{index} {problem}{more}", topic.name))
+    let purge = topic.trashed.as_ref().map_or_else(String::new, |trashed| {
+        format!(". The topic is in the trash: undelete it first, or run `coreline topic purge {}`", trashed.name)
+    });
+    Err(format!("{}-{index} {problem}{more}{purge}", topic.name))
 }
 
 /// Checks that writes and changes of the metadata go on while a broker, and all others in maintenance, are down.
