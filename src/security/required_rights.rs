@@ -176,6 +176,7 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("ManageTrash", O::Describe, R::Topic, LeftOut).when("it lists the trash"),
     needs("ManageTrash", O::Delete, R::Topic, Refused).when("it undeletes or purges the topic"),
     needs("ManageTrash", O::Create, R::Topic, Refused).when("a topic comes back under this name"),
+    needs("ManageTrash", O::AlterConfigs, R::Topic, Refused).when("the topic comes back with other settings"),
     needs("ManageTrash", O::Read, R::Topic, Refused).when("the topic comes back under another name"),
     needs("DescribeLatency", O::Describe, R::Cluster, Refused),
     needs("DescribeConnections", O::Describe, R::Cluster, Refused),

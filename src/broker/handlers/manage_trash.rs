@@ -5,6 +5,8 @@ use crate::cores::pauses::Pauses;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
 use coreline_cluster::controller::trash::Trashed;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
+use coreline_cluster::settings::dynamic_values;
+use coreline_config::{ConfigError, resolve_topic, validate_effective, validate_topic};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -74,11 +76,20 @@ async fn change<R: Runtime>(
         found.extend(find(&image, request, name)?);
         pauses.step().await;
     }
-    let rows = pauses.collect(found.iter().map(|found| row(&image, *found))).await;
+    let mut rows = pauses.collect(found.iter().map(|found| row(&image, *found))).await;
     let command = if request.action == UNDELETE {
+        for (row, found) in rows.iter_mut().zip(&found) {
+            row.retention_ms = check_retention(node, &image, request, *found)?;
+            pauses.step().await;
+        }
         let topics = found.iter().map(|found| (TrashEntry::of(*found), next_name(request, &found.1.name).to_owned()));
         let (accept_loss, validate_only) = (request.accept_loss, request.validate_only);
-        Command::UndeleteTopics { topics: topics.collect(), accept_loss, validate_only }
+        Command::UndeleteTopics {
+            topics: topics.collect(),
+            settings: request.settings.clone(),
+            accept_loss,
+            validate_only,
+        }
     } else if request.validate_only {
         return Ok(rows);
     } else {
@@ -88,6 +99,35 @@ async fn change<R: Runtime>(
         Outcome::Decisions(decided) => decided.map(|_| rows),
         other => unreachable!("expected decisions, got {other:?}"),
     }
+}
+
+/// Returns the retention time with which a topic comes back. Refuses one that has passed in the trash: all records would go at once.
+fn check_retention<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    image: &ClusterImage,
+    request: &ManageTrashRequest,
+    (topic, trashed): Found<'_>,
+) -> Result<i64, CommandError> {
+    let (mut own, dynamic) = (topic.configs.clone(), dynamic_values(image, node.node_id()));
+    if !request.settings.is_empty() {
+        let changed = request.settings.iter().cloned().collect();
+        let refuse = |error: ConfigError| CommandError::new(ErrorCode::InvalidConfig, error.to_string());
+        validate_topic(&changed).map_err(refuse)?;
+        own.extend(changed);
+        validate_effective(node.config, dynamic, &own).map_err(refuse)?;
+    }
+    let (log, _) = resolve_topic(node.config, dynamic, &own);
+    let retention_ms = if log.deletes { log.retention_ms } else { -1 };
+    if (0..=node.runtime.wall_ms().saturating_sub(trashed.at_ms).max(0)).contains(&retention_ms) && !request.accept_loss
+    {
+        let message = format!(
+            "The topic '{}' has been in the trash for longer than its retention.ms={retention_ms}, so its records would be \
+             deleted at once. To keep them, add --set retention.ms=-1; otherwise add --accept-loss.",
+            trashed.name
+        );
+        return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(retention_ms)
 }
 
 fn next_name<'a>(request: &'a ManageTrashRequest, name: &'a str) -> &'a str {
@@ -101,7 +141,8 @@ fn check_rights<R: Runtime>(
     name: &str,
 ) -> Result<(), CommandError> {
     let check = |operation: Operation, name: &str| {
-        if operation != Operation::Read && node.rights.sees(operation, Resource::Cluster) {
+        if matches!(operation, Operation::Create | Operation::Delete) && node.rights.sees(operation, Resource::Cluster)
+        {
             return Ok(());
         }
         node.rights.check(operation, Resource::Topic(name)).map_err(|code| {
@@ -113,6 +154,9 @@ fn check_rights<R: Runtime>(
     if request.action == UNDELETE {
         let next = next_name(request, name);
         check(Operation::Create, next)?;
+        if !request.settings.is_empty() {
+            check(Operation::AlterConfigs, next)?;
+        }
         // ACLs go by name, so other clients may read the records from then on.
         if next != name {
             check(Operation::Read, name)?;
@@ -158,5 +202,6 @@ fn row(image: &ClusterImage, (topic, trashed): Found<'_>) -> TrashedTopic {
         offline_partitions: count(topic.partitions.iter().filter(|each| image.leader_of(each).is_none()).count()),
         has_lost_records: trashed.has_lost_records,
         was_mirrored: trashed.was_mirrored,
+        retention_ms: -1,
     }
 }

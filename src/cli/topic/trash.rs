@@ -3,6 +3,7 @@
 use crate::dry_run::DryRun;
 use crate::table::{lines, table};
 use crate::terminal::note;
+use crate::units::setting;
 use coreline_client::balance::time_in_words;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::{call_coreline, error_reason, now_ms};
@@ -25,7 +26,10 @@ pub(super) struct UndeleteArgs {
     /// The id of the topic, if the trash has several with its name.
     #[arg(long, value_parser = parse_id)]
     id: Option<TopicId>,
-    /// Undelete a topic although it has lost records in an unclean election.
+    /// A setting that changes as the topic comes back, such as retention.ms=-1; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Undelete a topic although it has lost records in an unclean election, or retention would delete all of them.
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]
@@ -111,8 +115,10 @@ pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String>
 }
 
 pub(super) fn undelete(client: &mut Client, args: &UndeleteArgs, as_json: bool) -> Result<String, String> {
+    let settings = args.set.iter().map(|one| setting(one).map(|(key, value)| (key.to_owned(), value)));
     let request = ManageTrashRequest {
         action: UNDELETE,
+        settings: settings.collect::<Result<_, _>>()?,
         names: args.names.clone(),
         id: args.id.unwrap_or_default().0,
         new_name: args.new_name.clone().unwrap_or_default(),
@@ -124,6 +130,13 @@ pub(super) fn undelete(client: &mut Client, args: &UndeleteArgs, as_json: bool) 
         let name = printable(args.new_name.as_ref().unwrap_or(&topic.name));
         if !problems(topic).is_empty() {
             note(format_args!("WARNING: {name} has {}. See `coreline status`.", problems(topic).join(" and ")));
+        }
+        if topic.retention_ms >= 0 {
+            note(format_args!(
+                "The records of {name} keep their timestamps, so retention.ms={} deletes older ones. Undeleting with --set \
+                 retention.ms=-1 keeps them.",
+                topic.retention_ms
+            ));
         }
         if topic.was_mirrored {
             note(format_args!(

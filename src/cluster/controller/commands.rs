@@ -239,6 +239,8 @@ pub enum Command {
     UndeleteTopics {
         /// The topics, each with the name that it gets.
         topics: Vec<(TrashEntry, String)>,
+        /// Settings that change in the same step.
+        settings: Vec<(String, String)>,
         /// Whether a topic may have lost records in the trash.
         accept_loss: bool,
         /// Check the command without carrying it out.
@@ -594,8 +596,8 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, None, context),
         Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, Some(*rule), context),
-        Command::UndeleteTopics { topics, accept_loss, validate_only } => {
-            undelete_and_purge::undelete(image, topics, *accept_loss, *validate_only)
+        Command::UndeleteTopics { topics, settings, accept_loss, validate_only } => {
+            undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only)
         }
         Command::PurgeTopics { topics, reason } => undelete_and_purge::purge(image, topics, reason),
         Command::CreatePartitions { topics, validate_only } => {

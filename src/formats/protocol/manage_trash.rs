@@ -1,9 +1,10 @@
 //! ManageTrash, an API of Coreline's own: `coreline topic trash`, `undelete` and `purge`.
 //!
 //! ```text
-//! request  v0:  action int8, names [string], id uuid, new name string, accept loss bool, validate only bool
+//! request  v0:  action int8, names [string], id uuid, new name string, accept loss bool, validate only bool,
+//!               settings [key string, value string]
 //! response v0:  error int16, message nullable string, topics [name string, id uuid, deleted ms int64, expires ms int64,
-//!               partitions int32, offline partitions int32, has lost records bool, was mirrored bool]
+//!               partitions int32, offline partitions int32, has lost records bool, was mirrored bool, retention ms int64]
 //! ```
 
 use super::own_api_codec::{encoded_as_fields, own_api};
@@ -27,10 +28,12 @@ pub struct ManageTrashRequest {
     pub id: Uuid,
     /// The name under which a single topic comes back; empty for its old one.
     pub new_name: String,
-    /// True to bring a topic back although it has lost records in the trash.
+    /// True to bring a topic back although it has lost records in the trash, or retention would delete all of them.
     pub accept_loss: bool,
     /// Check the request without carrying it out.
     pub validate_only: bool,
+    /// Settings that change as the topics come back.
+    pub settings: Vec<(String, String)>,
 }
 
 /// The topics that were listed or changed.
@@ -63,9 +66,11 @@ pub struct TrashedTopic {
     pub has_lost_records: bool,
     /// True if it was the read-only copy of a mirror.
     pub was_mirrored: bool,
+    /// In the response to [`UNDELETE`], the age at which its records are deleted from then on. Otherwise, or without a limit, -1.
+    pub retention_ms: i64,
 }
 
-encoded_as_fields!(ManageTrashRequest { action, names, id, new_name, accept_loss, validate_only });
+encoded_as_fields!(ManageTrashRequest { action, names, id, new_name, accept_loss, validate_only, settings });
 encoded_as_fields!(ManageTrashResponse { error_code, error_message, topics });
 encoded_as_fields!(TrashedTopic {
     name,
@@ -75,7 +80,8 @@ encoded_as_fields!(TrashedTopic {
     partitions,
     offline_partitions,
     has_lost_records,
-    was_mirrored
+    was_mirrored,
+    retention_ms
 });
 own_api!(ManageTrash: ManageTrashRequest => ManageTrashResponse);
 
@@ -91,7 +97,8 @@ mod tests {
             action: i8, names in prop::collection::vec(".{0,9}", 0..4), id: u128, name in ".{0,9}", flags: [bool; 2], time: i64,
         ) {
             let (id, [accept_loss, validate_only]) = (Uuid::from_u128(id), flags);
-            let request = ManageTrashRequest { action, names, id, new_name: name.clone(), accept_loss, validate_only };
+            let (new_name, settings) = (name.clone(), vec![(name.clone(), String::new())]);
+            let request = ManageTrashRequest { action, names, id, new_name, accept_loss, validate_only, settings };
             prop_assert_eq!(round_trip(&request), request);
             let topic = TrashedTopic { name, id, expires_ms: time, was_mirrored: accept_loss, ..TrashedTopic::default() };
             let response = ManageTrashResponse { error_code: action.into(), error_message: None, topics: vec![topic; 2] };

@@ -549,6 +549,7 @@ pub(super) const MANAGE_TRASH: Schema = &[
     text("new_name"),
     int8("accept_loss"),
     int8("validate_only"),
+    structs("settings", &[text("key"), text("value")]),
 ];
 
 pub(super) const MOVE_PARTITION: Schema = &[text("topic"), int32("partition"), int32("to_core")];

@@ -158,10 +158,12 @@ fn a_transaction_ends_in_the_trash_with_its_own_outcome() {
             assert_eq!(delete(&mut client).await, E::None);
             if is_name_taken {
                 node.create("t", 1, &[(TRASH_MS, "0")]).await;
+                assert_eq!(commit_codes(&mut client, 8, &commit("g", &[("t", 0, 1, "")])).await, [0]);
             }
             assert_eq!(producer.end("x", commits).await, 0);
             complete(&node, &mut client, "x", if commits { "CompleteCommit" } else { "CompleteAbort" }).await;
             if is_name_taken {
+                assert_eq!(stable_offset(&mut client, "g").await, (1, 0));
                 assert_eq!(delete(&mut client).await, E::None);
             }
             assert_eq!(undelete(&mut client, "").await, E::None);
@@ -169,6 +171,22 @@ fn a_transaction_ends_in_the_trash_with_its_own_outcome() {
             assert_eq!(stable_offset(&mut client, "g").await, (if commits { 7 } else { 5 }, 0));
         });
     }
+}
+
+#[test]
+fn a_topic_does_not_come_back_only_to_expire() {
+    let node = Node::start(1, WITH_TRASH);
+    node.world.block_on(async {
+        let mut client = ready(&node, &[("retention.ms", "0")]).await;
+        assert_eq!(delete(&mut client).await, E::None);
+        assert_eq!(undelete(&mut client, "").await, E::PolicyViolation);
+        for (value, expected) in [("soon", E::InvalidConfig), ("-1", E::None)] {
+            let settings = vec![("retention.ms".to_owned(), value.to_owned())];
+            let request = ManageTrashRequest { settings, ..about_t(UNDELETE, "") };
+            assert_eq!(client.ask(0, &request).await.error_code, expected.code());
+        }
+        assert_eq!(node.image().topic("t").expect("it is back").configs["retention.ms"], "-1");
+    });
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub(super) fn alter_configs(image: &ClusterImage, changes: &[ConfigChange], vali
 }
 
 /// Returns the records that change the settings of one resource.
-fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<MetadataRecord>, CommandError> {
+pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<MetadataRecord>, CommandError> {
     let found = match &change.resource {
         ResourceRef::Topic(name) => image
             .topic(name)

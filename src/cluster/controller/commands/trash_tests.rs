@@ -37,7 +37,15 @@ fn decided(image: &mut ClusterImage, command: &Command) -> Result<(), ErrorCode>
 
 fn undelete(image: &mut ClusterImage, id: TopicId, name: &str, accept_loss: bool) -> Result<(), ErrorCode> {
     let entry = image.trash().map(TrashEntry::of).find(|entry| entry.id == id).expect("it is in the trash");
-    decided(image, &Command::UndeleteTopics { topics: vec![(entry, name.into())], accept_loss, validate_only: false })
+    decided(
+        image,
+        &Command::UndeleteTopics {
+            topics: vec![(entry, name.into())],
+            settings: Vec::new(),
+            accept_loss,
+            validate_only: false,
+        },
+    )
 }
 
 fn purge(image: &mut ClusterImage, id: TopicId, at_ms: i64) -> Result<(), ErrorCode> {

@@ -1,13 +1,14 @@
 //! Takes topics out of the [trash](crate::controller::trash): back to their clients, or away for good.
 
-use super::alter_configs::check_tiering;
+use super::alter_configs::{alter_resource, check_tiering};
 use super::create_topics::check_name;
 use super::delete_topics::permanently;
 use super::mirrored_topics::new_leader_epochs;
-use super::{CommandError, Evaluated, Outcome};
+use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef};
 use crate::controller::image::{ClusterImage, INTERNAL_TOPICS, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
+use coreline_config::AlterOperation;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
@@ -63,6 +64,7 @@ fn evaluated(decided: Decided) -> Evaluated {
 pub(super) fn undelete(
     image: &ClusterImage,
     topics: &[(TrashEntry, String)],
+    settings: &[(String, String)],
     accept_loss: bool,
     validate_only: bool,
 ) -> Evaluated {
@@ -77,6 +79,10 @@ pub(super) fn undelete(
                 (MetadataRecord::TopicRenamed(Box::new(naming)), new_leader_epochs(topic, LeaderEpoch(0)));
             working.apply(&renamed);
             records.extend([renamed, epochs]);
+            let operations =
+                settings.iter().map(|(key, value)| (key.clone(), AlterOperation::Set, Some(value.clone())));
+            let (resource, operations) = (ResourceRef::Topic(name.clone()), operations.collect());
+            records.extend(alter_resource(&working, &ConfigChange { resource, operations, replace: false })?);
         }
         Ok(if validate_only { Default::default() } else { (records, texts) })
     };
