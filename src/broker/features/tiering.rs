@@ -206,7 +206,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         leads.then_some(Leadership {
             epoch: spec.leader_epoch,
             metadata_index: image.index,
-            topic: spec.topic,
+            topic: spec.topic_name().clone(),
             config: spec.config,
         })
     }
