@@ -10,9 +10,10 @@ use crate::kept::{Kept, Point};
 use crate::messages::{Call, Step, Task};
 use crate::shard_steps::COPY_WITHIN;
 use crate::transaction_hold::HOLD_MAX;
+use crate::trash;
 use crate::unused_objects::Listing;
-use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::encode_image;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::tiering::is_enabled;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_io::Runtime;
@@ -39,6 +40,8 @@ pub(crate) struct Known {
     complete: Option<Name>,
     pub(crate) partial: Option<Name>,
     topics: BTreeSet<TopicId>,
+    /// The trash of the complete backup, with the times of the deletions.
+    trash: BTreeSet<(TopicId, i64)>,
     /// The newest kept backup. Chains must not build on a backup before it.
     newest_point: Option<Name>,
     /// A listing has shown the chunks that were written up to this attempt.
@@ -58,6 +61,18 @@ impl Known {
         self.topics.iter().copied().filter(|id| image.topic_by_id(*id).is_none()).collect()
     }
 
+    /// Returns the topics of the backups that went into the trash after the complete one.
+    fn trashed<'a>(&'a self, image: &'a ClusterImage) -> impl Iterator<Item = &'a TopicImage> {
+        image.trash().filter_map(|(topic, trashed)| {
+            (self.topics.contains(&topic.id) && !self.trash.contains(&(topic.id, trashed.at_ms))).then_some(topic)
+        })
+    }
+
+    /// Returns true if a topic of the backups was deleted since, for good or into the trash.
+    pub(crate) fn has_deletions(&self, image: &ClusterImage) -> bool {
+        self.trashed(image).next().is_some() || !self.deleted(image).is_empty()
+    }
+
     /// Returns true if `published` has the chains of this complete backup.
     pub(crate) fn has_chains_of(&self, index: Name) -> bool {
         self.partial.is_none() && self.is_restorable && self.complete_objects.contains(&index)
@@ -68,14 +83,15 @@ impl Known {
         self.partial == Some(name) || self.complete_objects.contains(&name)
     }
 
-    /// Notes a backup that the head names.
-    fn add(&mut self, index: Name, backup: Backup) {
+    /// Notes a backup that the head names. `image` is its metadata.
+    fn add(&mut self, index: Name, backup: Backup, image: &ClusterImage) {
         if backup.is_partial() {
             self.partial = Some(index);
         } else {
             self.complete_objects = backup.chunks().map(|(_, chunk)| chunk.name).chain([index]).collect();
             (self.complete, self.partial, self.is_restorable) = (Some(index), None, true);
             self.topics.clear();
+            self.trash = image.trash().map(|(topic, trashed)| (topic.id, trashed.at_ms)).collect();
         }
         self.topics.extend(backup.chains.keys().map(|id| id.topic));
         self.published = backup.chains;
@@ -118,7 +134,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Writes the number of a new attempt to the head, after which no earlier attempt can succeed.
-    async fn claim(&self) -> Result<(Head, Version), BackupError> {
+    pub(crate) async fn claim(&self) -> Result<(Head, Version), BackupError> {
         let (head, version) = self.archive.head().await?.unzip();
         // After the read: if another cluster takes the store over from here on, the conditional write fails.
         self.cluster.check_store().await?;
@@ -154,6 +170,7 @@ impl<R: Runtime> Driver<R> {
         // Another incarnation may have deleted a topic that this one has.
         head.deleted.retain(|id| image.topic_by_id(*id).is_none());
         let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
+        head.additions.trashed = trash::note(self.known.borrow().trashed(&image));
         let head = Head {
             attempt: head.attempt.max(if image.features.has_recorded_decisions() { SUBFOLDERS_FROM } else { 0 }) + 1,
             written_ms: self.rt.wall_ms(),
@@ -170,9 +187,13 @@ impl<R: Runtime> Driver<R> {
         let mut known = Known::default();
         for index in complete.into_iter().chain(partial) {
             match self.archive.backup(index).await? {
-                // A partial backup that a restore has chosen stands for the complete one.
-                Ok(backup) if Some(index) == complete => known.add(index, Backup { details: None, ..backup }),
-                Ok(backup) => known.add(index, backup),
+                Ok(backup) => {
+                    // Without the metadata, more topics are noted as trashed than need be.
+                    let image = backup.image().unwrap_or_default();
+                    // A partial backup that a restore has chosen stands for the complete one.
+                    let details = backup.details.filter(|_| Some(index) != complete);
+                    known.add(index, Backup { details, ..backup }, &image);
+                }
                 Err(why) => tracing::warn!("uploading a new backup in full: {why}"),
             }
         }
@@ -310,7 +331,7 @@ impl<R: Runtime> Driver<R> {
                 has_tiered: backup.chains.values().any(|chain| chain.tiered.is_some()),
                 precedes_deletion: false,
             });
-            let has_deleted_topics = !self.known.borrow().deleted(&cut.image).is_empty();
+            let has_deleted_topics = self.known.borrow().has_deletions(&cut.image);
             head.additions.reset();
             head.additions.kept.advance(point, has_deleted_topics, self.rt.wall_ms());
             head = Head { latest: Some(latest), deleted: Vec::new(), restore: None, ..head };
@@ -324,7 +345,7 @@ impl<R: Runtime> Driver<R> {
             self.latest_ms.set(Some(latest.time_ms));
         }
         let (kept, mut known) = (head.additions.kept, self.known.borrow_mut());
-        known.add(latest.index, backup);
+        known.add(latest.index, backup, &cut.image);
         known.newest_point = kept.points.last().map(|point| point.index);
         Ok(kept)
     }

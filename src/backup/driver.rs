@@ -123,7 +123,7 @@ impl<R: Runtime> Driver<R> {
             let (image, began) = (self.cluster.image(), self.rt.now());
             // The head must list a deleted topic soon, so that a restore does not bring it back.
             let is_new = std::mem::replace(&mut seen, image.index) != image.index;
-            if began < due && (!is_new || self.known.borrow().deleted(&image).is_empty()) {
+            if began < due && !(is_new && self.known.borrow().has_deletions(&image)) {
                 continue;
             }
             self.note_progress();

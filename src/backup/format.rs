@@ -287,6 +287,10 @@ pub struct Additions {
     pub is_point_in_time: bool,
     /// True if an export has written this head, and neither a cluster nor a restore has used it since.
     pub is_export: bool,
+    /// The topics that went into the [trash](crate::trash) after the complete backup.
+    pub trashed: Vec<u8>,
+    /// Those topics when the restore began. A node that joins it late must not see what the restored cluster has noted since.
+    pub trashed_before_restore: Vec<u8>,
 }
 
 impl Head {

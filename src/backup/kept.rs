@@ -23,7 +23,7 @@ pub struct Point {
     pub keep_ms: i64,
     pub(crate) metadata_index: u64,
     pub(crate) has_tiered: bool,
-    /// True if it is the last one with some topic.
+    /// True if it is the last one before some topic was deleted, for good or into the trash.
     pub(crate) precedes_deletion: bool,
 }
 

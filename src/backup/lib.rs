@@ -37,6 +37,7 @@ mod restore_plan;
 mod shard_steps;
 mod tiered_holds;
 mod transaction_hold;
+pub mod trash;
 mod unused_objects;
 
 #[cfg(test)]

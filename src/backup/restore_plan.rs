@@ -114,7 +114,9 @@ impl Head {
     pub fn begin_restore(&mut self, old: &ClusterImage, nodes: Nodes, now_ms: i64, random: u64) -> &Plan {
         let last = last_epoch(old).max(self.restore.as_ref().map(|plan| plan.epoch));
         self.metadata_index = self.metadata_index.saturating_add(INDEX_STEP);
+        let trashed = std::mem::take(&mut self.additions.trashed);
         self.additions.reset();
+        (self.additions.trashed_before_restore, self.additions.trashed) = (trashed.clone(), trashed);
         // The backup may be older than the last restore.
         let restores = i32::try_from(self.metadata_index / INDEX_STEP).unwrap_or(i32::MAX);
         self.restore.insert(Plan {

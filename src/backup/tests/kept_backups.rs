@@ -4,8 +4,9 @@ use super::failures::simulate;
 use super::model::{World, id};
 use crate::attempt::Outcome;
 use crate::consistent_cut::Mode;
-use crate::{Driver, Head, Latest, Name, Nodes};
+use crate::{Driver, Head, Latest, Name, Nodes, trash};
 use coreline_cluster::controller::features::FORMAT_VERSION;
+use coreline_cluster::controller::trash::{Naming, Trashed};
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::tiering::ENABLE;
 use coreline_io::Clock;
@@ -85,6 +86,39 @@ fn a_deleted_topic_stays_in_the_points_until_it_is_purged() {
         world.back_up_for(&driver, 1).await;
         assert!(world.archive().chunk(&chunk).await.expect("no faults").is_err());
         assert_eq!(world.surplus().await, 0);
+    });
+}
+
+#[test]
+fn a_move_to_the_trash_is_a_deletion_and_a_restore_keeps_the_time_that_was_left() {
+    simulate(async |world| {
+        world.keep.set(100 * MINUTE);
+        let (driver, topic) = (world.driver(0), id("plain", 0).topic);
+        world.produce();
+        world.back_up_for(&driver, 1).await;
+        let old = world.image.borrow().clone();
+        let trashed =
+            Trashed { name: "plain".into(), at_ms: 5, until_ms: 9, has_lost_records: false, was_mirrored: false };
+        let (name, directory, former_names) = ("plain~1".into(), "plain".into(), vec![("plain".into(), 5)]);
+        let naming = Naming { id: topic, name, directory, trashed: Some(trashed), former_names };
+        world.apply(&MetadataRecord::TopicRenamed(Box::new(naming)));
+        assert!(driver.known.borrow().has_deletions(&world.image.borrow()), "it must not wait for the interval");
+
+        // The head has the deletion even if the attempt gets no further.
+        let (mut head, _) = world.driver(0).claim().await.expect("no faults");
+        head.begin_restore(&old, Nodes::default(), 0, 0);
+        for (age_ms, until_ms) in [(100, 109), (-100, 9), (i64::MAX, i64::MAX)] {
+            let mut new = (*old).clone();
+            trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms).expect("valid");
+            let found = Vec::from_iter(new.trash().map(|(topic, trashed)| (topic.id, trashed.until_ms)));
+            assert_eq!(found, [(topic, until_ms)]);
+        }
+
+        world.back_up_for(&driver, 1).await;
+        world.back_up_for(&world.driver(0), 1).await;
+        let additions = world.head().await.additions;
+        assert_eq!(Vec::from_iter(additions.kept.points.iter().map(|p| p.precedes_deletion)), [true, false, false]);
+        assert!(additions.trashed.is_empty() && !driver.known.borrow().has_deletions(&world.image.borrow()));
     });
 }
 

@@ -177,7 +177,10 @@ impl Export {
         let writes = stream::iter(&manifests).map(|(id, manifest)| self.to.bucket.put_exported(*id, manifest));
         writes.buffer_unordered(COPIES_AT_ONCE).try_collect::<()>().await.map_err(|error| error.to_string())?;
         self.to.archive.put_index(index, backup).await?;
-        let exported = head.exported(Some(choice.latest), choice.deleted.clone());
+        let mut exported = head.exported(Some(choice.latest), choice.deleted.clone());
+        if !choice.is_point_in_time {
+            exported.additions.trashed.clone_from(&head.additions.trashed);
+        }
         self.to.archive.put_head(&exported, version.cloned()).await?.ok_or(TARGET_CHANGED)?;
         Ok((lacking.len(), size))
     }

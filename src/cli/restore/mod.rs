@@ -24,7 +24,7 @@ use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::terminal::note;
 use crate::tier::StoreSettings;
 pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, parse_point, when};
-use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_index};
+use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_index, trash};
 use coreline_client::in_words::printable;
 use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
@@ -196,6 +196,9 @@ impl Restore {
                 let last_restore = bucket.last_restore_index().await.map_err(|error| error.to_string())?;
                 head.metadata_index = head.metadata_index.max(last_restore);
                 head.deleted.clone_from(&choice.deleted);
+                if choice.is_point_in_time {
+                    head.additions.trashed.clear();
+                }
                 let plan = head.begin_restore(&old, nodes.clone(), now_ms(), random).clone();
                 (head.latest, head.additions.is_point_in_time) = (Some(choice.latest), choice.is_point_in_time);
                 if let Some(details) = &backup.details {
@@ -206,6 +209,9 @@ impl Restore {
         };
         let mut new = plan.image(&old)?;
         defaults::keep(&mut new, &head.additions.kept_defaults);
+        // The head has both times, so all nodes get the same age.
+        let age_ms = plan.time_ms.saturating_sub(choice.latest.time_ms);
+        trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms)?;
         Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
     }
 

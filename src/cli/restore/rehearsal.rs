@@ -3,7 +3,7 @@
 
 use super::Restore;
 use super::backup_selection::Choice;
-use coreline_backup::{Backup, Head, Nodes, defaults, incarnation_index};
+use coreline_backup::{Backup, Head, Nodes, defaults, incarnation_index, trash};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::ids::BrokerId;
@@ -30,6 +30,8 @@ pub(super) fn plan(
     }
     let mut new = plan.image(&old)?;
     defaults::keep(&mut new, &head.additions.kept_defaults);
+    // The nodes share no time of the restore, so what is in the trash does not expire.
+    trash::restore(&mut new, &[], i64::MAX)?;
     let starts = backup.chains.iter().filter_map(|(id, chain)| Some((*id, chain.tiered?.start)));
     rehearsal::convert(&mut new, random as u32, starts);
     let obstacle = shared_address(&old, nodes, config).map(|address| {
