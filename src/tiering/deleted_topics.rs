@@ -6,6 +6,7 @@ use crate::cleanup_round::DISCARD;
 use crate::host::Fate;
 use crate::manifest::Manifest;
 use crate::manifest_rewind::SAVED;
+use crate::set_aside::DISCARD_SET_ASIDE;
 use crate::shard::{Orphans, Tiers};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
@@ -133,7 +134,8 @@ impl<R: Runtime> Tiers<R> {
 
     async fn remove_manifests(&self, id: PartitionId) -> Result<(), TierError> {
         let mut names = self.bucket.store.list(&self.bucket.folder_of(id)).await?;
-        names.retain(|name| name == DISCARD || name.strip_prefix(SAVED).is_some_and(|n| n.parse::<u32>().is_ok()));
+        let is_saved = |name: &str| name.strip_prefix(SAVED).is_some_and(|n| n.parse::<u32>().is_ok());
+        names.retain(|name| name == DISCARD || name == DISCARD_SET_ASIDE || is_saved(name));
         for name in names.iter().map(String::as_str).chain(["manifest"]) {
             self.bucket.store.delete(&self.bucket.key(id, name)).await?;
         }

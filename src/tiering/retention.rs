@@ -87,6 +87,9 @@ impl<R: Runtime> Tiers<R> {
         if config.deletes && config.retention_ms >= 0 && !self.holds_set_aside() {
             next.set_aside.retain(|entry| now_ms.saturating_sub(entry.newest_ms) <= config.retention_ms);
         }
+        if !self.holds_set_aside() {
+            self.bucket.drop_discarded(led.id, &mut next.set_aside).await;
+        }
         let boundaries = local.segments.iter().map(|(base, _)| *base).chain([local.due]);
         let uploaded = boundaries.filter(|offset| *offset <= local.due.min(next.end)).max();
         let local_start = uploaded.unwrap_or(0).max(next.start.min(local.high_watermark));

@@ -1,12 +1,20 @@
-//! Lists and reads the records that are set aside.
+//! Lists, reads and discards the records that are set aside.
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
 use crate::manifest::{Entry, Manifest, Walk};
 use crate::object_format::{Batches, decode_index, select};
 use coreline_formats::ids::PartitionId;
-use std::collections::BTreeMap;
+use coreline_io::objects::{Condition, ObjectError};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+
+/// The name of a request to discard. It has a line for each entry, so it does not apply to what is set aside later.
+pub(crate) const DISCARD_SET_ASIDE: &str = "discard-set-aside";
+
+fn line_of(entry: &Entry) -> String {
+    format!("{} {}\n", entry.name, entry.end)
+}
 
 /// An object with records that are set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +35,29 @@ impl SetAside {
 }
 
 impl Bucket {
+    /// Asks the leader to delete what this manifest has set aside, once no kept backup needs it.
+    ///
+    /// # Errors
+    /// The store cannot be written.
+    pub async fn discard_set_aside(&self, id: PartitionId, manifest: &Manifest) -> Result<(), TierError> {
+        let (key, lines) = (self.key(id, DISCARD_SET_ASIDE), String::from_iter(manifest.set_aside.iter().map(line_of)));
+        self.store.delete(&key).await?;
+        match self.store.put(&key, vec![lines.into()], Condition::Absent).await {
+            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Drops the entries that an operator has discarded. If the request cannot be read, they stay until the next round.
+    pub(crate) async fn drop_discarded(&self, id: PartitionId, set_aside: &mut Vec<Entry>) {
+        if !set_aside.is_empty()
+            && let Ok(Some((request, _))) = self.store.get(&self.key(id, DISCARD_SET_ASIDE), None).await
+        {
+            let lines: BTreeSet<&[u8]> = request.split_inclusive(|byte| *byte == b'\n').collect();
+            set_aside.retain(|entry| !lines.contains(line_of(entry).as_bytes()));
+        }
+    }
+
     /// Returns the objects that a manifest has set aside, in the order of their uploads.
     ///
     /// # Errors

@@ -8,8 +8,12 @@ use coreline_backup::{Archive, Head};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::ids::TopicId;
+use coreline_tiering::{Bucket, TierError};
+use futures_util::{StreamExt, stream};
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+const MANIFESTS_AT_ONCE: usize = 16;
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("what").required(true).args(["topic", "before"]))]
@@ -49,7 +53,9 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
         existing.extend(image.topics().map(|topic| topic.id).filter(|id| is_newest && !head.deleted.contains(id)));
     }
     match &found - &existing {
-        _ if found.is_empty() => Err(not_found("topic", name) + " in the kept backups"),
+        _ if found.is_empty() => {
+            Err(not_found("topic", name) + " in the kept backups. `coreline tier status` lists what tiered storage has")
+        }
         deleted if deleted.is_empty() => Err(format!(
             "topic {} still exists in the newest backup. Delete it first, also from the trash, or use --before to remove \
              records that were deleted from it",
@@ -59,13 +65,53 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
     }
 }
 
+/// Tiered records that no purge of backups removes, because they may be the only copy of acknowledged records.
+struct Remainder {
+    topic: String,
+    /// False if the cluster does not know the topic at all.
+    is_set_aside: bool,
+}
+
+impl Remainder {
+    fn command(&self, id: TopicId) -> String {
+        let flag = if self.is_set_aside { " --set-aside" } else { "" };
+        format!("coreline tier discard --config server.properties --topic-id {id}{flag}")
+    }
+}
+
+/// Returns what restores and unclean elections have left in tiered storage.
+async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<BTreeMap<TopicId, Remainder>, String> {
+    let Some(latest) = head.latest else { return Ok(BTreeMap::new()) };
+    let (image, mut found) = (archive.backup(latest.index).await??.image()?, BTreeMap::new());
+    let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
+    let mut manifests = stream::iter(ids).map(async |id| (id, bucket.manifest(id).await)).buffered(MANIFESTS_AT_ONCE);
+    while let Some((id, stored)) = manifests.next().await {
+        let manifest = match stored {
+            Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => manifest,
+            Ok(_) | Err(TierError::Corrupt(_)) => continue,
+            Err(error) => return Err(error.to_string()),
+        };
+        let exists = image.topic_by_id(id.topic).is_some();
+        // Each restore raises the upper half of the index. A topic of this incarnation may just be newer than the backup.
+        let is_inherited = manifest.metadata_index >> 32 != head.metadata_index >> 32;
+        let remains = if exists { manifest.set_aside_bytes() > 0 } else { is_inherited };
+        if remains && !image.object_store.is_discarded(id.topic) {
+            found.insert(id.topic, Remainder { topic: manifest.topic, is_set_aside: exists });
+        }
+    }
+    Ok(found)
+}
+
 pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
-    let (_, archive) = StoreSettings::open(&args.settings.config()?).await?;
+    let (bucket, archive) = StoreSettings::open(&args.settings.config()?).await?;
     let read_head = async || archive.head().await?.ok_or_else(|| NO_BACKUP.to_owned());
     let topics = match &args.topic {
         Some(name) => deleted_topics(&archive, &read_head().await?.0, name).await?,
         None => BTreeSet::new(),
     };
+    let mut remaining = remainders(&bucket, &archive, &read_head().await?.0).await?;
+    let is_asked_for = |left: &Remainder| args.topic.as_ref().is_none_or(|name| *name == left.topic);
+    remaining.retain(|id, left| !topics.contains(id) && is_asked_for(left));
     // The cluster writes the head twice for each backup.
     let (given_up, left) = loop {
         let (mut head, version) = read_head().await?;
@@ -78,9 +124,23 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
             break counts;
         }
     };
+    // A cluster that was restored to a time before a topic existed has no record of its deletion.
+    if !args.dry_run.is_on && !topics.is_empty() {
+        let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
+        for id in ids.into_iter().filter(|id| topics.contains(&id.topic)) {
+            bucket.discard(id).await.map_err(|error| format!("{error}. Repeat the command"))?;
+        }
+    }
     if args.json {
+        let remaining = Vec::from_iter(remaining.iter().map(|(id, left)| {
+            json!({
+                "topic": left.topic, "topic_id": id.to_string(), "set_aside": left.is_set_aside, "command": left.command(*id),
+            })
+        }));
         let ids = Vec::from_iter(topics.iter().map(ToString::to_string));
-        return Ok(format!("{:#}\n", json!({ "topic_ids": ids, "backups_given_up": given_up, "backups_kept": left })));
+        let report =
+            json!({ "topic_ids": ids, "backups_given_up": given_up, "backups_kept": left, "remaining": remaining });
+        return Ok(format!("{report:#}\n"));
     }
     let done = match &args.topic {
         Some(name) => format!(
@@ -94,5 +154,11 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
             format!("{} {}; {left} left", args.dry_run.words("Gave up", "Would give up"), counted(given_up, "backup"))
         }
     };
-    Ok(format!("{done}. The cluster deletes the objects during its next backups.\n"))
+    let mut text = format!("{done}. The cluster deletes the objects during its next backups.\n");
+    for (id, left) in &remaining {
+        let why = if left.is_set_aside { "that are set aside" } else { "that the cluster does not know" };
+        let (topic, command) = (printable(&left.topic), left.command(*id));
+        text += &format!("Tiered storage keeps records of {topic} {why}. To delete them, run `{command}`.\n");
+    }
+    Ok(text)
 }

@@ -34,6 +34,9 @@ pub(super) struct DiscardArgs {
     /// The id of the topic, as `coreline status` and `coreline tier status --json` print it.
     #[arg(long, value_name = "ID")]
     topic_id: Uuid,
+    /// Delete only the topic's records that are set aside, once no kept backup needs them. The topic may exist.
+    #[arg(long)]
+    set_aside: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -82,15 +85,24 @@ pub(super) async fn discard(args: &DiscardArgs) -> Result<String, String> {
     if ids.is_empty() {
         return Err(not_found("topic id", args.topic_id) + " in the object store");
     }
-    for id in ids.iter().filter(|_| !args.dry_run.is_on) {
-        bucket.discard(*id).await.map_err(|error| error.to_string())?;
+    let (mut count, failed) = (0_usize, |error: coreline_tiering::TierError| error.to_string());
+    for id in ids {
+        let stored = if args.set_aside { bucket.manifest(id).await.map_err(failed)? } else { None };
+        match stored.filter(|(manifest, _)| manifest.set_aside_bytes() > 0) {
+            None if args.set_aside => continue,
+            _ if args.dry_run.is_on => {}
+            Some((manifest, _)) => bucket.discard_set_aside(id, &manifest).await.map_err(failed)?,
+            None => bucket.discard(id).await.map_err(failed)?,
+        }
+        count += 1;
     }
     if args.json {
-        return Ok(format!("{:#}\n", json!({ "topic_id": args.topic_id.to_string(), "partitions": ids.len() })));
+        return Ok(format!("{:#}\n", json!({ "topic_id": args.topic_id.to_string(), "partitions": count })));
     }
-    Ok(format!(
-        "The cluster {} {}, unless it has a tiered topic with that id.\n",
-        args.dry_run.words("deletes", "would delete"),
-        counted(ids.len(), "partition")
-    ))
+    let (deletes, partitions) = (args.dry_run.words("deletes", "would delete"), counted(count, "partition"));
+    Ok(if args.set_aside {
+        format!("The cluster {deletes} what is set aside in {partitions}, once no kept backup needs it.\n")
+    } else {
+        format!("The cluster {deletes} {partitions}, unless it has a tiered topic with that id.\n")
+    })
 }
