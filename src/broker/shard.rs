@@ -159,6 +159,21 @@ impl<R: Runtime> Shard<R> {
         sizes
     }
 
+    /// As [`Self::log_sizes`], for the logs of any shard.
+    pub(crate) async fn log_sizes_on(
+        &self,
+        owner: ShardId,
+        ids: Vec<PartitionId>,
+    ) -> Vec<(PartitionId, u64, Option<u64>)> {
+        if owner == self.id {
+            return self.log_sizes(ids).await;
+        }
+        match self.mesh.call(owner, Request::LogSizes(ids)).await {
+            Ok(Reply::LogSizes(sizes)) => sizes,
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the shard that owns the partition, on each node that has a replica.
     #[must_use]
     pub fn core_of(&self, partition: &PartitionImage) -> ShardId {

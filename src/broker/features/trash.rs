@@ -6,7 +6,6 @@ use super::host::ShardHost;
 use crate::Shard;
 use crate::disks::absolute;
 use crate::disks::space::{DiskSpace, disk_space};
-use crate::handlers::describe_log_dirs::sizes;
 use crate::metrics::{ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
@@ -202,7 +201,8 @@ impl<R: Runtime> Trash<R> {
                 let here = topic.partitions_on(me, core.0, self.shard.shards as u16).map(|(id, _)| id);
                 let ids: Vec<_> = here.filter(|id| is_on_disk(*id)).collect();
                 if !ids.is_empty() {
-                    bytes += sizes(&self.shard, core, ids).await.iter().map(|(_, local, _)| local).sum::<u64>();
+                    let sizes = self.shard.log_sizes_on(core, ids).await;
+                    bytes += sizes.iter().map(|(_, local, _)| local).sum::<u64>();
                 }
             }
             found.push(Candidate {

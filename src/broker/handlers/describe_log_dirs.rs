@@ -1,7 +1,6 @@
 //! DescribeLogDirs: the log directories of this node, their free space, and the sizes of the replicas in them.
 
 use crate::Shard;
-use crate::cores::messages::{Reply, Request};
 use crate::cores::pauses::Pauses;
 use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Move, absolute};
@@ -74,7 +73,7 @@ async fn describe_all<R: Runtime>(
     let mut by_disk: BTreeMap<u16, ByTopic<'_>> = BTreeMap::new();
     let pauses = Pauses::new(&shard.runtime);
     for (owner, ids) in by_shard {
-        for (id, size, remote) in sizes(shard, owner, ids).await {
+        for (id, size, remote) in shard.log_sizes_on(owner, ids).await {
             pauses.step().await;
             let Some(topic) = image.topic_by_id(id.topic) else { continue };
             let mut add = |disk, found| by_disk.entry(disk).or_default().entry(&topic.name).or_default().push(found);
@@ -127,19 +126,4 @@ fn partition(index: PartitionIndex, size: u64) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition::default()
         .with_partition_index(index.0)
         .with_partition_size(i64::try_from(size).unwrap_or(i64::MAX))
-}
-
-/// Returns the local and remote sizes of partitions of one shard, in bytes. Partitions that cannot be read are left out.
-pub(crate) async fn sizes<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    owner: ShardId,
-    ids: Vec<PartitionId>,
-) -> Vec<(PartitionId, u64, Option<u64>)> {
-    if owner == shard.id {
-        return shard.log_sizes(ids).await;
-    }
-    match shard.mesh.call(owner, Request::LogSizes(ids)).await {
-        Ok(Reply::LogSizes(sizes)) => sizes,
-        _ => Vec::new(),
-    }
 }

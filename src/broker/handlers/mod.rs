@@ -48,7 +48,7 @@ mod describe_groups;
 mod describe_health;
 mod describe_latency;
 mod describe_load;
-pub(crate) mod describe_log_dirs;
+mod describe_log_dirs;
 mod describe_node;
 mod describe_objective;
 mod describe_producers;
