@@ -104,7 +104,9 @@ impl<H: ShareHost> Shares<H> {
                 break;
             }
             let (mut delivery, mut is_stuck) = (Delivery::default(), false);
-            if version <= queue.durable.get() && self.first_offset(&queue, 0).is_some() {
+            let is_ready = version <= queue.durable.get();
+            queue.offered_ms.set(queue.offered_ms.get().or(is_ready.then_some(now_ms)));
+            if is_ready && self.first_offset(&queue, 0).is_some() {
                 waiter.into_iter().for_each(|id| queue.remove_waiter((from, id)));
                 let limits = (&mut allowance, &mut max_bytes, downloads_until);
                 let result = self.deliver(&queue, &session, limits, &mut delivery).await;

@@ -57,7 +57,7 @@ impl Queue {
     fn place_in_line(&self, now_ms: i64) -> Option<(bool, bool, i64)> {
         let has_backlog = self.state.borrow().as_ref()?.lag(self.ends.get().high_watermark.0) > 0;
         // A pause that has not helped is followed by a whole turn.
-        let since_ms = self.paused_until_ms.get().unwrap_or(self.created_ms);
+        let since_ms = self.paused_until_ms.get().or(self.offered_ms.get())?;
         let is_over = now_ms - since_ms >= if has_backlog { TURN_WITH_BACKLOG_MS } else { TURN_MS };
         let is_paused = self.is_paused(|| now_ms);
         (is_paused || is_over).then_some((!is_paused, has_backlog, since_ms))
