@@ -55,7 +55,7 @@ impl<H: ShareHost> Shares<H> {
         };
         let result = self.reopen(&queue, &request).await;
         // A redrive of many partitions must not fill the memory with queues from which nobody has fetched.
-        if queue.used_ms.get() == queue.created_ms && queue.rivals() == 0 && queue.is_all_stored() {
+        if queue.offered_ms.get().is_none() && queue.rivals() == 0 && queue.is_all_stored() {
             self.end(&queue, refusal(ErrorCode::NotLeaderOrFollower));
         }
         ShareReply::Redrive(result)
