@@ -97,6 +97,9 @@ impl Bucket {
                 // The leader rebuilds an outdated manifest. It would take a rewound one for proof that the records are lost.
                 return Ok(());
             }
+            if !stored.set_aside.is_empty() {
+                self.withdraw_discard(id).await?;
+            }
             self.save_manifest(id, &stored).await?;
             let mut manifest = self.manifest_of_backup(id, stored, backup_index).await?;
             manifest.revive(start.unwrap_or(i64::MAX));

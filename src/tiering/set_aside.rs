@@ -41,11 +41,16 @@ impl Bucket {
     /// The store cannot be written.
     pub async fn discard_set_aside(&self, id: PartitionId, manifest: &Manifest) -> Result<(), TierError> {
         let (key, lines) = (self.key(id, DISCARD_SET_ASIDE), String::from_iter(manifest.set_aside.iter().map(line_of)));
-        self.store.delete(&key).await?;
+        self.withdraw_discard(id).await?;
         match self.store.put(&key, vec![lines.into()], Condition::Absent).await {
             Ok(_) | Err(ObjectError::Conflict) => Ok(()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Withdraws that request. A restore may make its records live again, and a later one may set the same entries aside.
+    pub(crate) async fn withdraw_discard(&self, id: PartitionId) -> Result<(), TierError> {
+        Ok(self.store.delete(&self.key(id, DISCARD_SET_ASIDE)).await?)
     }
 
     /// Drops the entries that an operator has discarded. If the request cannot be read, they stay until the next round.
