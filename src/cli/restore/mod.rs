@@ -155,6 +155,8 @@ struct Restore {
     replaces: Option<Version>,
     /// Why a new restore or a rehearsal needs `--force`.
     obstacle: Option<String>,
+    /// True if the cluster of an earlier restore has run, but has no backup of its own yet.
+    replaces_a_started_restore: bool,
     plan: Plan,
     backup: Backup,
     choice: Choice,
@@ -174,6 +176,7 @@ impl Restore {
         let (choice, backup) = Choice::make(archive, &head, selection).await?;
         let old = backup.image()?;
         let is_same = head.latest == Some(choice.latest) && head.additions.is_point_in_time == choice.is_point_in_time;
+        let replaces_a_started_restore = head.restore.as_ref().is_some_and(|plan| plan.has_started);
         let joined = head.plan_to_join(nodes, node).filter(|_| is_same);
         let (plan, replaces, obstacle) = match joined {
             Some(plan) => (plan.clone(), None, None),
@@ -212,7 +215,7 @@ impl Restore {
         // The head has both times, so all nodes get the same age.
         let age_ms = plan.time_ms.saturating_sub(choice.latest.time_ms);
         trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms)?;
-        Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
+        Ok(Self { node, head, replaces, obstacle, replaces_a_started_restore, plan, backup, choice, old, new })
     }
 
     fn is_rehearsal(&self) -> bool {
@@ -259,6 +262,15 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     } else {
         read().await?
     };
+    let wanted_id = std::env::var("CLUSTER_ID").unwrap_or_default();
+    if args.ignore_formatted && !["", restore.new.cluster_id.as_str()].contains(&wanted_id.trim()) {
+        return Err(format!(
+            "CLUSTER_ID is {}, but the restored cluster has the id {}, so this node could not start. Set CLUSTER_ID, or \
+             clusterId in the Helm chart, to that id",
+            printable(&wanted_id),
+            printable(&restore.new.cluster_id)
+        ));
+    }
     // The backups of production go on, so each run could choose another one.
     let same_backup = if args.rehearse { format!("--backup {} ", restore.choice.latest.index) } else { String::new() };
     let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
@@ -294,6 +306,14 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         paths.iter().try_for_each(|path| NewDirectory::check_empty(path))?;
         if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
             return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
+        }
+        // That backup uploads everything again, so its silence proves nothing, and nobody watches this command.
+        if restore.replaces_a_started_restore && args.ignore_formatted && !args.force {
+            return Err(
+                "a restored cluster has started, and has not completed its first backup. Let this node join it \
+                        without a restore. If that cluster is lost, too, add --force"
+                    .to_owned(),
+            );
         }
         if !args.dry_run.is_on && archive.put_head(&restore.head, Some(version)).await?.is_none() {
             // Usually, another node has just stored the same plan.
