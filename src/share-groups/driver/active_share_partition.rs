@@ -50,6 +50,7 @@ pub(super) struct Queue {
     /// When a consumer last fetched, and when the coordinator was last asked whether this is still the owner.
     pub(super) used_ms: Cell<i64>,
     pub(super) verified_ms: Cell<i64>,
+    pub(super) created_ms: i64,
     /// When a fetch could first take its records. Its turn begins then, so that it does not end before a slow consumer is back.
     pub(super) offered_ms: Cell<Option<i64>>,
     /// Until when it delivers nothing, because another partition [waits for its memory](super::turns).
@@ -86,6 +87,7 @@ impl Queue {
             rearmed: Notify::default(),
             used_ms: Cell::new(now_ms),
             verified_ms: Cell::new(now_ms),
+            created_ms: now_ms,
             offered_ms: Cell::new(None),
             paused_until_ms: Cell::new(None),
             turn: Semaphore::new(1),

@@ -54,10 +54,12 @@ impl Queue {
     }
 
     /// Returns a key by which queues that should end first are the smallest; `None` while it is this queue's turn.
-    fn place_in_line(&self, now_ms: i64) -> Option<(bool, bool, i64)> {
+    fn place_in_line(&self, for_group: &str, now_ms: i64) -> Option<(bool, bool, i64)> {
         let has_backlog = self.state.borrow().as_ref()?.lag(self.ends.get().high_watermark.0) > 0;
         // A pause that has not helped is followed by a whole turn.
-        let since_ms = self.paused_until_ms.get().or(self.offered_ms.get())?;
+        // Only its own group waits until a slow consumer gets to it.
+        let created_ms = (*self.group != *for_group).then_some(self.created_ms);
+        let since_ms = self.paused_until_ms.get().or(self.offered_ms.get()).or(created_ms)?;
         let is_over = now_ms - since_ms >= if has_backlog { TURN_WITH_BACKLOG_MS } else { TURN_MS };
         let is_paused = self.is_paused(|| now_ms);
         (is_paused || is_over).then_some((!is_paused, has_backlog, since_ms))
@@ -81,7 +83,7 @@ impl<H: ShareHost> Shares<H> {
         let own_bytes = self.memory.bytes_of(group);
         let may_end = |queue: &Rc<Queue>| queue.group == *group || queue.account.bytes_of_group() > own_bytes;
         let queues = self.all_queues().into_iter().filter(may_end);
-        let mut line: Vec<_> = queues.filter_map(|queue| Some((queue.place_in_line(now_ms)?, queue))).collect();
+        let mut line: Vec<_> = queues.filter_map(|queue| Some((queue.place_in_line(group, now_ms)?, queue))).collect();
         line.sort_by_key(|(place, _)| *place);
         let wanted = missing.len().min(PLACES_MAX).min(line.len().div_ceil(PART));
         let (mut freed, mut busy) = (0, Vec::new());
