@@ -300,7 +300,8 @@ fn expired_offsets_are_deleted_in_batches() {
 fn offsets_of_deleted_topics_are_deleted_in_batches() {
     let mut world = many();
     let written = world.log.len();
-    world.deleted("u", SomeTopics.id_of("t").expect("a topic"));
+    // An offset belongs to a topic by its id, because the name changes in the trash.
+    world.deleted("t", coreline_formats::ids::TopicId(uuid::Uuid::max()));
     assert_eq!(world.log.len(), written);
     world.deleted("t", SomeTopics.id_of("t").expect("a topic"));
     world.deleted("x", SomeTopics.id_of("t").expect("a topic"));
