@@ -193,7 +193,7 @@ groups:
 
       # The node that reports a share group changes with its coordinator, which must not restart these alerts.
       - alert: CorelineShareGroupFallsBehind
-        expr: max by (job, group, topic) (coreline_share_group_lag) > 10000 and deriv((max by (job, group, topic) (coreline_share_group_lag))[15m:1m]) > 0
+        expr: max by (job, group, topic) (coreline_share_group_backlog_records) > 10000 and deriv((max by (job, group, topic) (coreline_share_group_backlog_records))[15m:1m]) > 0
         for: 15m
         labels:
           severity: warning

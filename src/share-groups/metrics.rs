@@ -85,8 +85,9 @@ impl Metrics for ShareReport {
         }
         let mut sums: Vec<_> = sums.into_iter().collect();
         sums.sort_by_key(|(_, [lag, ..])| Reverse(*lag));
-        for ((group, topic), [_, unfinished, dead]) in sums.into_iter().take(SERIES_MAX) {
+        for ((group, topic), [lag, unfinished, dead]) in sums.into_iter().take(SERIES_MAX) {
             let labels = [("group", group), ("topic", topic)];
+            page.whole(Family::ShareLag, &labels, lag as u64);
             page.whole(Family::ShareUnfinished, &labels, unfinished as u64);
             page.whole(Family::ShareDeadPending, &labels, dead as u64);
         }
@@ -103,7 +104,7 @@ fn put_backlogs<'a>(page: &mut Page, all: impl Iterator<Item = &'a BacklogReport
         let labels = [("group", &*each.group), ("topic", &*each.topic)];
         // Nothing is known to wait, but that is no proof that nothing does.
         if each.lag > 0 || each.unknown == 0 {
-            page.whole(Family::ShareLag, &labels, each.lag as u64);
+            page.whole(Family::ShareBacklog, &labels, each.lag as u64);
             each.age_ms.into_iter().for_each(|age_ms| page.real(Family::ShareOldest, &labels, age_ms as f64 / 1000.0));
         }
         page.whole(Family::ShareUnmeasured, &labels, each.unknown);

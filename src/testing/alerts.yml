@@ -30,7 +30,7 @@ tests:
       - {series: 'coreline_stalls_total{job="coreline", instance="a", shard="0"}', values: '0+1x420'}
       - {series: 'coreline_core_cpu_seconds_total{job="coreline", instance="a", shard="0"}', values: '0+59x420'}
       - {series: 'coreline_group_lag{job="coreline", instance="a", group="g", topic="t"}', values: '10000+10x420'}
-      - {series: 'coreline_share_group_lag{job="coreline", instance="a", group="q", topic="t"}', values: '10000+10x420'}
+      - {series: 'coreline_share_group_backlog_records{job="coreline", instance="a", group="q", topic="t"}', values: '10000+10x420'}
       - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="a", group="q", topic="t"}', values: '0+60x420'}
       - {series: 'coreline_share_group_unmeasured_partitions{job="coreline", instance="a", group="q", topic="t"}', values: '1x420'}
       - {series: 'coreline_share_records_total{job="coreline", instance="a", event="dropped"}', values: '0x410 3x10'}
@@ -112,7 +112,7 @@ tests:
       - {series: 'coreline_stalls_total{job="coreline", instance="a", shard="0"}', values: '5x420'}
       - {series: 'coreline_core_cpu_seconds_total{job="coreline", instance="a", shard="0"}', values: '0+30x420'}
       - {series: 'coreline_group_lag{job="coreline", instance="a", group="g", topic="t"}', values: '20000-10x420'}
-      - {series: 'coreline_share_group_lag{job="coreline", instance="a", group="q", topic="t"}', values: '20000-10x420'}
+      - {series: 'coreline_share_group_backlog_records{job="coreline", instance="a", group="q", topic="t"}', values: '20000-10x420'}
       - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="a", group="q", topic="t"}', values: '20x400 1900x2 20x17'}
       - {series: 'coreline_share_group_unmeasured_partitions{job="coreline", instance="a", group="q", topic="t"}', values: '0x400 1x3 0x16'}
       - {series: 'coreline_share_records_total{job="coreline", instance="a", event="dropped"}', values: '3x420'}
@@ -131,8 +131,8 @@ tests:
   - name: the coordinator of a share group with a backlog moves
     interval: 1m
     input_series:
-      - {series: 'coreline_share_group_lag{job="coreline", instance="a", group="q", topic="t"}', values: '20000+10x40 stale'}
-      - {series: 'coreline_share_group_lag{job="coreline", instance="b", group="q", topic="t"}', values: '_x41 20410+10x5'}
+      - {series: 'coreline_share_group_backlog_records{job="coreline", instance="a", group="q", topic="t"}', values: '20000+10x40 stale'}
+      - {series: 'coreline_share_group_backlog_records{job="coreline", instance="b", group="q", topic="t"}', values: '_x41 20410+10x5'}
       - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="a", group="q", topic="t"}', values: '0+60x40 stale'}
       - {series: 'coreline_share_group_oldest_record_age_seconds{job="coreline", instance="b", group="q", topic="t"}', values: '_x41 2460+60x5'}
     promql_expr_test:

@@ -295,6 +295,9 @@ families! {
         "Consumer lag of a group in records, summed over the loaded partitions of a topic. Only the 1,000 largest \
          values are exported.";
     ShareLag Gauge "coreline_share_group_lag" ["group" "topic"]
+        "Records that a share group has not finished, summed over the partitions of a topic that this node serves to it. \
+         Only the 1,000 largest values are exported.";
+    ShareBacklog Gauge "coreline_share_group_backlog_records" ["group" "topic"]
         "Records that a share group has not finished, summed over all partitions of a topic. The node of the group's \
          coordinator reports it, also without consumers. Only the 1,000 largest values are exported.";
     ShareOldest Gauge "coreline_share_group_oldest_record_age_seconds" ["group" "topic"]

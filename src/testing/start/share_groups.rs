@@ -238,7 +238,7 @@ fn a_queue_is_consumed_described_and_reset_and_survives_a_kill() {
     };
     assert_eq!(described(), row(12));
     let (page, labels) = (scrape(endpoint(&node)), [("group", "q"), ("topic", "t")]);
-    assert_eq!(sum(&page, "coreline_share_group_lag", &labels), 8.);
+    assert_eq!(sum(&page, "coreline_share_group_backlog_records", &labels), 8.);
     assert!(sum(&page, "coreline_share_group_oldest_record_age_seconds", &labels) > 0.);
     let table = node.ok(&["group", "describe", "q"], "");
     assert!(

@@ -14,7 +14,7 @@ JOBS = 300
 
 def reporter(ids: list[int]) -> int | None:
     """Returns the node that reports the whole backlog, if no other reports any."""
-    lags = {i: cluster.metric(i, "coreline_share_group_lag") for i in ids}
+    lags = {i: cluster.metric(i, "coreline_share_group_backlog_records") for i in ids}
     found = max(ids, key=lambda i: lags[i])
     has_age = cluster.metric(found, "coreline_share_group_oldest_record_age_seconds") > 0
     return found if lags[found] == sum(lags.values()) == JOBS and has_age else None

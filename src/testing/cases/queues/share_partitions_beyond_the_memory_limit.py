@@ -31,6 +31,6 @@ with Cluster(
     while len(served) < JOBS and time.time() < end:
         served.update(record.partition() for record in consumer.poll(0.5) if record.value())
     consumer.commit_sync()
-    lag = cluster.metric(1, "coreline_share_group_lag")
+    lag = cluster.metric(1, "coreline_share_group_backlog_records")
     consumer.close()
 finish(len(served) == JOBS and lag == 0, f"{len(served)} of {JOBS} jobs were delivered, and the metrics report a lag of {lag:.0f}")
