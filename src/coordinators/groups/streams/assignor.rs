@@ -4,6 +4,8 @@
 //!   goes to its standby, or to the process with its newest state, or else to the member with the fewest tasks.
 //! - State is on the disk of a process, so all its members count as having it. A member with too many tasks first gives up those
 //!   whose state is in a process that has too few, such as one that has restarted.
+//! - While an application starts, its first processes run the tasks of those that are still to come. So before all else, a task
+//!   goes to its *home*: the process that had its newest state when it joined.
 //! - The replicas of a task are in different processes. Standby tasks go first to the processes whose rack-aware tags differ
 //!   most from those of the other replicas, then stay where the state is, then go to the member with the fewest tasks.
 //!
@@ -37,6 +39,8 @@ pub(super) struct Candidate {
     pub(super) previous: Arc<Roles>,
     /// The tasks for which it has reported local state, with the sums of their changelog offsets.
     pub(super) stored: Arc<Tasks<i64>>,
+    /// What it reported when it joined, while the application starts.
+    pub(super) brought: Option<Arc<Tasks<i64>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +112,8 @@ struct Zone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pass {
     Remember,
+    KeepAtHome,
+    ReturnHome,
     KeepUnwanted,
     KeepActive,
     PromoteStandby,
@@ -119,8 +125,10 @@ enum Pass {
     Collect,
 }
 
-const PASSES: [Pass; 10] = [
+const PASSES: [Pass; 12] = [
     Pass::Remember,
+    Pass::KeepAtHome,
+    Pass::ReturnHome,
     Pass::KeepUnwanted,
     Pass::KeepActive,
     Pass::PromoteStandby,
@@ -148,6 +156,8 @@ pub(super) struct Assignor {
     /// For each task a row with its previous active owner, then its previous standby replicas.
     previous: Table,
     holders: Holders,
+    /// The home of each task, if any member has brought state.
+    homes: Option<Holders>,
     /// For each task a row with its active owner, then its standby replicas.
     replicas: Table,
     /// How many members may still get one active task more than the others.
@@ -236,6 +246,7 @@ impl Assignor {
             zone_numbers: BTreeMap::new(),
             previous: Table::default(),
             holders: Holders::default(),
+            homes: None,
             replicas: Table::default(),
             extras: 0,
             load_max: 0,
@@ -269,16 +280,23 @@ impl Assignor {
     pub(super) fn work(&mut self) -> Option<usize> {
         let pass = *PASSES.get(self.pass).filter(|_| !self.members.is_empty())?;
         let at = self.position;
-        if at == if pass == Pass::Remember { self.members.len() } else { self.tasks } {
+        let end = match pass {
+            Pass::Remember => self.members.len(),
+            Pass::KeepAtHome | Pass::ReturnHome if self.homes.is_none() => 0,
+            _ => self.tasks,
+        };
+        if at == end {
             (self.pass, self.position) = (self.pass + 1, 0);
             return Some(0);
         }
         self.position += 1;
         let scattered = || (at as u64 * self.stride as u64 % self.tasks as u64) as usize;
         Some(match pass {
-            Pass::Remember => self.remember(at),
+            Pass::Remember => self.remember(at) + self.remember_home(at),
+            Pass::KeepAtHome if self.home(scattered()).is_none_or(|home| Some(home) != self.owner(scattered())) => 1,
+            Pass::ReturnHome => self.return_home(scattered()),
             Pass::KeepUnwanted if self.is_wanted_elsewhere(scattered()) => 1,
-            Pass::KeepUnwanted | Pass::KeepActive => self.keep_active(scattered(), 0..1),
+            Pass::KeepAtHome | Pass::KeepUnwanted | Pass::KeepActive => self.keep_active(scattered(), 0..1),
             Pass::PromoteStandby => self.keep_active(scattered(), 1..self.previous.width),
             Pass::ReturnToNewestState => self.return_to_state(scattered(), 1),
             Pass::ReturnToAnyState => self.return_to_state(scattered(), self.holders.width),
@@ -324,6 +342,40 @@ impl Assignor {
         })
     }
 
+    /// Enters the state that a member has brought. Of processes with equally new state, the one that runs the task is its home.
+    fn remember_home(&mut self, member: usize) -> usize {
+        let Member { candidate: Candidate { previous, brought, .. }, process, .. } = &self.members[member];
+        let Some(brought) = brought.as_deref().filter(|brought| !brought.is_empty()) else { return 0 };
+        let homes = self.homes.get_or_insert_with(|| Holders::new(self.tasks, 1));
+        let mut cost = 0;
+        for (tasks, bonus) in [(brought, 0), (&brought.and(&previous.active), 1)] {
+            cost += visit(&self.topology, &self.firsts, tasks, |task, offset| {
+                // The process may have got a running task only during this start.
+                if offset != RUNNING {
+                    homes.add(task, Holder { process: *process as u32, offset: offset.saturating_mul(2) | bonus });
+                }
+            });
+        }
+        cost
+    }
+
+    fn home(&self, task: usize) -> Option<usize> {
+        self.homes.as_ref()?.processes(task).next()
+    }
+
+    /// Returns the process in which a task was active.
+    fn owner(&self, task: usize) -> Option<usize> {
+        self.members.get(self.previous.row(task)[0] as usize).map(|member| member.process)
+    }
+
+    /// Offers a task to the member with the fewest tasks in its home.
+    fn return_home(&mut self, task: usize) -> usize {
+        if let Some(&(_, member)) = self.home(task).and_then(|home| self.processes[home].by_load.first()) {
+            self.offer(task, member);
+        }
+        1
+    }
+
     fn subtopology_of(&self, task: usize) -> usize {
         self.firsts.partition_point(|first| *first <= task) - 1
     }
@@ -346,7 +398,7 @@ impl Assignor {
 
     /// True if a process that has had less than its part of the active tasks has the state of this one, and does not run it.
     fn is_wanted_elsewhere(&self, task: usize) -> bool {
-        let owner = self.members.get(self.previous.row(task)[0] as usize).map(|member| member.process);
+        let owner = self.owner(task);
         let has_room =
             |process: &Process| process.was_active < process.by_load.len() * (self.tasks / self.members.len());
         self.holders.processes(task).any(|process| Some(process) != owner && has_room(&self.processes[process]))

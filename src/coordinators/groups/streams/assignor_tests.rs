@@ -18,7 +18,7 @@ fn assign(
     before: &BTreeMap<usize, Roles>,
     tagged: bool,
 ) -> BTreeMap<usize, Roles> {
-    assign_with_state(counts, standbys, threads, before, tagged, |_| Tasks::default())
+    assign_with_state(counts, standbys, threads, before, (tagged, false), |_| Tasks::default())
 }
 
 /// `stored` returns what all members of a process report.
@@ -27,7 +27,7 @@ fn assign_with_state(
     standbys: usize,
     threads: &[Thread],
     before: &BTreeMap<usize, Roles>,
-    tagged: bool,
+    (tagged, is_starting): (bool, bool),
     stored: impl Fn(usize) -> Tasks<i64>,
 ) -> BTreeMap<usize, Roles> {
     let range = |(at, count): (usize, &usize)| TaskRange {
@@ -44,6 +44,7 @@ fn assign_with_state(
             tags: tagged.then(|| Some((process % 3).to_string().into())).into_iter().collect(),
             previous: Arc::new(before.get(member).cloned().unwrap_or_default()),
             stored: Arc::new(stored(*process)),
+            brought: is_starting.then(|| Arc::new(stored(*process))),
         });
     }
     while assignor.work().is_some() {}
@@ -88,7 +89,7 @@ fn after_a_restart_tasks_return_to_the_process_with_their_newest_state() {
     let threads: Vec<Thread> = (0..32).map(|member| (member, member % 4)).collect();
     for (standbys, with_old) in [(0, false), (0, true), (1, false), (1, true)] {
         let stored = |process| directory(process, with_old);
-        assert_at_home(&assign_with_state(&[64], standbys, &threads, &BTreeMap::new(), false, stored));
+        assert_at_home(&assign_with_state(&[64], standbys, &threads, &BTreeMap::new(), (false, false), stored));
     }
 }
 
@@ -96,11 +97,23 @@ fn after_a_restart_tasks_return_to_the_process_with_their_newest_state() {
 fn a_process_that_comes_back_gets_the_tasks_whose_state_it_has() {
     let threads: Vec<Thread> = (0..32).map(|member| (member, member % 4)).collect();
     let stored = |process| directory(process, false);
-    let mut targets = assign_with_state(&[64], 0, &threads, &BTreeMap::new(), false, stored);
+    let mut targets = assign_with_state(&[64], 0, &threads, &BTreeMap::new(), (false, false), stored);
     for restarted in 0..4 {
         let others: Vec<Thread> = threads.iter().copied().filter(|(_, process)| *process != restarted).collect();
-        let meanwhile = assign_with_state(&[64], 0, &others, &targets, false, stored);
-        targets = assign_with_state(&[64], 0, &threads, &meanwhile, false, stored);
+        let meanwhile = assign_with_state(&[64], 0, &others, &targets, (false, false), stored);
+        targets = assign_with_state(&[64], 0, &threads, &meanwhile, (false, false), stored);
+        assert_at_home(&targets);
+    }
+}
+
+#[test]
+fn after_a_staggered_start_all_tasks_are_at_home() {
+    let threads: Vec<Thread> = (0..4).flat_map(|process| (0..8).map(move |at| (4 * at + process, process))).collect();
+    for (standbys, with_old, together) in [(0, false, 8), (0, false, 1), (0, true, 8), (1, false, 8), (1, true, 1)] {
+        let (stored, mut targets) = (|process| directory(process, with_old), BTreeMap::new());
+        for joined in (together..=threads.len()).step_by(together) {
+            targets = assign_with_state(&[64], standbys, &threads[..joined], &targets, (false, true), stored);
+        }
         assert_at_home(&targets);
     }
 }
@@ -113,13 +126,14 @@ proptest! {
             1..4,
         ),
         tagged: bool,
+        is_starting: bool,
         stored in prop::collection::vec(prop::collection::vec((0..9_i32, -3..4_i64), 0..9), 5),
     ) {
         let stored = |process: usize| Tasks::from_parts([("0".into(), stored[process].clone())]);
         let mut targets = BTreeMap::new();
         for (counts, standbys, threads) in rounds {
             let threads: Vec<Thread> = threads.into_iter().collect();
-            targets = assign_with_state(&counts, standbys, &threads, &targets, tagged, stored);
+            targets = assign_with_state(&counts, standbys, &threads, &targets, (tagged, is_starting), stored);
             let distinct = |values: &mut dyn Iterator<Item = usize>| values.collect::<BTreeSet<_>>().len();
             let (processes, zones) = (distinct(&mut threads.iter().map(|t| t.1)), distinct(&mut threads.iter().map(|t| t.1 % 3)));
             for (at, partition) in counts.iter().enumerate().flat_map(|(at, count)| (0..*count as i32).map(move |p| (at, p))) {
@@ -133,7 +147,7 @@ proptest! {
             let sizes = || targets.values().map(|roles| roles.active.len());
             prop_assert!(sizes().max() <= sizes().min().map(|min| min + 1));
             prop_assert_eq!(sizes().sum::<usize>(), counts.iter().sum::<usize>());
-            let again = assign_with_state(&counts, standbys, &threads, &targets, tagged, stored);
+            let again = assign_with_state(&counts, standbys, &threads, &targets, (tagged, false), stored);
             prop_assert!(again.iter().all(|(member, roles)| roles.active == targets[member].active));
         }
     }

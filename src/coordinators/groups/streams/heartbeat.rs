@@ -20,6 +20,9 @@ const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 /// Kafka's default. Members compare it only with the lag of warm-up tasks, which are never assigned.
 const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 
+/// How long after the first member the processes of a starting application get back the tasks whose state they bring.
+const START_MS: i64 = 10 * 60_000;
+
 impl StreamsGroup {
     /// Handles a valid heartbeat, including joins and leaves. A refused request changes nothing.
     pub(super) fn heartbeat(
@@ -53,15 +56,13 @@ impl StreamsGroup {
         if was_empty {
             let until_ms = cx.now.monotonic_ms + i64::from(settings.initial_rebalance_delay_ms);
             self.delay = Some((until_ms, "initial rebalance delay"));
+            self.starts_until_ms = Some(cx.now.monotonic_ms + START_MS);
         }
         response.heartbeat_interval_ms = settings.sessions.heartbeat_interval_ms;
         response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
         response.acceptable_recovery_lag = Some(ACCEPTABLE_RECOVERY_LAG);
         self.note_reports(request, &topology);
-        self.member_or_new(id).successor = None;
-        if is_new {
-            self.find_predecessor(id);
-        }
+        self.note_heartbeat(id, is_new);
         let delayed = self.assign(cx, &configured);
         // A member that is behind may have missed the response with its assignment.
         let is_behind = known_epoch == 0 || known_epoch != self.members[id].current.epoch;
@@ -148,10 +149,12 @@ impl StreamsGroup {
         let (id, written) = (&request.member_id, cx.effects.records.len());
         let before = self.members.get(replaced.as_ref().unwrap_or(id));
         let info = updated(before.map(|member| member.info.clone()).unwrap_or_default(), client, request);
+        let ends_wait =
+            before.is_some_and(|old| self.waits_in_vain(old) || (replaced.is_some() && old.waits_since.is_some()));
         let bump = match (before, &replaced) {
             (None, _) => true,
-            // It is alive, so the member that has waited to replace it gets tasks of its own.
-            (Some(member), _) if member.successor.is_some() => true,
+            // It gets tasks of its own.
+            _ if ends_wait => true,
             // An assignment in progress has the old member.
             (_, Some(_)) if self.job.is_some() || self.members.contains_key(id) => true,
             (Some(Member { info: old, .. }), _) => {
@@ -182,7 +185,8 @@ impl StreamsGroup {
             self.member_or_new(id).target = target;
             self.endpoints_changed();
         }
-        self.member_or_new(id).info = info;
+        let member = self.member_or_new(id);
+        (member.info, member.waits_since) = (info, member.waits_since.filter(|_| !ends_wait));
         (self.topology, self.configured) = (Some(topology.clone()), Some((cx.topics.epoch(), configured.clone())));
         metadata.into_iter().for_each(|metadata| self.apply_metadata(cx, metadata));
         Ok(())
@@ -206,6 +210,9 @@ impl StreamsGroup {
             let mut stored = Tasks::default();
             member.task_offsets.iter().for_each(|task| stored.push(&task.subtopology_id, task.partition, task.offset));
             member.stored = Arc::new(stored);
+            if request.member_epoch == 0 {
+                member.brought = member.stored.clone();
+            }
         }
         if let Some(offsets) = &request.task_end_offsets {
             member.task_end_offsets = known(offsets);
@@ -254,8 +261,13 @@ impl StreamsGroup {
     /// Removes a member. The next heartbeat of another one begins the new assignment.
     pub(super) fn fence(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
         self.member_tombstones(cx, id);
-        self.members.remove(id);
+        let removed = self.members.remove(id);
         self.put_metadata(cx, MetadataValue { epoch: self.metadata.epoch.saturating_add(1), ..self.metadata.clone() });
+        if let Some(removed) = removed {
+            self.pass_on_target(cx, &removed);
+        }
+        // If its process returns, it brings offsets that cannot be compared with those of the start.
+        self.starts_until_ms = None;
         if self.members.is_empty() {
             (self.shutdown_by, self.job, self.configured) = (None, None, None);
         }

@@ -10,6 +10,7 @@
 //! | `requests` | passes requests to their groups, creates groups, and refuses invalid requests |
 //! | `heartbeat` | members join, leave and expire |
 //! | `sessions` | session and revocation timeouts |
+//! | `restarts` | the new members of a process that has restarted wait for the tasks of its old ones |
 //! | `topology` | the numbers of partitions and tasks, co-partitioning, and missing topics |
 //! | `target_assignment` | when a new target assignment is computed, and its steps |
 //! | `assignor` | which tasks each member is to get |
@@ -28,6 +29,7 @@ mod offsets;
 mod reconciliation;
 pub mod records;
 pub(super) mod requests;
+mod restarts;
 mod sessions;
 mod state;
 mod target_assignment;

@@ -10,6 +10,7 @@ impl StreamsGroup {
     /// Called after the log was replayed, and for a new group: starts the sessions of all members.
     pub fn loaded(&mut self, cx: &mut Context<'_>) {
         self.endpoints_epoch = (cx.ids.uuid().as_fields().0 >> 2) as i32 + 1;
+        self.resume_waiting();
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.start_session(cx, &id);
             self.update_revocation_timeout(cx, &id);

@@ -28,10 +28,14 @@ pub(super) struct Member {
     pub(super) task_end_offsets: Arc<[TaskOffset]>,
     /// The same offsets as `task_offsets`, for the assignor.
     pub(super) stored: Arc<Tasks<i64>>,
-    /// The member of the same process that has joined since this one was last heard, and may be its replacement.
-    pub(super) successor: Option<Arc<str>>,
-    /// The member whose `successor` this one has become when it joined.
-    pub(super) predecessor: Option<Arc<str>>,
+    /// What `stored` was when the member joined.
+    pub(super) brought: Arc<Tasks<i64>>,
+    /// The number of its last heartbeat among those of the group; 0 if this coordinator has had none.
+    pub(super) last_heartbeat: u64,
+    /// The number of the heartbeat since which it [waits](super::restarts) for the tasks of another member. Its target is empty.
+    pub(super) waits_since: Option<u64>,
+    /// True if it has got the target of a member that was removed.
+    pub(super) is_heir: bool,
     /// The member is removed when this is due.
     pub(super) session: Deadline,
     /// The time to revoke tasks. The member is removed when this is due.
@@ -88,6 +92,10 @@ pub struct StreamsGroup {
     pub(super) job: Option<Box<Job>>,
     /// The monotonic time before which no assignment begins, and the name of the setting that says so.
     pub(super) delay: Option<(i64, &'static str)>,
+    /// The number of heartbeats that this coordinator has accepted.
+    pub(super) heartbeats: u64,
+    /// Until this monotonic time, the application counts as starting: more processes with state are expected.
+    pub(super) starts_until_ms: Option<i64>,
     /// The time of the next step of the assignment.
     pub(super) wake: Deadline,
     /// Changes with the endpoints and their tasks. It begins at random, so that the value of an earlier coordinator is not
@@ -121,6 +129,8 @@ impl StreamsGroup {
             configured: None,
             job: None,
             delay: None,
+            heartbeats: 0,
+            starts_until_ms: None,
             wake: Deadline::default(),
             endpoints_epoch: 0,
             shutdown_by: None,

@@ -2,10 +2,6 @@
 //!
 //! A small group gets it within the heartbeat that needs it. For a large one, a timer continues the work, and other requests
 //! run in between. Members may come and go meanwhile: that begins a new epoch, whose assignment follows this one.
-//!
-//! A process that restarts without leaving has its old and its new members in the group until the sessions of the old ones end.
-//! With a double share, it would take tasks from the state of other processes. So each new member with local state is paired with
-//! an older one of its process, and is left out until that one is removed or sends a heartbeat.
 
 use super::super::coordinator::Context;
 use super::super::timers::{Timer, TimerKind};
@@ -31,6 +27,7 @@ pub(super) struct Job {
     epoch: i32,
     assignor: Assignor,
     has_all_members: bool,
+    is_starting: bool,
     tags: Vec<Arc<str>>,
 }
 
@@ -43,13 +40,14 @@ fn assignment_configs(settings: &StreamsSettings) -> Vec<KeyValue> {
     configs
 }
 
-fn candidate(id: &Arc<str>, member: &Member, tags: &[Arc<str>]) -> Candidate {
+fn candidate(id: &Arc<str>, member: &Member, job: &Job) -> Candidate {
     Candidate {
         id: id.clone(),
         process: member.info.process_id.clone(),
-        tags: tags.iter().map(|key| member.tag(key).cloned()).collect(),
+        tags: job.tags.iter().map(|key| member.tag(key).cloned()).collect(),
         previous: member.target.clone(),
         stored: member.stored.clone(),
+        brought: job.is_starting.then(|| member.brought.clone()),
     }
 }
 
@@ -93,29 +91,12 @@ impl StreamsGroup {
         let settings = cx.streams_settings(&self.id);
         let assignor = Assignor::new(configured.clone(), usize::try_from(settings.num_standby_replicas).unwrap_or(0));
         let tags = settings.rack_aware_assignment_tags.clone();
-        self.step(cx, Box::new(Job { epoch: self.metadata.epoch, assignor, has_all_members: false, tags }));
+        let is_starting = self.starts_until_ms.is_some_and(|until_ms| cx.now.monotonic_ms < until_ms);
+        self.step(
+            cx,
+            Box::new(Job { epoch: self.metadata.epoch, assignor, has_all_members: false, is_starting, tags }),
+        );
         None
-    }
-
-    /// Pairs a member that has just joined with one that it may replace, if there is any.
-    pub(super) fn find_predecessor(&mut self, id: &Arc<str>) {
-        let Some(new) = self.members.get(id).filter(|new| !new.stored.is_empty()) else { return };
-        let may_be_dead = |old: &Member| {
-            old.info.process_id == new.info.process_id
-                && !old.current.assigned.active.is_empty()
-                && old.successor.as_ref().is_none_or(|other| !self.members.contains_key(other))
-        };
-        let Some(old) = self.members.iter().find(|(_, old)| may_be_dead(old)).map(|(old, _)| old.clone()) else {
-            return;
-        };
-        self.member_or_new(&old).successor = Some(id.clone());
-        self.member_or_new(id).predecessor = Some(old);
-    }
-
-    /// True if a member gets no tasks yet, because its predecessor is silent and still in the group.
-    fn waits(&self, id: &Arc<str>, member: &Member) -> bool {
-        let old = member.predecessor.as_ref().and_then(|old| self.members.get(old));
-        old.is_some_and(|old| old.successor.as_ref() == Some(id))
     }
 
     fn wake_at(&mut self, cx: &mut Context<'_>, at_ms: i64) {
@@ -157,8 +138,11 @@ impl StreamsGroup {
     fn work(&mut self, cx: &mut Context<'_>, job: &mut Job) -> Option<usize> {
         if !job.has_all_members {
             let after = job.assignor.last_member().map_or(Unbounded, |id| Excluded(&**id));
-            match self.members.range::<str, _>((after, Unbounded)).find(|(id, member)| !self.waits(id, member)) {
-                Some((id, member)) => job.assignor.add(candidate(id, member, &job.tags)),
+            match self.members.range::<str, _>((after, Unbounded)).find(|(_, member)| member.waits_since.is_none()) {
+                Some((id, member)) => {
+                    let candidate = candidate(id, member, job);
+                    job.assignor.add(candidate);
+                }
                 None => job.has_all_members = true,
             }
             return Some(MEMBER_UNITS);

@@ -13,6 +13,7 @@ mod records;
 mod share;
 mod static_members;
 mod streams;
+mod streams_restarts;
 mod streams_simulation;
 mod survey;
 mod transactions;

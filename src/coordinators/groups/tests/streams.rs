@@ -106,26 +106,6 @@ fn a_task_moves_after_its_owner_has_revoked_it() {
 }
 
 #[test]
-fn a_process_that_restarts_without_leaving_gets_no_double_share() {
-    let mut bed = ready(3, 0);
-    let targets = |bed: &mut Bed| -> Vec<usize> {
-        let members = bed.describe().members;
-        members
-            .iter()
-            .map(|each| each.target_assignment.active_tasks.iter().map(|ids| ids.partitions.len()).sum())
-            .collect()
-    };
-    let a = bed.beat(join("a", "p"));
-    bed.beat(join("b", "q"));
-    let stored = vec![TaskOffset { subtopology_id: "1".into(), partition: 0, offset: 7 }];
-    bed.beat(HeartbeatRequest { task_offsets: Some(stored), ..join("c", "p") });
-    assert_eq!(targets(&mut bed), [3, 3, 0]);
-    // The process has only added a thread.
-    bed.beat(heartbeat("a", a.member_epoch));
-    assert_eq!(targets(&mut bed), [2, 2, 2]);
-}
-
-#[test]
 fn a_standby_task_becomes_active_without_being_revoked() {
     let mut bed = ready(1, 1);
     let a = bed.beat(join("a", "p"));
