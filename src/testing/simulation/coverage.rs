@@ -46,6 +46,8 @@ pub(crate) enum Reach {
     RecordsGivenUp,
     /// A record of a share group has become a dead letter.
     DeadLetter,
+    /// A quota has muted a consumer of a share group.
+    WorkerThrottled,
     /// A server runs again with an older copy of its files.
     OlderCopy,
     /// A server serves clients without one of its disks, or without the object store.
@@ -79,7 +81,7 @@ const FEATURES: [Reach; 17] = [
     Operator,
     Restore,
 ];
-const EVENTS: [Reach; 13] = [
+const EVENTS: [Reach; 14] = [
     ColdRead,
     ObjectDeleted,
     BackupReplaced,
@@ -88,6 +90,7 @@ const EVENTS: [Reach; 13] = [
     JobsOutwaited,
     RecordsGivenUp,
     DeadLetter,
+    WorkerThrottled,
     OlderCopy,
     ServedWithout,
     StartRefused,

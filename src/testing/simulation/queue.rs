@@ -1,11 +1,13 @@
 //! A queue in a random run: a producer, and the share consumers of `share_consumer`. In the end, each job must be accepted or
-//! have a dead letter that was not redriven.
+//! have a dead letter that was not redriven. In half of the runs, the consumers have a quota until the last fault.
 
 pub(crate) mod redrive;
 
 use crate::coverage::Reach;
 use crate::replicas;
-use crate::share_consumer::{DEAD_LETTERS, Ledger, SETTINGS, consume, create_group, dead_letters, has_finished};
+use crate::share_consumer::{
+    CLIENT_ID, DEAD_LETTERS, Ledger, SETTINGS, consume, create_group, dead_letters, has_finished, limit_fetches,
+};
 use crate::side_topic::{self, Writer};
 use crate::small_cluster::{TOPIC, lost};
 use crate::world::{World, fail};
@@ -18,6 +20,9 @@ pub(crate) const WHO: &str = "queue";
 const CONSUMERS: usize = 3;
 /// The consumers stall for seconds, and must finish soon after the last fault.
 const BACKLOG_MAX: usize = 15;
+/// Quotas in bytes per second. The lower ones mute a consumer for longer than a lock lasts.
+const QUOTAS: [f64; 3] = [50.0, 200.0, 1000.0];
+const AMPLE_QUOTA: f64 = 1e9;
 
 pub(crate) async fn run(world: Rc<World>) {
     let set_up = async || {
@@ -40,6 +45,9 @@ pub(crate) async fn run(world: Rc<World>) {
     }
     ledger.check_finished(end, &letters);
     ledger.check_tenures(&letters);
+    if ledger.throttled > 0 {
+        world.reach(Reach::WorkerThrottled);
+    }
     if !letters.is_empty() {
         world.reach(Reach::DeadLetter);
     }
@@ -49,6 +57,13 @@ pub(crate) async fn run(world: Rc<World>) {
 /// and the letters that were redriven.
 async fn produce(world: &Rc<World>, ledger: &RefCell<Ledger>) -> (BTreeMap<i64, u32>, redrive::Redriven) {
     let (rng, mut writer, mut acknowledged) = (world.rng(), Writer::new(world, TOPIC), BTreeMap::new());
+    let quota = QUOTAS.get(rng.index(2 * QUOTAS.len())).copied();
+    let set_quota = async |rate: Option<f64>| {
+        if let Some(rate) = rate {
+            world.retry(WHO, async || limit_fetches(world, CLIENT_ID, rate).await).await;
+        }
+    };
+    set_quota(quota).await;
     let write = async {
         while !world.finishing.get() {
             if acknowledged.len() < ledger.borrow().endings.len() + BACKLOG_MAX {
@@ -59,6 +74,7 @@ async fn produce(world: &Rc<World>, ledger: &RefCell<Ledger>) -> (BTreeMap<i64, 
         }
     };
     let ((), redriven) = join(write, redrive::run(world, ledger, || world.finishing.get())).await;
+    set_quota(quota.and(Some(AMPLE_QUOTA))).await;
     let end = acknowledged.keys().last().map_or(0, |last| last + 1);
     world.retry(WHO, async || has_finished(world, 0, end).await).await;
     world.doing(WHO, "waiting for the consumers");

@@ -36,6 +36,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 pub(crate) const GROUP: &str = "queue";
+pub(crate) const CLIENT_ID: &str = "share consumer";
 pub(crate) const DEAD_LETTERS: &str = "dlq.t";
 pub(crate) const LOCK: Duration = Duration::from_secs(1);
 pub(crate) const DELIVERY_LIMIT: i16 = 3;
@@ -172,7 +173,7 @@ async fn session(
     rng: &SimRng,
 ) -> Result<(), Lost> {
     let partition = find(world, TOPIC, 0).await?;
-    let connection = Connection::open_to(world, "share consumer", partition.leader.ok_or(Lost)?).await?;
+    let connection = Connection::open_to(world, CLIENT_ID, partition.leader.ok_or(Lost)?).await?;
     let (member, id) =
         (format!("{consumer}-{life}"), PartitionId { topic: TopicId(partition.id), index: PartitionIndex(0) });
     let leadership = (partition.leader_epoch, connection.server);
@@ -217,6 +218,7 @@ async fn session(
             for offset in (0..ledger.may_be_written).filter(|_| answer.is_err()) {
                 *ledger.receipts.entry(offset).or_default() += 1;
             }
+            ledger.throttled += usize::from(answer.as_ref().is_ok_and(|answer| answer.throttle_time_ms > 0));
             let outcome = found.map(|found| found.acknowledge_error_code);
             ledger.refused += usize::from(outcome == Some(INVALID_RECORD_STATE));
             for (offset, kind) in acks.into_iter().filter(|_| outcome != Some(INVALID_RECORD_STATE)) {
@@ -291,6 +293,18 @@ pub(crate) async fn create_group(world: &World, settings: &[(&str, &str)]) -> Re
     } else {
         Err(format!("{configured:?} {altered:?}"))
     }
+}
+
+/// Sets the quota of the consumers with a client id.
+pub(crate) async fn limit_fetches(world: &World, client_id: &str, bytes_per_second: f64) -> Result<(), String> {
+    use m::alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let workers = EntityData::default().with_entity_type(text("client-id")).with_entity_name(Some(text(client_id)));
+    let rate = OpData::default().with_key(text("consumer_byte_rate")).with_value(bytes_per_second);
+    let quota = EntryData::default().with_entity(vec![workers]).with_ops(vec![rate]);
+    let request = m::AlterClientQuotasRequest::default().with_entries(vec![quota]);
+    let connection = Connection::open(world, "admin").await.map_err(lost)?;
+    let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    if response.entries[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
 }
 
 /// Succeeds if the stored start offset of a partition has reached `end`.

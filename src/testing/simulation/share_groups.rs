@@ -15,7 +15,7 @@ use crate::records::{self, Codec, RecordId};
 use crate::scenario::Scenario;
 use crate::share_consumer::{
     DEAD_LETTERS, DELIVERY_LIMIT, GROUP, LOCK, Ledger, SETTINGS, consume, coordinator, create_group, dead_letters,
-    find, has_backlog, has_finished,
+    find, has_backlog, has_finished, limit_fetches,
 };
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_seeded_cluster};
 use crate::world::World;
@@ -326,20 +326,6 @@ fn no_record_is_finished_unseen_through_added_partitions_and_closed_connections(
     }
 }
 
-async fn limit_fetches(cluster: &mut Cluster, bytes_per_second: f64) {
-    use m::alter_client_quotas_request::{EntityData, EntryData, OpData};
-    let workers = EntityData::default().with_entity_type(text("client-id")).with_entity_name(Some(text("worker")));
-    let rate = OpData::default().with_key(text("consumer_byte_rate")).with_value(bytes_per_second);
-    let quota = EntryData::default().with_entity(vec![workers]).with_ops(vec![rate]);
-    let request = m::AlterClientQuotasRequest::default().with_entries(vec![quota]);
-    let alter = async |world: &World| {
-        let connection = Connection::open(world, "admin").await.map_err(lost)?;
-        let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-        if response.entries[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
-    };
-    cluster.until("set a quota", alter).await;
-}
-
 #[test]
 fn no_record_is_finished_unseen_through_a_quota_a_slow_object_store_and_a_failover() {
     let tiered = [("remote.storage.enable", "true"), ("segment.ms", "50"), ("local.retention.ms", "50")];
@@ -348,7 +334,7 @@ fn no_record_is_finished_unseen_through_a_quota_a_slow_object_store_and_a_failov
         with_seeded_cluster(seed, with_object_store(scenario()), &tiered, async |cluster| {
             allow_short_locks(cluster).await;
             begin(cluster, &SETTINGS[..2]).await;
-            limit_fetches(cluster, 150.0).await;
+            cluster.until("set a quota", async |world| limit_fetches(world, "worker", 150.0).await).await;
             let (mut ledger, end) = (Ledger::default(), write_to(cluster, 0, 10).await);
             cluster.hosts.pass(Duration::from_secs(2)).await;
             let leader = cluster.leader().await;
