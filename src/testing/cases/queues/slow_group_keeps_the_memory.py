@@ -7,7 +7,7 @@ Expected: the group `workers` gets the jobs of 300 other partitions. With --cont
 
 import time
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from confluent_kafka import ShareConsumer
+from share_clients import ShareConsumer
 from three_nodes import CONTROL, ONE, Cluster, finish
 
 BIG, JOBS = 40 if CONTROL else 440, 300
