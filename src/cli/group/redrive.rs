@@ -54,6 +54,7 @@ pub(super) fn run(access: &ClusterAccess, args: &RedriveArgs, as_json: bool) -> 
         until_ms: args.until,
         records_max: args.max_messages,
         dead_letter_topic: args.dead_letter_topic.clone(),
+        last_letters: None,
     };
     let limits = Limits { patience: super::TIMEOUT, letters_max: usize::MAX, may_go_on: &|| true };
     let mut redrive = Redrive::plan(access, &args.group, &selection, limits)?;

@@ -38,6 +38,8 @@ pub struct Selection {
     pub records_max: Option<usize>,
     /// The topic that has the letters, if it is not that of the group's settings.
     pub dead_letter_topic: Option<String>,
+    /// Only the letters in these partitions of that topic, up to and including these positions.
+    pub last_letters: Option<BTreeMap<i32, Position>>,
 }
 
 /// Parses an offset, or a range such as `10-19`.
@@ -51,12 +53,18 @@ pub fn parse_offsets(text: &str) -> Result<RangeInclusive<i64>, String> {
 }
 
 impl Selection {
+    fn reaches(&self, source: &Source, letter: &DeadLetter) -> bool {
+        let last_letters = self.last_letters.as_ref();
+        last_letters.is_none_or(|all| all.get(&source.letters_partition).is_some_and(|last| letter.position <= *last))
+    }
+
     fn has(&self, source: &Source, letter: &DeadLetter) -> bool {
         let is_named = |(topic, partitions): &(String, Option<Vec<i32>>)| {
             *topic == source.topic && partitions.as_ref().is_none_or(|all| all.contains(&source.partition))
         };
         (self.topics.is_empty() || self.topics.iter().any(is_named))
             && (self.offsets.is_empty() || self.offsets.iter().any(|range| range.contains(&letter.record.offset)))
+            && self.reaches(source, letter)
             && self.since_ms.is_none_or(|since| since <= letter.time_ms)
             && self.until_ms.is_none_or(|until| letter.time_ms < until)
     }
@@ -154,11 +162,12 @@ impl Redrive {
             let records: BTreeSet<RecordId> =
                 all.iter().filter(|each| selection.has(&source, each)).map(|each| each.record).collect();
             let entry = |letter: DeadLetter| Entry {
-                is_open: records.contains(&letter.record),
+                is_open: records.contains(&letter.record) && selection.reaches(&source, &letter),
                 letter,
                 status: Status::NotSelected,
             };
-            (source, all.into_iter().map(entry).collect())
+            let entries = all.into_iter().map(entry).collect();
+            (source, entries)
         });
         let (group, topic_id, invalid) = (group.to_owned(), letters.topic_id, letters.invalid);
         let mut redrive = Self { group, topic, topic_id, invalid, has_members, entries: entries.collect() };

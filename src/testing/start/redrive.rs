@@ -2,13 +2,17 @@
 
 use super::Member;
 use crate::commands::tool;
+use crate::console_groups::post;
 use crate::harness::eventually;
+use crate::http::ANY_PORT;
 use crate::{Node, directory, lines, text};
 use coreline_formats::protocol::share::AcknowledgeType::{Accept, Reject};
 use serde_json::Value;
 use std::path::Path;
 
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 8] = [
+    ANY_PORT,
+    "coreline.http.console.actions=on",
     "coreline.topic.trash.ms=3600000",
     "coreline.cores=2",
     "offsets.topic.num.partitions=1",
@@ -90,6 +94,33 @@ fn each_letter_is_redriven_once_and_only_to_its_group() {
     assert_eq!(node.ok(&["group", "redrive", "q"], ""), "redrove 0 letters from dlq.t; redriven before: 7\n");
     assert_eq!(node.ok(&["consume", "t", "--share", "q", "--exit"], ""), lines(5..6));
     assert_eq!(node.ok(&["consume", "t", "--exit"], ""), lines(0..6));
+    node.kill();
+}
+
+#[test]
+fn the_console_redrives_only_the_letters_of_its_preview() {
+    let dir = directory();
+    let node = start(dir.path(), 6, &["q"]);
+    let mut member = Member::new(&node, "q");
+    let send = |form: &str| post(&node, "/console/actions/redrive", "", &format!("group=q&{form}"));
+    let confirmation = || {
+        let (_, page) = send("step=preview");
+        let scope = page.split_once(r#"name="previewed" value=""#).and_then(|(_, rest)| rest.split_once('"'));
+        format!("step=apply&previewed={}", scope.expect(&page).0)
+    };
+    reject(&node, &mut member, "q", 2);
+    let of_two = confirmation();
+    reject(&node, &mut member, "q", 4);
+    assert_eq!(
+        ["step=apply", "step=apply&previewed=1,x", &of_two, &of_two].map(|form| send(form).0),
+        [409, 400, 303, 409]
+    );
+    assert_eq!(redrive(&node, "--dry-run"), ["2", "3", "4", "5"]);
+    let outdated = confirmation();
+    assert_eq!(redrive(&node, "--offset 3"), ["3"]);
+    let (status, page) = send(&outdated);
+    assert!(status == 409 && page.contains("Nothing was changed") && page.contains("3 letters"), "{page}");
+    assert_eq!(redrive(&node, "--dry-run"), ["2", "4", "5"]);
     node.kill();
 }
 

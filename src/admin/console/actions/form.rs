@@ -1,6 +1,6 @@
 //! The two forms of an action: its fields, and the confirmation below its preview. No I/O.
 
-use super::{Action, Plan};
+use super::{Action, Plan, SCOPE};
 use crate::console::page_elements::{Mood, notice};
 use crate::request::Params;
 use maud::{Markup, html};
@@ -64,6 +64,7 @@ pub(super) fn preview(action: &Action, values: &Params, plan: &Plan) -> Markup {
                     label { (label) input type="password" name=(name) autocomplete="new-password" required; }
                 } @else { input type="hidden" name=(name) value=(values.get(name).unwrap_or_default()); }
             }
+            @if let Some(scope) = &plan.scope { input type="hidden" name=(SCOPE) value=(scope); }
             @if let Some(loss) = &plan.loss {
                 label { span { "To confirm, type " strong.wrap { (loss.word) } } input name="confirm" autocomplete="off" autocapitalize="none" required; }
             }

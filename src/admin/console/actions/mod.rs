@@ -50,6 +50,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 const SETTING: &str = "coreline.http.console.actions";
+/// The parameter of a confirmation that tells what its preview has shown.
+const SCOPE: &str = "previewed";
 /// The longest command or error in a line of the log.
 const LOGGED_BYTES_MAX: usize = 2000;
 /// The largest form. Its preview repeats it several times, escaped.
@@ -222,6 +224,8 @@ pub(super) struct Plan {
     effect: Markup,
     command: Command,
     loss: Option<Loss>,
+    /// What the action applies to, if that can change between the preview and the confirmation.
+    scope: Option<String>,
     apply: LocalBoxFuture<'static, Result<Outcome, Refusal>>,
 }
 
@@ -232,7 +236,7 @@ impl Plan {
         command: Command,
         apply: impl Future<Output = Result<Outcome, Refusal>> + 'static,
     ) -> Self {
-        Self { effect, command, loss: None, apply: Box::pin(apply) }
+        Self { effect, command, loss: None, scope: None, apply: Box::pin(apply) }
     }
 
     /// Creates a plan that leads to the page at `then`.
@@ -243,6 +247,11 @@ impl Plan {
         apply: impl Future<Output = Result<T, Refusal>> + 'static,
     ) -> Self {
         Self::new(effect, command, async move { apply.await.map(|_| Outcome::Page(then)) })
+    }
+
+    /// Applies the action only if its preview had the same scope. The confirmation has that one in the parameter [`SCOPE`].
+    pub(super) fn bound_to(self, scope: String) -> Self {
+        Self { scope: Some(scope), ..self }
     }
 
     /// Says what the action destroys, and makes the user type a word to confirm it.
@@ -356,6 +365,10 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
     let preview = form::preview(action, &values, &plan);
     if step != "apply" {
         return show(None, preview);
+    }
+    if plan.scope.as_deref().is_some_and(|scope| values.get(SCOPE) != Some(scope)) {
+        let why = "Nothing was changed: the action would no longer do what its preview showed. Check this one, and confirm again.";
+        return show(Some(&conflict(why)), preview);
     }
     if let Some(Loss { word, .. }) =
         plan.loss.as_ref().filter(|loss| values.get("confirm").map(str::trim) != Some(&loss.word))

@@ -1,6 +1,6 @@
 //! Has a share group deliver the records of its dead letters again.
 
-use super::{Action, Command, Control, Field, Input, Needs, Plan, conflict};
+use super::{Action, Command, Control, Field, Input, Needs, Plan, SCOPE, conflict};
 use crate::answer::Refusal;
 use crate::app::Work;
 use crate::console::Tab;
@@ -9,8 +9,10 @@ use coreline_client::Trouble;
 use coreline_client::groups::dead_letters::{DeadLetter, Source};
 use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse_offsets};
 use coreline_client::in_words::{counted, parse_date_time};
+use coreline_formats::protocol::share::redrive::Position;
 use coreline_security::acl_binding::Operation;
 use maud::{Markup, html};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The rows of each table of the preview.
@@ -58,11 +60,36 @@ fn selection(input: &Input, group: &str) -> Result<(Selection, Command), Refusal
         until_ms: time("until")?,
         records_max: form.optional("max-messages")?,
         dead_letter_topic: None,
+        last_letters: form.get(SCOPE).map(last_letters).transpose()?,
     };
     let topic = topic.map(|name| partition.map_or_else(|| name.to_owned(), |index| format!("{name}:{index}")));
     let command = Command::new("coreline group redrive").argument(group).flags("topic", topic);
     let add = |command: Command, name| command.flags(name, form.get(name).map(str::trim));
     Ok((selection, ["offset", "since", "until", "max-messages"].into_iter().fold(command, add)))
+}
+
+/// Identifies letters by their partitions and positions: a checksum of all, then `,PARTITION:EPOCH:OFFSET` of the last in each
+/// partition. The confirmation leaves out later letters, and the checksum shows any other difference from the preview.
+fn scope(topic: &str, letters: impl Iterator<Item = (i32, Position)>) -> String {
+    let text = |partition: i32, Position { epoch, offset }| format!(",{partition}:{epoch}:{offset}");
+    let (mut checksum, mut lasts) = (crc32c::crc32c(topic.as_bytes()), BTreeMap::new());
+    for (partition, position) in letters {
+        checksum = crc32c::crc32c_append(checksum, text(partition, position).as_bytes());
+        let last = lasts.entry(partition).or_insert(position);
+        *last = position.max(*last);
+    }
+    lasts.into_iter().fold(checksum.to_string(), |all, (partition, last)| all + &text(partition, last))
+}
+
+/// Returns the last letter in each partition of a [`scope`].
+fn last_letters(scope: &str) -> Result<BTreeMap<i32, Position>, Refusal> {
+    let parse = |text: &str| {
+        let (partition, position) = text.split_once(':')?;
+        let (epoch, offset) = position.split_once(':')?;
+        Some((partition.parse().ok()?, Position { epoch: epoch.parse().ok()?, offset: offset.parse().ok()? }))
+    };
+    let all: Option<_> = scope.split(',').skip(1).map(parse).collect();
+    all.ok_or_else(|| Refusal::wrong(format!("{SCOPE}: expected the value of a preview. Preview the action again")))
 }
 
 fn within_limits<T>(work: &Work, run: impl FnOnce(Limits<'_>) -> Result<T, Trouble>) -> Result<T, Trouble> {
@@ -78,6 +105,8 @@ async fn redrive(input: Input) -> Result<Plan, Refusal> {
         let earlier = counted(found.count(|_| true), "selected letter");
         return Err(conflict(format!("there is nothing to redrive in {}; redriven before: {earlier}", found.topic)));
     }
+    let ready = found.letters().filter(|(.., status)| **status == Status::Ready);
+    let scope = scope(&found.topic, ready.map(|(source, letter, _)| (source.letters_partition, letter.position)));
     let effect = effect(&found, &name);
     let apply = input.work(move |work| {
         within_limits(work, |limits| found.apply(&work.access, limits))?;
@@ -88,7 +117,8 @@ async fn redrive(input: Input) -> Result<Plan, Refusal> {
             Err("no record was redriven".into())
         }
     });
-    Ok(Plan::leading_to(address(&["console", "groups", "one"], &[("group", &name)]), effect, command, apply))
+    Ok(Plan::leading_to(address(&["console", "groups", "one"], &[("group", &name)]), effect, command, apply)
+        .bound_to(scope))
 }
 
 fn effect(found: &Redrive, group: &str) -> Markup {
@@ -132,5 +162,20 @@ fn letters(found: &Redrive, heading: &str, select: impl Fn(&Status) -> bool) -> 
     html! {
         @if count > 0 { (table(["Partition", "Offset", "Key", "Dead since", "Deliveries", heading], rows.take(SHOWN_MAX).map(row))) }
         @if count > SHOWN_MAX { p.muted { "and " (count - SHOWN_MAX) " more, which the command lists with --dry-run" } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_scope_has_the_last_letters(letters in prop::collection::btree_set((0..3, 0..3, 0..i64::MAX), 0..9), junk in "[0-9,:x-]{0,12}") {
+            let letters = letters.iter().map(|&(partition, epoch, offset)| (partition, Position { epoch, offset }));
+            prop_assert_eq!(last_letters(&scope("dlq", letters.clone().rev())).ok(), Some(letters.collect()));
+            prop_assert!(last_letters(&format!("1,x{junk}")).is_err(), "{}", junk);
+        }
     }
 }
