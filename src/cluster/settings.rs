@@ -55,7 +55,7 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
 #[inline]
 #[must_use]
 pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
-    coreline_config::backup::is_restoring(&topic.configs) && !topic.internal && image.features.has_recorded_decisions()
+    topic.has_restore_mark && !topic.internal && image.features.has_recorded_decisions()
 }
 
 /// Returns the command with which a node deletes topics.
@@ -78,8 +78,30 @@ pub fn deletion_command(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::MetadataRecord;
+    use crate::controller::features::FORMAT_VERSION;
     use crate::controller::trash::Trashed;
+    use crate::controller::{ConfigResource, MetadataRecord};
+    use coreline_config::backup::RESTORING_FROM;
+
+    #[test]
+    fn a_topic_is_restoring_while_its_mark_has_a_value_also_after_a_snapshot() {
+        let created = MetadataRecord::TopicCreated { id: Default::default(), name: "t".into() };
+        let mut image = ClusterImage::from_records(1, &[created]);
+        image.features.set(FORMAT_VERSION, 1);
+        for (name, value, expected) in [
+            (RESTORING_FROM, Some("a backup"), true),
+            ("retention.ms", None, true),
+            (RESTORING_FROM, Some(""), false),
+            (RESTORING_FROM, Some("a backup"), true),
+            (RESTORING_FROM, None, false),
+        ] {
+            let (resource, value) = (ConfigResource::Topic(Default::default()), value.map(str::to_owned));
+            image.apply(&MetadataRecord::ConfigChanged { resource, name: name.to_owned(), value });
+            for image in [&image, &ClusterImage::from_snapshot(1, image.to_records())] {
+                assert_eq!(is_restoring(image, image.topic("t").expect("created")), expected);
+            }
+        }
+    }
 
     #[test]
     fn retention_stands_still_in_the_trash() {

@@ -134,6 +134,8 @@ pub struct TopicImage {
     pub partitions: Vec<PartitionImage>,
     /// Settings made on this topic, by key.
     pub configs: BTreeMap<String, String>,
+    /// True if `configs` mark it as [being restored](crate::settings::is_restoring). Every Produce and Fetch asks.
+    pub has_restore_mark: bool,
     /// The index of [`partitions_on`](Self::partitions_on). Whoever changes `partitions` by hand must reset it to its default.
     pub by_core: ReplicasByCore,
 }
@@ -517,6 +519,7 @@ impl ClusterImage {
             former_names: Vec::new(),
             partitions: Vec::new(),
             configs: BTreeMap::new(),
+            has_restore_mark: false,
             by_core: ReplicasByCore::default(),
         };
         self.put_topic(Arc::new(topic));
@@ -593,7 +596,10 @@ impl ClusterImage {
             None => drop(settings.remove(name)),
         };
         match resource {
-            ConfigResource::Topic(id) => self.update_topic(*id, |t| set(&mut t.configs)),
+            ConfigResource::Topic(id) => self.update_topic(*id, |topic| {
+                set(&mut topic.configs);
+                topic.has_restore_mark = coreline_config::backup::is_restoring(&topic.configs);
+            }),
             ConfigResource::Broker(id) => {
                 let settings = self.broker_configs.entry(*id).or_default();
                 set(settings);
