@@ -1,7 +1,8 @@
 //! What a backup needs of the shard that serves its calls.
 
-use crate::messages::{Ends, Holds, Quiet};
+use crate::messages::{Ends, Quiet};
 use bytes::Bytes;
+use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::leader_epochs::LeaderEpochs;

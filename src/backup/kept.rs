@@ -4,6 +4,7 @@
 //! cover: about 125 for a day of backups at an interval of a minute.
 
 use crate::format::Name;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ pub struct Point {
 impl Point {
     /// Returns true if the incarnation of the cluster that has this metadata index has taken the backup.
     pub(crate) const fn is_of(&self, metadata_index: u64) -> bool {
-        self.metadata_index >> 32 == metadata_index >> 32
+        restore_of(self.metadata_index) == restore_of(metadata_index)
     }
 }
 

@@ -51,7 +51,7 @@ pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, N
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{Local, LogFacts};
 pub use kept::{Kept, Point};
-pub use messages::{Call, Ends, Holds, Quiet, Report, decode, encode};
+pub use messages::{Call, Ends, Quiet, Report, decode, encode};
 pub use partition_rebuild::{Files, Rebuild};
 pub use restore_plan::{Nodes, Plan, incarnation_index};
 pub use shard_steps::Worker;

@@ -2,6 +2,7 @@
 
 use crate::format::{Chain, Gaps, appended, seal, unseal};
 use bytes::Bytes;
+use coreline_cluster::backup_holds::Holds;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
@@ -97,17 +98,6 @@ pub(crate) enum Step {
     End,
     /// Tells what the kept backups need. It is not part of an attempt, and is sent from level 1 of `coreline.format.version` on.
     Keep(Holds),
-}
-
-/// What the kept backups need of tiered storage.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holds {
-    /// The lowest log start offset of each tiered partition in them, in the order of the partitions.
-    pub starts: Vec<(PartitionId, i64)>,
-    /// The metadata index of the newest one, if further backups will be kept. They may have partitions that are tiered later.
-    pub all_after: Option<u64>,
-    /// True if some are of another incarnation of the cluster.
-    pub has_set_aside: bool,
 }
 
 /// A request of the driver.

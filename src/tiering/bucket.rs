@@ -218,6 +218,14 @@ impl Bucket {
         Ok(self.store.put(&self.key(id, "manifest"), vec![next.encode()], condition).await?)
     }
 
+    /// Writes an object atomically, unless it exists.
+    pub(crate) async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<(), TierError> {
+        match self.store.put(key, vec![bytes], Condition::Absent).await {
+            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Downloads a part of an object, and checks its size and checksum.
     pub(crate) async fn read(&self, part: Part) -> Result<Bytes, TierError> {
         let key = self.key(part.id, part.name);

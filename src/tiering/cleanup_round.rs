@@ -8,7 +8,6 @@ use crate::bucket::Bucket;
 use crate::shard::{Tiers, report};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_io::objects::{Condition, ObjectError};
 use std::collections::BTreeSet;
 
 pub(crate) const DISCARD: &str = "discard";
@@ -19,10 +18,7 @@ impl Bucket {
     /// # Errors
     /// The store cannot be written.
     pub async fn discard(&self, id: PartitionId) -> Result<(), TierError> {
-        match self.store.put(&self.key(id, DISCARD), vec![DISCARD.into()], Condition::Absent).await {
-            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.put_if_absent(&self.key(id, DISCARD), DISCARD.into()).await
     }
 }
 

@@ -6,7 +6,7 @@ use crate::manifest::{Entry, Manifest, Name, Walk};
 use crate::object_format::split_object;
 use bytes::Bytes;
 use coreline_formats::ids::PartitionId;
-use coreline_io::objects::{Condition, ObjectError};
+use coreline_io::objects::ObjectError;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -63,10 +63,7 @@ impl Bucket {
             true => self.read(Part::index(id, &entry)).await?,
             false => self.whole_object(id, entry.name).await?,
         };
-        match to.store.put(&to.key(id, entry.name), vec![bytes], Condition::Absent).await {
-            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        to.put_if_absent(&to.key(id, entry.name), bytes).await
     }
 
     async fn whole_object(&self, id: PartitionId, name: Name) -> Result<Bytes, TierError> {

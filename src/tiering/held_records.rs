@@ -11,32 +11,13 @@
 //! ```
 
 use crate::manifest::{Entry, Manifest};
-use crate::owner::restore_of;
 use crate::shard::Tiers;
+use coreline_cluster::backup_holds::Holds;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_io::Runtime;
 use std::ops::Range;
-
-/// What the kept backups need of tiered storage. An outdated value only holds too much.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Holds {
-    /// The lowest log start offset of each tiered partition in those backups, in the order of the partitions.
-    pub starts: Vec<(PartitionId, i64)>,
-    /// Another partition is held whole if it is tiered after this metadata index, because the next backup may have it.
-    pub all_after: Option<u64>,
-    /// True if some of the backups are of another incarnation, whose records a restore has set aside.
-    pub has_set_aside: bool,
-}
-
-impl Holds {
-    /// What a shard assumes until it is told.
-    pub(crate) const ALL: Self = Self { starts: Vec::new(), all_after: Some(0), has_set_aside: true };
-
-    fn start_of(&self, id: PartitionId) -> Option<i64> {
-        self.starts.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| self.starts[at].1)
-    }
-}
 
 /// The records of a manifest before its log start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,9 +82,13 @@ impl Manifest {
     /// Returns true if the log has these offsets, and the last one is still that of the leader epoch `last_epoch`.
     #[must_use]
     pub fn has(&self, offsets: &Range<i64>, last_epoch: Option<LeaderEpoch>) -> bool {
-        let is_same =
-            || self.epochs.epoch_of(Offset(offsets.end - 1)).zip(last_epoch).is_none_or(|(now, then)| now == then);
-        offsets.is_empty() || self.start <= offsets.start && offsets.end <= self.end && is_same()
+        offsets.is_empty() || self.start <= offsets.start && self.reaches(offsets.end, last_epoch)
+    }
+
+    /// Returns true if the log ends at `end` or later, and the offset before `end` has no other leader epoch than `last_epoch`.
+    #[must_use]
+    pub fn reaches(&self, end: i64, last_epoch: Option<LeaderEpoch>) -> bool {
+        end <= self.end && self.epochs.epoch_of(Offset(end - 1)).zip(last_epoch).is_none_or(|(now, then)| now == then)
     }
 }
 

@@ -74,7 +74,6 @@ mod tests;
 pub use bucket::Bucket;
 pub use export::Object;
 pub use fuzz::{fuzz, fuzz_seeds};
-pub use held_records::Holds;
 pub use host::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
 pub use manifest::Manifest;
 pub use object_format::Batches;

@@ -11,9 +11,9 @@
 use crate::TierError;
 use crate::host::Leadership;
 use crate::manifest::Manifest;
-use crate::owner::restore_of;
 use crate::ownership_check::Standing;
 use crate::shard::{Led, Tiers};
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::retention::LocalFacts;
 use coreline_io::Runtime;

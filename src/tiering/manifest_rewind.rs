@@ -13,7 +13,7 @@
 use crate::TierError;
 use crate::bucket::Bucket;
 use crate::manifest::{Entry, Manifest};
-use crate::owner::restore_of;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::objects::{Condition, ObjectError, Version};
 

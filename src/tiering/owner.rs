@@ -8,18 +8,13 @@ use crate::bucket::Bucket;
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use bytes::{BufMut, Bytes};
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::object_store::CHOSEN_LOCATIONS;
+use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, restore_of};
 use coreline_io::objects::{Condition, ObjectError, Version};
 use std::fmt;
 use std::str::FromStr;
 
 const KEY: &str = "owner";
 const MAGIC: &[u8; 4] = b"CTO1";
-
-/// Returns the number of the restore that an index of the metadata log descends from. Each restore adds 2^32 to the index.
-pub(crate) const fn restore_of(metadata_index: u64) -> u32 {
-    (metadata_index >> 32) as u32
-}
 
 /// One life of a cluster, from its formatting or its restore on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

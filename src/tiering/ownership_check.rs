@@ -11,8 +11,9 @@
 use crate::TierError;
 use crate::bucket::Bucket;
 use crate::host::{Fate, Identity};
-use crate::owner::{Incarnation, Owner, restore_of, take_over_by};
+use crate::owner::{Incarnation, Owner, take_over_by};
 use crate::shard::Tiers;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;

@@ -5,7 +5,6 @@ use crate::bucket::{Bucket, Part};
 use crate::manifest::{Entry, Manifest, Walk};
 use crate::object_format::{Batches, decode_index, select};
 use coreline_formats::ids::PartitionId;
-use coreline_io::objects::{Condition, ObjectError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -42,10 +41,7 @@ impl Bucket {
     pub async fn discard_set_aside(&self, id: PartitionId, manifest: &Manifest) -> Result<(), TierError> {
         let (key, lines) = (self.key(id, DISCARD_SET_ASIDE), String::from_iter(manifest.set_aside.iter().map(line_of)));
         self.withdraw_discard(id).await?;
-        match self.store.put(&key, vec![lines.into()], Condition::Absent).await {
-            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.put_if_absent(&key, lines.into()).await
     }
 
     /// Withdraws that request. A restore may make its records live again, and a later one may set the same entries aside.

@@ -3,7 +3,6 @@
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
 use crate::cache::Cache;
-use crate::held_records::Holds;
 use crate::host::{LocalLogs, Term};
 use crate::manifest::{Manifest, Name};
 use crate::manifest_rebuild::Summary;
@@ -12,6 +11,7 @@ use crate::rehearsal::{production_of, read_only};
 use crate::remote_reads::Readers;
 use crate::request_timeouts_and_quotas::{Metered, Requests, admit};
 use bytes::Bytes;
+use coreline_cluster::backup_holds::Holds;
 use coreline_config::tiering::{OBJECT_BYTES, UPLOADS_MAX};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;

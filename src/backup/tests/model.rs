@@ -1,9 +1,8 @@
 //! Three brokers with real workers and drivers. Each log exists once, and its leader is the one that the metadata name.
 
-use crate::{
-    Archive, Call, Cluster, Driver, Ends, Holds, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode,
-};
+use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode};
 use bytes::Bytes;
+use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};

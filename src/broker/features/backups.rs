@@ -12,9 +12,9 @@ use crate::net::request_memory::RequestMemory;
 use crate::shard::Shard;
 use bytes::Bytes;
 use coreline_backup::{
-    Archive, Call, Cluster, Driver, Ends, Holds, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults,
-    encode,
+    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults, encode,
 };
+use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::backup::INTERVAL;
@@ -303,8 +303,8 @@ impl<R: Runtime> Local for Logs<R> {
         })
     }
 
-    fn hold_tiered(&self, Holds { starts, all_after, has_set_aside }: Holds) {
-        self.tiers.hold(coreline_tiering::Holds { starts, all_after, has_set_aside });
+    fn hold_tiered(&self, holds: Holds) {
+        self.tiers.hold(holds);
     }
 
     fn admit_upload(&self, bytes: u64) -> LocalBoxFuture<'_, ()> {

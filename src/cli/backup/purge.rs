@@ -7,6 +7,7 @@ use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Head};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_cluster::controller::TopicImage;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, TierError};
 use futures_util::{StreamExt, stream};
@@ -92,8 +93,8 @@ async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<B
             Err(error) => return Err(error.to_string()),
         };
         let exists = image.topic_by_id(id.topic).is_some();
-        // Each restore raises the upper half of the index. A topic of this incarnation may just be newer than the backup.
-        let is_inherited = manifest.metadata_index >> 32 != head.metadata_index >> 32;
+        // A topic of this incarnation may just be newer than the backup.
+        let is_inherited = restore_of(manifest.metadata_index) != restore_of(head.metadata_index);
         let remains = if exists { manifest.set_aside_bytes() > 0 } else { is_inherited };
         if remains && !image.object_store.is_discarded(id.topic) {
             found.insert(id.topic, Remainder { topic: manifest.topic, is_set_aside: exists });

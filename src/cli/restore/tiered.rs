@@ -4,7 +4,7 @@ use super::restore_preview::Survey;
 use super::{REQUESTS_AT_ONCE, Restore};
 use coreline_backup::Chain;
 use coreline_client::in_words::{bytes, counted};
-use coreline_formats::ids::{Offset, PartitionId, TopicId};
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_tiering::{Bucket, Manifest, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
@@ -32,8 +32,7 @@ fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String>
     let Some(tiered) = chain.tiered.filter(|_| !chain.tiered_offsets().is_empty()) else { return Ok(0) };
     let lost = |why: &str| format!("the tiered records before offset {}: {why}", chain.start);
     let manifest = found.map_err(lost)?;
-    let epochs = manifest.epochs.epoch_of(Offset(chain.start - 1)).zip(tiered.last_epoch);
-    if manifest.end < chain.start || epochs.is_some_and(|(now, then)| now != then) {
+    if !manifest.reaches(chain.start, tiered.last_epoch) {
         return Err(lost(
             "the manifest is older than the backup, or an unclean election has set some of them aside. The leader rebuilds \
              an older manifest from the objects that still exist",

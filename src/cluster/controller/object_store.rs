@@ -22,6 +22,12 @@ pub fn replaces_location(found: u64, recorded: Option<u64>) -> bool {
     recorded.is_none_or(|recorded| found >= CHOSEN_LOCATIONS && found > recorded)
 }
 
+/// Returns the number of the restore that an index of the metadata log descends from. Each restore adds 2^32 to the index.
+#[must_use]
+pub const fn restore_of(metadata_index: u64) -> u32 {
+    (metadata_index >> 32) as u32
+}
+
 /// See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectStoreImage {

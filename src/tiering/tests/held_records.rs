@@ -1,7 +1,8 @@
 //! Deleted records that kept backups need.
 
 use super::{Single, View, partition, small_options};
-use crate::{Bucket, Holds, Manifest, Options, verify};
+use crate::{Bucket, Manifest, Options, verify};
+use coreline_cluster::backup_holds::Holds;
 use coreline_formats::ids::LeaderEpoch;
 use coreline_io::objects::SimObjects;
 use std::rc::Rc;

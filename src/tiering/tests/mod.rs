@@ -14,6 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use coreline_cluster::controller::object_store::replaces_location;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::{LogConfig, Tiering};
@@ -131,7 +132,7 @@ impl LocalLogs for Broker {
     }
 
     fn identity(&self) -> Identity {
-        let (known, restore) = (self.identity.get(), crate::owner::restore_of(self.metadata_index()));
+        let (known, restore) = (self.identity.get(), restore_of(self.metadata_index()));
         Identity { incarnation: Incarnation { restore, ..known.incarnation }, ..known }
     }
 

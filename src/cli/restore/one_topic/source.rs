@@ -5,7 +5,7 @@ use bytes::Bytes;
 use coreline_backup::{Archive, Backup, Chain};
 use coreline_client::in_words::counted;
 use coreline_cluster::controller::TopicImage;
-use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -68,10 +68,9 @@ impl<'a> Source<'a> {
             Err(error) => return Err(error),
         };
         let usable = found.and_then(|manifest| {
-            let epochs = manifest.epochs.epoch_of(Offset(end - 1)).zip(tiered.last_epoch);
             if manifest.closed_ms.is_some() {
                 Err("they were deleted after the backup".to_owned())
-            } else if manifest.end < end || epochs.is_some_and(|(now, then)| now != then) {
+            } else if !manifest.reaches(end, tiered.last_epoch) {
                 Err("the manifest is older than the backup, or some of them were set aside".to_owned())
             } else {
                 Ok(manifest)
