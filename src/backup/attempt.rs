@@ -17,7 +17,6 @@ use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::tiering::is_enabled;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_io::Runtime;
-use coreline_io::objects::Version;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,6 +30,16 @@ pub(crate) enum Outcome {
     Complete,
     /// With the reason.
     Partial(String),
+}
+
+/// A backup that the head does not name yet.
+struct Written {
+    latest: Latest,
+    backup: Backup,
+    /// Why it is partial, if it is.
+    shortfall: Option<String>,
+    cut: Cut,
+    listing: Listing,
 }
 
 /// What the next attempt builds on. It is valid while the head names the same indexes.
@@ -101,9 +110,25 @@ impl Known {
 impl<R: Runtime> Driver<R> {
     /// Makes one attempt.
     pub(crate) async fn back_up(&self, mode: Mode) -> Result<Outcome, BackupError> {
-        let (head, version) = self.claim().await?;
+        let head = self.claim().await?;
         self.note_progress();
         let attempt = head.attempt;
+        let Written { latest, backup, shortfall, cut, listing } =
+            self.showing_life(attempt, self.write(attempt, mode)).await?;
+        let kept = self.publish(head, latest, backup, &cut).await?;
+        let clean_up = async {
+            let cleaned = self.clean_up(attempt, &kept, listing).await;
+            if cut.image.features.has_recorded_decisions() {
+                self.hold_tiered(attempt, &kept).await?;
+            }
+            cleaned
+        };
+        self.showing_life(attempt, clean_up).await?;
+        Ok(shortfall.map_or(Outcome::Complete, Outcome::Partial))
+    }
+
+    /// Writes the chunks and the index of a backup.
+    async fn write(&self, attempt: u64, mode: Mode) -> Result<Written, BackupError> {
         let mut participants = Participants::new(&*self.cluster, attempt, mode);
         let mut taken = consistent_cut::take(&self.rt, &mut participants).await;
         if let Ok(cut) = &mut taken {
@@ -124,17 +149,11 @@ impl<R: Runtime> Driver<R> {
         self.rt.yield_if_due().await;
         let latest = Latest { index: Name::of_index(attempt, self.rt.next_u64()), time_ms: cut.time_ms };
         self.archive.put(latest.index, vec![seal(INDEX, &backup)]).await?;
-        let kept = self.publish(head, version, latest, backup, &cut).await?;
-        let cleaned = self.clean_up(attempt, &kept, listing).await;
-        if cut.image.features.has_recorded_decisions() {
-            self.hold_tiered(attempt, &kept).await?;
-        }
-        cleaned?;
-        Ok(shortfall.map_or(Outcome::Complete, Outcome::Partial))
+        Ok(Written { latest, backup, shortfall, cut, listing })
     }
 
     /// Writes the number of a new attempt to the head, after which no earlier attempt can succeed.
-    pub(crate) async fn claim(&self) -> Result<(Head, Version), BackupError> {
+    pub(crate) async fn claim(&self) -> Result<Head, BackupError> {
         let (head, version) = self.archive.head().await?.unzip();
         // After the read: if another cluster takes the store over from here on, the conditional write fails.
         self.cluster.check_store().await?;
@@ -179,8 +198,8 @@ impl<R: Runtime> Driver<R> {
             deleted: deleted.into_iter().collect(),
             ..head
         };
-        let version = self.archive.put_head(&head, version).await?.ok_or_else(|| REPLACED.to_owned())?;
-        Ok((head, version))
+        self.archive.put_head(&head, version).await?.ok_or_else(|| REPLACED.to_owned())?;
+        Ok(head)
     }
 
     async fn load(&self, [complete, partial]: [Option<Name>; 2], is_restored: bool) -> Result<Known, BackupError> {
@@ -309,16 +328,13 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Names a backup in the head that this attempt has claimed. Returns the kept backups.
-    async fn publish(
-        &self,
-        mut head: Head,
-        version: Version,
-        latest: Latest,
-        backup: Backup,
-        cut: &Cut,
-    ) -> Result<Kept, BackupError> {
+    async fn publish(&self, mut head: Head, latest: Latest, backup: Backup, cut: &Cut) -> Result<Kept, BackupError> {
         let metadata_index = cut.image.index;
         assert_eq!(latest.index.attempt, head.attempt, "only the last attempt may publish a backup");
+        // A refresh has changed the version, perhaps without a response. Any other change ends the attempt.
+        let stored = self.archive.head().await?;
+        let is_as_claimed = |stored: &Head| Head { written_ms: head.written_ms, ..stored.clone() } == head;
+        let (_, version) = stored.filter(|(stored, _)| is_as_claimed(stored)).ok_or_else(|| REPLACED.to_owned())?;
         if backup.is_partial() {
             head.additions.partial = Some(latest);
         } else {

@@ -257,7 +257,7 @@ pub struct Latest {
 pub struct Head {
     /// The number of the last attempt to take a backup.
     pub(crate) attempt: u64,
-    /// When that attempt began or succeeded, which shows whether the cluster is alive.
+    /// When that attempt was last known to run, which shows whether the cluster is alive. It is not the time of any backup.
     pub written_ms: i64,
     /// The interval between backups.
     pub interval_ms: i64,

@@ -10,6 +10,7 @@
 //! | `messages` | what the driver asks of the shards of all brokers |
 //! | `consistent_cut` | finds a cut that splits no transaction |
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
+//! | `sign_of_life` | keeps a long backup from looking like a dead cluster |
 //! | `kept`, `tiered_holds` | which earlier backups are kept; what they need of tiered storage |
 //! | `unused_objects` | deletes what no backup needs |
 //! | `defaults` | the settings of the brokers that a restore keeps |
@@ -35,6 +36,7 @@ mod messages;
 mod partition_rebuild;
 mod restore_plan;
 mod shard_steps;
+mod sign_of_life;
 mod tiered_holds;
 mod transaction_hold;
 pub mod trash;

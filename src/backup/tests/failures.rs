@@ -4,7 +4,7 @@ use super::model::{INTERVAL, World, id};
 use crate::attempt::Outcome;
 use crate::consistent_cut::Mode;
 use crate::format::SUBFOLDERS_FROM;
-use crate::{Archive, Backup, Head, Latest};
+use crate::{Archive, Backup, Head, Latest, Nodes};
 use bytes::Bytes;
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{MetadataRecord, PartitionImage};
@@ -14,6 +14,8 @@ use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, SimObjects, Version};
 use coreline_io::sim::{SimOptions, SimWorld};
 use coreline_io::{Clock, TaskGroup, Tasks};
+use futures_util::future::join;
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::ops::Range;
 use std::rc::Rc;
@@ -195,6 +197,50 @@ fn a_partial_backup_takes_nothing_from_an_incarnation_that_has_lost_the_store() 
         assert_eq!((ends(&world.whole(head.additions.partial).await), head.deleted), ([0, 10, 10], Vec::new()));
         assert_eq!(driver.latest_ms.get(), None);
         world.whole(head.latest).await;
+    });
+}
+
+#[test]
+fn a_long_backup_looks_neither_like_a_dead_cluster_nor_like_a_backup() {
+    simulate(async |world| {
+        let driver = world.driver(0);
+        assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
+        let first = world.head().await.latest;
+        world.produce();
+        world.upload_delay.set(20 * INTERVAL);
+        let watch = async {
+            let mut times = BTreeSet::new();
+            for _ in 0..60 {
+                world.rt.sleep(INTERVAL / 4).await;
+                let head = world.head().await;
+                assert!(head.obstacle(world.rt.wall_ms()).is_some(), "the cluster counts as dead");
+                assert_eq!(head.latest, first);
+                times.insert(head.written_ms);
+            }
+            assert!(times.len() <= 16, "{} writes in 15 intervals", times.len());
+            assert!(driver.age() >= Some(15 * INTERVAL));
+        };
+        assert_eq!(join(driver.back_up(Mode::Strict), watch).await.0, Ok(Outcome::Complete));
+        assert_eq!(ends(&world.whole(world.head().await.latest).await), [10, 10, 10]);
+    });
+}
+
+#[test]
+fn a_long_backup_leaves_the_head_of_a_forced_restore_alone() {
+    simulate(async |world| {
+        let driver = world.driver(0);
+        world.produce();
+        world.upload_delay.set(20 * INTERVAL);
+        let restore = async {
+            world.rt.sleep(INTERVAL * 5 / 2).await;
+            let (mut head, version) = world.archive().head().await.expect("intact").expect("a head");
+            head.begin_restore(&world.image.borrow(), Nodes::default(), 0, 0);
+            world.archive().put_head(&head, Some(version)).await.expect("no faults").expect("no other writer");
+            head
+        };
+        let (outcome, fenced) = join(driver.back_up(Mode::Strict), restore).await;
+        assert!(outcome.is_err_and(|why| why.to_string().contains("a restore has changed the backup")));
+        assert_eq!(world.head().await, fenced);
     });
 }
 

@@ -105,7 +105,7 @@ fn a_move_to_the_trash_is_a_deletion_and_a_restore_keeps_the_time_that_was_left(
         assert!(driver.known.borrow().has_deletions(&world.image.borrow()), "it must not wait for the interval");
 
         // The head has the deletion even if the attempt gets no further.
-        let (mut head, _) = world.driver(0).claim().await.expect("no faults");
+        let mut head = world.driver(0).claim().await.expect("no faults");
         head.begin_restore(&old, Nodes::default(), 0, 0);
         for (age_ms, until_ms) in [(100, 109), (-100, 9), (i64::MAX, i64::MAX)] {
             let mut new = (*old).clone();

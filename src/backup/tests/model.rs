@@ -82,6 +82,8 @@ pub(super) struct World {
     pub(super) drivers: Cell<u64>,
     pub(super) delete_delay: Cell<Duration>,
     pub(super) keep: Cell<Duration>,
+    /// How long each upload waits for the quota.
+    pub(super) upload_delay: Cell<Duration>,
     /// What the workers were told last.
     pub(super) holds: RefCell<Holds>,
     pub(super) jobs: Jobs,
@@ -104,6 +106,7 @@ impl World {
             drivers: Cell::new(1),
             delete_delay: Cell::default(),
             keep: Cell::default(),
+            upload_delay: Cell::default(),
             holds: RefCell::default(),
             superseded: Cell::default(),
             jobs: Jobs::new(rt.clone()),
@@ -266,7 +269,12 @@ impl Local for Broker {
     }
 
     fn admit_upload(&self, _: u64) -> LocalBoxFuture<'_, ()> {
-        Box::pin(ready(()))
+        Box::pin(async {
+            let world = self.world();
+            if !world.upload_delay.get().is_zero() {
+                world.rt.sleep(world.upload_delay.get()).await;
+            }
+        })
     }
 }
 

@@ -155,8 +155,6 @@ struct Restore {
     replaces: Option<Version>,
     /// Why a new restore or a rehearsal needs `--force`.
     obstacle: Option<String>,
-    /// True if the cluster of an earlier restore has run, but has no backup of its own yet.
-    replaces_a_started_restore: bool,
     plan: Plan,
     backup: Backup,
     choice: Choice,
@@ -176,7 +174,6 @@ impl Restore {
         let (choice, backup) = Choice::make(archive, &head, selection).await?;
         let old = backup.image()?;
         let is_same = head.latest == Some(choice.latest) && head.additions.is_point_in_time == choice.is_point_in_time;
-        let replaces_a_started_restore = head.restore.as_ref().is_some_and(|plan| plan.has_started);
         let joined = head.plan_to_join(nodes, node).filter(|_| is_same);
         let (plan, replaces, obstacle) = match joined {
             Some(plan) => (plan.clone(), None, None),
@@ -215,7 +212,7 @@ impl Restore {
         // The head has both times, so all nodes get the same age.
         let age_ms = plan.time_ms.saturating_sub(choice.latest.time_ms);
         trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms)?;
-        Ok(Self { node, head, replaces, obstacle, replaces_a_started_restore, plan, backup, choice, old, new })
+        Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
     }
 
     fn is_rehearsal(&self) -> bool {
@@ -306,14 +303,6 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         paths.iter().try_for_each(|path| NewDirectory::check_empty(path))?;
         if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
             return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
-        }
-        // That backup uploads everything again, so its silence proves nothing, and nobody watches this command.
-        if restore.replaces_a_started_restore && args.ignore_formatted && !args.force {
-            return Err(
-                "a restored cluster has started, and has not completed its first backup. Let this node join it \
-                        without a restore. If that cluster is lost, too, add --force"
-                    .to_owned(),
-            );
         }
         if !args.dry_run.is_on && archive.put_head(&restore.head, Some(version)).await?.is_none() {
             // Usually, another node has just stored the same plan.

@@ -37,18 +37,7 @@ pub(super) fn plan(
     let obstacle = shared_address(&old, nodes, config).map(|address| {
         format!("{address} is also an address of production, which the rehearsal's nodes and clients would then reach")
     });
-    Ok(Restore {
-        node: BrokerId(config.node_id),
-        head,
-        replaces: None,
-        obstacle,
-        replaces_a_started_restore: false,
-        plan,
-        backup,
-        choice,
-        old,
-        new,
-    })
+    Ok(Restore { node: BrokerId(config.node_id), head, replaces: None, obstacle, plan, backup, choice, old, new })
 }
 
 /// Returns an address that both clusters tell to others, as after copying a configuration file.
