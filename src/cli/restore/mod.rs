@@ -250,95 +250,149 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         let (bucket, archive) = StoreSettings::contents(store).await?;
         return one_topic::run(args, names, (&bucket, &archive)).await;
     }
-    let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
+    let nodes = args.nodes(&config)?;
     let (bucket, archive) = StoreSettings::contents(store).await?;
-    let read = async || Restore::read((&archive, &bucket), &nodes, &config, &args.selection).await;
-    let mut restore = if args.rehearse {
-        let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
-        rehearsal::plan(choose_unchanged(&archive, &head, &args.selection).await?, &nodes, &config)?
-    } else {
-        read().await?
-    };
-    let wanted_id = std::env::var("CLUSTER_ID").unwrap_or_default();
-    if args.ignore_formatted && !["", restore.new.cluster_id.as_str()].contains(&wanted_id.trim()) {
-        return Err(format!(
-            "CLUSTER_ID is {}, but the restored cluster has the id {}, so this node could not start. Set CLUSTER_ID, or \
-             clusterId in the Helm chart, to that id",
-            printable(&wanted_id),
-            printable(&restore.new.cluster_id)
-        ));
+    let steps = Steps { args, config, nodes, bucket, archive };
+    if args.rehearse { steps.rehearse().await } else { steps.restore().await }
+}
+
+/// What the steps of a restore and of a rehearsal work with.
+struct Steps<'a> {
+    args: &'a RestoreArgs,
+    config: BrokerConfig,
+    nodes: Nodes,
+    bucket: Bucket,
+    archive: Archive,
+}
+
+impl Steps<'_> {
+    async fn restore(&self) -> Result<(), String> {
+        let Self { args, config, nodes, bucket, archive } = self;
+        let read = async || Restore::read((archive, bucket), nodes, config, &args.selection).await;
+        let mut restore = read().await?;
+        let Some(survey) = self.preview(&restore, "").await? else { return Ok(()) };
+        // A mistake on this node must not fence a cluster.
+        while let Some(version) = restore.replaces.take() {
+            self.paths().try_for_each(|path| NewDirectory::check_empty(path))?;
+            if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
+                return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
+            }
+            if !args.dry_run.is_on && archive.put_head(&restore.head, Some(version)).await?.is_none() {
+                // Usually, another node has just stored the same plan.
+                restore = read().await?;
+            }
+        }
+        let Some(directories) = self.begin_directories(&restore)? else { return Ok(()) };
+        take_store(&restore, &survey, bucket, args.accept_loss).await.map_err(|error| error.to_string())?;
+        self.download(&restore).await?;
+        restore.note_finished(archive).await?;
+        self.finish_directories(&restore, &directories)
     }
-    // The backups of production go on, so each run could choose another one.
-    let same_backup = if args.rehearse { format!("--backup {} ", restore.choice.latest.index) } else { String::new() };
-    let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
-    // A restore goes on even if its plan cannot be printed.
-    crate::finish(Ok((if args.common.json { survey.json(&restore) } else { survey.text(&restore) }, true)));
-    if !args.execute {
-        if !args.dry_run.is_on {
-            note(format_args!(
-                "\nNothing was changed. To restore, repeat the command with {same_backup}--execute on each node."
+
+    async fn rehearse(&self) -> Result<(), String> {
+        let Self { args, config, nodes, archive, .. } = self;
+        let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
+        let restore = rehearsal::plan(choose_unchanged(archive, &head, &args.selection).await?, nodes, config)?;
+        // The backups of production go on, so each run could choose another one.
+        let same_backup = format!("--backup {} ", restore.choice.latest.index);
+        let Some(_) = self.preview(&restore, &same_backup).await? else { return Ok(()) };
+        if !args.selection.is_given() && nodes.ids().len() > 1 {
+            return Err(format!(
+                "all nodes of a rehearsal must restore the same backup: add {same_backup}on each of them"
             ));
         }
-        return Ok(());
-    }
-    let paths: Vec<&PathBuf> = [&config.data_dir].into_iter().chain(config.other_dirs()).collect();
-    let found = properties_of_any(&config.data_dir).ok().flatten();
-    if restore.replaces.is_none() && found.is_some_and(|found| restore.plan.has_written(node, &found)) {
-        note(format_args!("\nNode {node} is already restored."));
-        return Ok(());
-    }
-    if !survey.losses.is_empty() && !args.accept_loss {
-        return Err(WOULD_LOSE.to_owned());
-    }
-    if args.rehearse && !args.selection.is_given() && nodes.ids().len() > 1 {
-        return Err(format!("all nodes of a rehearsal must restore the same backup: add {same_backup}on each of them"));
-    }
-    if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| args.rehearse && !args.force) {
-        return Err(format!(
-            "{obstacle}. Give the rehearsal addresses of its own, or add --force if it is in another network"
-        ));
-    }
-    // A mistake on this node must not fence a cluster.
-    while let Some(version) = restore.replaces.take() {
-        paths.iter().try_for_each(|path| NewDirectory::check_empty(path))?;
         if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
-            return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
+            return Err(format!(
+                "{obstacle}. Give the rehearsal addresses of its own, or add --force if it is in another network"
+            ));
         }
-        if !args.dry_run.is_on && archive.put_head(&restore.head, Some(version)).await?.is_none() {
-            // Usually, another node has just stored the same plan.
-            restore = read().await?;
-        }
+        let Some(directories) = self.begin_directories(&restore)? else { return Ok(()) };
+        self.download(&restore).await?;
+        self.finish_directories(&restore, &directories)
     }
-    // Files of another restore must not be taken for this one's.
-    let marker = format!("{}-restore-{}", restore.new.cluster_id, restore.plan.directory(node).simple());
-    if args.dry_run.is_on {
-        let is_checked = |(at, path): &(usize, &&PathBuf)| {
-            *at == 0 || !NewDirectory::is_finished_other(path, &restore.new.cluster_id)
+
+    /// Returns the directories of this node, that of the metadata first.
+    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.config.data_dir].into_iter().chain(self.config.other_dirs())
+    }
+
+    /// Prints the plan. Returns its survey, or `None` if nothing else is to be done. `flags` are those that carrying it out needs.
+    async fn preview(&self, restore: &Restore, flags: &str) -> Result<Option<Survey>, String> {
+        let Self { args, config, bucket, archive, .. } = self;
+        let wanted_id = std::env::var("CLUSTER_ID").unwrap_or_default();
+        if args.ignore_formatted && !["", restore.new.cluster_id.as_str()].contains(&wanted_id.trim()) {
+            return Err(format!(
+                "CLUSTER_ID is {}, but the restored cluster has the id {}, so this node could not start. Set CLUSTER_ID, \
+                 or clusterId in the Helm chart, to that id",
+                printable(&wanted_id),
+                printable(&restore.new.cluster_id)
+            ));
+        }
+        let survey = Survey::take(restore, config, bucket, archive).await?;
+        // A restore goes on even if its plan cannot be printed.
+        crate::finish(Ok((if args.common.json { survey.json(restore) } else { survey.text(restore) }, true)));
+        if !args.execute {
+            if !args.dry_run.is_on {
+                note(format_args!(
+                    "\nNothing was changed. To restore, repeat the command with {flags}--execute on each node."
+                ));
+            }
+            return Ok(None);
+        }
+        let found = properties_of_any(&config.data_dir).ok().flatten();
+        if restore.replaces.is_none() && found.is_some_and(|found| restore.plan.has_written(restore.node, &found)) {
+            note(format_args!("\nNode {} is already restored.", restore.node));
+            return Ok(None);
+        }
+        if survey.losses.is_empty() || args.accept_loss { Ok(Some(survey)) } else { Err(WOULD_LOSE.to_owned()) }
+    }
+
+    /// Begins or resumes writing the directories. A dry run only checks them, and gets `None`.
+    fn begin_directories(
+        &self,
+        Restore { node, plan, new, .. }: &Restore,
+    ) -> Result<Option<Vec<NewDirectory>>, String> {
+        // Files of another restore must not be taken for this one's.
+        let marker = format!("{}-restore-{}", new.cluster_id, plan.directory(*node).simple());
+        let paths = self.paths().enumerate();
+        if self.args.dry_run.is_on {
+            for (_, path) in
+                paths.filter(|(at, path)| *at == 0 || !NewDirectory::is_finished_other(path, &new.cluster_id))
+            {
+                NewDirectory::check(path, Some(marker.clone()))?;
+            }
+            return Ok(None);
+        }
+        let begin = |(at, path): (usize, &PathBuf)| match at {
+            0 => NewDirectory::begin(path, Some(marker.clone())),
+            _ => NewDirectory::begin_other(path, &marker, &new.cluster_id),
         };
-        let mut checked = paths.iter().enumerate().filter(is_checked);
-        return checked.try_for_each(|(_, path)| NewDirectory::check(path, Some(marker.clone())).map(drop));
+        paths.map(begin).collect::<Result<_, _>>().map(Some)
     }
-    let begin = |(at, path): (usize, &&PathBuf)| match at {
-        0 => NewDirectory::begin(path, Some(marker.clone())),
-        _ => NewDirectory::begin_other(path, &marker, &restore.new.cluster_id),
-    };
-    let directories: Vec<NewDirectory> = paths.iter().enumerate().map(begin).collect::<Result<_, _>>()?;
-    if !args.rehearse {
-        take_store(&restore, &survey, &bucket, args.accept_loss).await.map_err(|error| error.to_string())?;
+
+    async fn download(&self, restore: &Restore) -> Result<(), String> {
+        let lost = download::replicas(restore, &self.archive, self.config.log_dirs(), self.args.accept_loss).await?;
+        lost.iter().for_each(|loss| note(format_args!("lost: {}", printable(loss))));
+        Ok(())
     }
-    let lost = download::replicas(&restore, &archive, config.log_dirs(), args.accept_loss).await?;
-    lost.iter().for_each(|loss| note(format_args!("lost: {}", printable(loss))));
-    if !args.rehearse {
-        restore.note_finished(&archive).await?;
+
+    /// Writes the metadata, which lets the node start.
+    fn finish_directories(
+        &self,
+        Restore { node, plan, new, .. }: &Restore,
+        directories: &[NewDirectory],
+    ) -> Result<(), String> {
+        let (files, mut properties) = plan.node_files(new, *node);
+        properties.is_one_of_several = directories.len() > 1;
+        for (directory, path) in directories.iter().zip(self.paths()).skip(1) {
+            directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;
+        }
+        directories[0]
+            .finish_with(&files, &properties)
+            .map_err(|e| format!("{}: {e}", self.config.data_dir.display()))?;
+        note(format_args!("Node {node} is restored. Start it with `coreline start`."));
+        Ok(())
     }
-    let (files, mut properties) = restore.plan.node_files(&restore.new, node);
-    properties.is_one_of_several = paths.len() > 1;
-    for (directory, path) in directories.iter().zip(&paths).skip(1) {
-        directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;
-    }
-    directories[0].finish_with(&files, &properties).map_err(|e| format!("{}: {e}", paths[0].display()))?;
-    note(format_args!("Node {node} is restored. Start it with `coreline start`."));
-    Ok(())
 }
 
 /// Gives the store to the restored cluster, with the tiered records of the backup.
