@@ -9,29 +9,18 @@ use coreline_client::topic_changes::{Mode, check, create_topics};
 use coreline_client::{ClusterAccess, Outage, Trouble, call_coreline, str_bytes};
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::PROTECTION;
-use coreline_connection::Client;
+use coreline_connection::{Client, retry};
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
+use coreline_formats::protocol::retriable_errors::Cause;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 /// How long a partition may be without a leader, or without enough replicas.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
 const RETRY: Duration = Duration::from_millis(100);
-/// Another attempt finds the new leader, or the new end of the log.
-const PASSING: [Code; 9] = [
-    Code::NotLeaderOrFollower,
-    Code::LeaderNotAvailable,
-    Code::FencedLeaderEpoch,
-    Code::UnknownTopicId,
-    Code::UnknownTopicOrPartition,
-    Code::OffsetOutOfRange,
-    Code::NotEnoughReplicasAfterAppend,
-    Code::RequestTimedOut,
-    Code::KafkaStorageError,
-];
 
 pub(super) struct Target {
     access: ClusterAccess,
@@ -42,12 +31,15 @@ pub(super) struct Target {
     pub(super) brokers: usize,
 }
 
+/// Returns true if another attempt may find the new leader, the new topic, or the new end of the log.
+fn may_pass(code: i16) -> bool {
+    Cause::of(code).may_pass() || matches!(Code::from(code), Code::UnknownTopicId | Code::OffsetOutOfRange)
+}
+
 fn checked(response: RestoreRecordsResponse) -> Result<RestoreRecordsResponse, Trouble> {
     match (response.error_code, Trouble::with_reason(response.error_code, response.error_message.as_deref())) {
         (0, _) => Ok(response),
-        (code, trouble) if PASSING.iter().any(|passing| passing.code() == code) => {
-            Err(Trouble::Passing(trouble.into()))
-        }
+        (code, trouble) if may_pass(code) => Err(Trouble::Passing(trouble.into())),
         (_, trouble) => Err(trouble),
     }
 }
@@ -55,13 +47,14 @@ fn checked(response: RestoreRecordsResponse) -> Result<RestoreRecordsResponse, T
 /// Repeats a call during an outage of the cluster.
 fn patiently<T>(mut call: impl FnMut() -> Result<T, Trouble>) -> Result<T, String> {
     let mut outage = Outage::default();
-    loop {
-        match call() {
-            Err(Trouble::Passing(why)) if outage.duration() < OUTAGE_MAX => outage.note(&why),
-            result => return Ok(result?),
+    let attempt = || {
+        let result = call();
+        if let Err(Trouble::Passing(why)) = &result {
+            outage.note(why);
         }
-        std::thread::sleep(RETRY);
-    }
+        result
+    };
+    Ok(retry(Instant::now() + OUTAGE_MAX, RETRY, attempt, |result| matches!(result, Err(Trouble::Passing(_))))?)
 }
 
 impl Target {
