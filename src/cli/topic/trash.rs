@@ -86,8 +86,17 @@ fn problems(topic: &TrashedTopic) -> Vec<String> {
         .collect()
 }
 
+/// Returns when a topic expires; `None` if it never does, as in a rehearsal.
+fn expiry_ms(topic: &TrashedTopic) -> Option<i64> {
+    Some(topic.expires_ms).filter(|ms| *ms < i64::MAX)
+}
+
+fn expires(topic: &TrashedTopic, now_ms: i64) -> String {
+    expiry_ms(topic).map_or_else(|| "never".to_owned(), |ms| format!("in {}", span(ms.saturating_sub(now_ms))))
+}
+
 fn to_json(topic: &TrashedTopic) -> Value {
-    json!({ "name": topic.name, "id": id_of(topic), "deleted_ms": topic.deleted_ms, "expires_ms": topic.expires_ms,
+    json!({ "name": topic.name, "id": id_of(topic), "deleted_ms": topic.deleted_ms, "expires_ms": expiry_ms(topic),
         "partitions": topic.partitions, "offline_partitions": topic.offline_partitions,
         "has_lost_records": topic.has_lost_records, "was_mirrored": topic.was_mirrored })
 }
@@ -106,7 +115,7 @@ pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String>
             id_of(topic),
             topic.partitions.to_string(),
             format!("{} ago", span(now_ms.saturating_sub(topic.deleted_ms))),
-            format!("in {}", span(topic.expires_ms.saturating_sub(now_ms))),
+            expires(topic, now_ms),
             problems(topic).join(", "),
         ]
     };
@@ -185,5 +194,17 @@ pub(super) fn note_kept(client: &mut Client, deleted: &BTreeSet<TopicId>) {
     if let Some(shortest) = periods.iter().min() {
         let (topics, period) = (counted(periods.len(), "topic"), span(*shortest));
         note(format_args!("Moved {topics} to the trash for {period}: see `coreline topic undelete` and `purge`."));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_in_the_trash_of_a_rehearsal_never_expires() {
+        let [later, never] = [5000, i64::MAX].map(|expires_ms| TrashedTopic { expires_ms, ..TrashedTopic::default() });
+        assert_eq!([expires(&later, 1000), expires(&never, 1000)], [format!("in {}", span(4000)), "never".to_owned()]);
+        assert_eq!([&to_json(&later)["expires_ms"], &to_json(&never)["expires_ms"]], [&json!(5000), &Value::Null]);
     }
 }
