@@ -3,8 +3,9 @@
 use super::*;
 use BalanceCommand::{Cancel, CancelDecommission, Decommission, FinishDecommission, Maintenance, Start};
 use coreline_cluster::controller::balancing::Mode;
-use coreline_cluster::controller::commands::Reassignment;
+use coreline_cluster::controller::commands::{Reassignment, TopicRef, TrashRule};
 use coreline_cluster::controller::elections::led_in_maintenance;
+use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::records::{decode_records, encode_image};
 use std::time::Duration;
@@ -76,6 +77,25 @@ fn a_broker_that_leaves_gets_nothing_new_and_may_join_again() {
     cluster.disks.remove(&leaving);
     cluster.add_brokers("a");
     assert_eq!((cluster.image.is_active(leaving), cluster.image.balancing.mode(leaving)), (true, None));
+}
+
+#[test]
+fn a_decommissioning_moves_a_topic_in_the_trash_or_says_how_to_purge_it() {
+    let with_trashed = |racks| {
+        let mut cluster = with_topic(racks, 3);
+        cluster.image.features.set(FORMAT_VERSION, 1);
+        let (topics, rule) = (vec![TopicRef::Name("t0".into())], TrashRule { now_ms: 0, default_ms: 100 });
+        cluster.run(&Command::TrashTopics { topics, rule });
+        assert_eq!(cluster.image.trash_len(), 1);
+        cluster
+    };
+    let (mut cluster, leaving) = (with_trashed("aaaa"), BrokerId(3));
+    cluster.command(Decommission(leaving)).expect("3 remain");
+    assert_refused(cluster.command(FinishDecommission(leaving)), "still has replicas");
+    cluster.reach(&goal(None));
+    cluster.command(FinishDecommission(leaving)).expect("it is empty");
+    assert_eq!([1, 2, 4].map(|id| cluster.image.replica_count(BrokerId(id))), [12; 3]);
+    assert_refused(with_trashed("aaa").command(Decommission(leaving)), "`coreline topic purge t0`");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Empties the [trash](coreline_cluster::controller::trash). One broker purges the topics that have expired, and each broker
-//! those that take space on a disk of its own that is nearly full.
+//! those that take space on a disk of its own that is nearly full. It also moves them off its cordoned disks, because the tools
+//! that empty a disk reassign only topics that clients see.
 
 use super::feature_trait::Feature;
 use super::host::ShardHost;
@@ -10,9 +11,10 @@ use crate::metrics::{ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
 use coreline_cluster::controller::object_store::may_have_objects;
-use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_cluster::controller::{Command, CommandError, Outcome, TopicImage};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::MIN_FREE_PERCENT;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::{Job, Kind};
 use coreline_monitoring::metrics::{Family, Value};
@@ -100,6 +102,7 @@ impl<R: Runtime> Trash<R> {
                 if self.shard.runtime.now() >= settled_at && self.make_room(&job).await? {
                     settled_at = self.shard.runtime.now().plus(REMOVED_WITHIN);
                 }
+                self.leave_cordoned_disks().await;
                 expired
             };
             match Box::pin(round).await {
@@ -182,6 +185,48 @@ impl<R: Runtime> Trash<R> {
         Ok(has_purged)
     }
 
+    /// Moves the replicas in the trash from cordoned disks to those with the most space, unless that would cause a purge there.
+    async fn leave_cordoned_disks(&self) {
+        let Some(disks) = self.shard.store.several().map(|own| &own.disks) else { return };
+        let (image, now) = (self.shard.image(), self.shard.runtime.now());
+        let (cordoned, others): (Vec<_>, Vec<_>) = disks.online().partition(|(_, dir)| dir.is_cordoned());
+        let is_trashed = |id: PartitionId| image.topic_by_id(id.topic).is_some_and(|topic| topic.is_trashed());
+        let is_on_cordoned = |id| disks.disk_of(id).is_some_and(|disk| disks.dir(disk).is_cordoned());
+        // The free space does not show yet what earlier moves will take.
+        if cordoned.is_empty() || disks.moves().iter().any(|(id, _)| is_trashed(*id) && is_on_cordoned(*id)) {
+            return;
+        }
+        let percent = self.shard.config.integer(MIN_FREE_PERCENT).unsigned_abs();
+        let spare = others.into_iter().filter(|(_, dir)| dir.trouble(now).is_none()).filter_map(|(disk, dir)| {
+            let DiskSpace { free_bytes, size_bytes } = dir.space()?;
+            Some((free_bytes.checked_sub(size_bytes / 100 * percent)?, disk))
+        });
+        let mut spare: Vec<(u64, u16)> = spare.collect();
+        for (topic, _) in image.trash() {
+            for (id, bytes) in self.replicas(topic, is_on_cordoned).await {
+                if let Some((spare_bytes, to)) = spare.iter_mut().max().filter(|(spare_bytes, _)| *spare_bytes > bytes)
+                {
+                    *spare_bytes -= bytes;
+                    disks.request_move(id, *to);
+                }
+            }
+        }
+    }
+
+    /// Returns some of the replicas of a topic on this broker, each with its size on the disk.
+    async fn replicas(&self, topic: &TopicImage, is_wanted: impl Fn(PartitionId) -> bool) -> Vec<(PartitionId, u64)> {
+        let mut found = Vec::new();
+        for core in ShardId::all(self.shard.shards) {
+            let here = topic.partitions_on(self.shard.node_id(), core.0, self.shard.shards as u16).map(|(id, _)| id);
+            let ids: Vec<_> = here.filter(|id| is_wanted(*id)).collect();
+            if !ids.is_empty() {
+                found.extend(self.shard.log_sizes_on(core, ids).await.into_iter().map(|(id, local, _)| (id, local)));
+            }
+        }
+        self.shard.runtime.yield_if_due().await;
+        found
+    }
+
     /// Returns the number, the name and the space of each log directory whose space is known.
     async fn disks(&self) -> Vec<(u16, String, DiskSpace)> {
         if let Some(own) = self.shard.store.several() {
@@ -193,24 +238,15 @@ impl<R: Runtime> Trash<R> {
 
     /// Returns the topics in the trash with the space that they take on a disk of this broker.
     async fn candidates_on(&self, disk: u16) -> Vec<Candidate> {
-        let (image, me, mut found) = (self.shard.image(), self.shard.node_id(), Vec::new());
+        let (image, mut found) = (self.shard.image(), Vec::new());
         let is_on_disk = |id| self.shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
         for (topic, trashed) in image.trash() {
-            let mut bytes = 0;
-            for core in ShardId::all(self.shard.shards) {
-                let here = topic.partitions_on(me, core.0, self.shard.shards as u16).map(|(id, _)| id);
-                let ids: Vec<_> = here.filter(|id| is_on_disk(*id)).collect();
-                if !ids.is_empty() {
-                    let sizes = self.shard.log_sizes_on(core, ids).await;
-                    bytes += sizes.iter().map(|(_, local, _)| local).sum::<u64>();
-                }
-            }
+            let bytes = self.replicas(topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum();
             found.push(Candidate {
                 entry: TrashEntry::of((topic, trashed)),
                 bytes,
                 is_tiered: may_have_objects(topic),
             });
-            self.shard.runtime.yield_if_due().await;
         }
         found
     }

@@ -70,7 +70,7 @@ fn request_move<R: Runtime>(
     (topic, index): (&str, i32),
     disk: Result<u16, ErrorCode>,
 ) -> Result<(), ErrorCode> {
-    let (disk, topic) = (disk?, image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?);
+    let (disk, topic) = (disk?, image.topic_or_trashed(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?);
     let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if let Some(own) = shard.store.several() {
         let id = PartitionId { topic: topic.id, index: PartitionIndex(index) };

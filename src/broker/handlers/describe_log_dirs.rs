@@ -54,7 +54,8 @@ async fn describe_all<R: Runtime>(
     });
     // A client that names topics wants few of many.
     let topics: Vec<_> = match &named {
-        None => image.visible_topics().collect(),
+        // Also those in the trash, under their hidden names: a disk that has them is not empty.
+        None => image.topics().collect(),
         Some(named) => named.keys().filter_map(|name| image.topic(name)).collect(),
     };
     let wanted = |topic: &str, index: i32| named.as_ref().is_none_or(|named| named[topic].contains(&index));

@@ -1,5 +1,7 @@
 //! A node with several log directories, and the commands for them. `scripts/tests/disks` has real faults.
 
+use crate::features::tool;
+use crate::harness::eventually;
 use crate::{Node, SMALL_JOURNAL, coreline, directory, expected, lines, refused, text};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -130,6 +132,30 @@ fn a_disk_is_added_by_a_command_and_its_empty_mount_point_is_not_used() {
     assert_says(&machine.refusal(), "has no metadata");
     assert_says(&machine.run(&format, 1), "If the disk of");
     assert_says(&machine.run("storage add-disk -c server.properties a", 1), "no other node has a copy");
+}
+
+#[test]
+fn a_topic_in_the_trash_leaves_a_cordoned_disk_and_comes_back_without_that_disk() {
+    let machine = Machine(directory());
+    let trash = "coreline.topic.trash.ms=86400000\ncoreline.topic.trash.min.free.percent=0";
+    let node = machine.configure(&["a", "b"], trash).start();
+    fill(&node, "t");
+    let cordon = format!("cordoned.log.dirs={}", machine.path("b").display());
+    node.ok(&["setting", "set", &cordon, "--broker", "1"], "");
+    assert_eq!(machine.partitions_in("b").len(), 2);
+    node.ok(&["topic", "delete", "t"], "");
+    eventually("the replicas are not listed on the other disk", || {
+        let (_, said) = tool(machine.0.path(), "kafka-log-dirs", &["--describe", "--bootstrap-server", &node.address]);
+        let listed: serde_json::Value = serde_json::from_str(said.lines().last()?).ok()?;
+        let count =
+            |disk: usize| listed["brokers"][0]["logDirs"][disk]["partitions"].to_string().matches("\"t~").count();
+        ([count(0), count(1)] == [4, 0]).then_some(())
+    });
+    node.ok(&["setting", "reset", "cordoned.log.dirs", "--broker", "1"], "");
+    node.stop();
+    let node = machine.configure(&["a"], trash).start();
+    node.ok(&["topic", "undelete", "t"], "");
+    assert_eq!(node.values("t"), expected(0..20));
 }
 
 #[test]
