@@ -16,7 +16,7 @@ use crate::probe::{self, Probe};
 use crate::small_cluster::ALL;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
-use coreline::backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnation_index};
+use coreline::backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnation_index, trash};
 use coreline::controller::ClusterImage;
 use coreline::ids::BrokerId;
 use coreline::log::partition_metadata;
@@ -100,25 +100,27 @@ async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive, is_rehears
     let text = |error: TierError| error.to_string();
     let bucket = Bucket::of_owner(bucket::of_operator(world)).await.map_err(text)?.ok_or("the store has no owner")?;
     let now_ms = world.client.wall_ms();
-    let (plan, backup) = loop {
+    let (head, backup) = loop {
         let (mut head, version) = archive.head().await?.ok_or("there is no head")?;
         let backup = archive.backup(head.latest.ok_or("there is no backup")?.index).await??;
         head.begin_restore(&backup.image()?, nodes(world), now_ms, world.rng().next_u64());
         head.restore.iter_mut().for_each(|plan| plan.finished = plan.nodes.ids());
         // A write of the old cluster may still be under way.
         if is_rehearsal || archive.put_head(&head, Some(version)).await?.is_some() {
-            break (head.restore.expect("it has begun"), backup);
+            break (head, backup);
         }
     };
-    let old = backup.image()?;
+    let (old, (plan, latest)) = (backup.image()?, head.restore.zip(head.latest).expect("it has begun"));
     let mut new = plan.image(&old)?;
     if is_rehearsal {
+        trash::restore(&mut new, &[], i64::MAX)?;
         rehearsal::convert(
             &mut new,
             1,
             backup.chains.iter().filter_map(|(id, chain)| Some((*id, chain.tiered?.start))),
         );
     } else {
+        trash::restore(&mut new, &head.additions.trashed_before_restore, now_ms.saturating_sub(latest.time_ms))?;
         bucket.take_for_restore(Incarnation::of(&new), now_ms).await.map_err(text)?;
     }
     for (id, chain) in backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some() && !is_rehearsal) {

@@ -1,16 +1,25 @@
 //! Deletion protection and the trash of real nodes, by the command line.
 
+use super::console_groups::post;
 use super::harness::eventually;
-use super::{Node, coreline, directory, expected, lines, text};
+use super::metrics::{endpoint, scrape, sum};
+use super::{Node, coreline, directory, expected, http, lines, metrics, text};
 use serde_json::json;
 
 const NEVER_FULL: &str = "coreline.topic.trash.min.free.percent=0";
 const A_DAY: &str = "coreline.topic.trash.ms=86400000";
 
+/// Returns the metrics of the trash: its topics, and the purges because of expiry and for disk space.
+fn measured(node: &Node) -> [u64; 3] {
+    let page = scrape(endpoint(node));
+    let purged = |reason| sum(&page, "coreline_trash_purged_topics_total", &[("reason", reason)]);
+    [sum(&page, "coreline_trash_topics", &[]), purged("expired"), purged("disk_space")].map(|value| value as u64)
+}
+
 #[test]
 fn a_deleted_topic_comes_back_after_a_crash_beside_its_successor() {
     let dir = directory();
-    let start = || Node::start(dir.path(), &[A_DAY, NEVER_FULL, "coreline.cores=2"]);
+    let start = || Node::start(dir.path(), &[A_DAY, NEVER_FULL, "coreline.cores=2", metrics::ANY_PORT]);
     let node = start();
     node.ok(&["topic", "create", "orders", "--partitions", "2", "--config", "retention.ms=123456789"], "");
     node.ok(&["produce", "orders"], &lines(0..10));
@@ -24,6 +33,7 @@ fn a_deleted_topic_comes_back_after_a_crash_beside_its_successor() {
 
     let node = start();
     assert!(node.ok(&["topic", "trash"], "").contains("orders"));
+    assert_eq!(measured(&node), [1, 0, 0]);
     assert!(node.fails(&["topic", "undelete", "orders"], "").contains("--as"));
     assert_eq!(
         node.ok(&["topic", "undelete", "orders", "--as", "old", "--dry-run"], ""),
@@ -51,9 +61,11 @@ fn a_deleted_topic_comes_back_after_a_crash_beside_its_successor() {
 
 #[test]
 fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
-    let expired = ["coreline.topic.trash.ms=1", NEVER_FULL];
-    let full = [A_DAY, "coreline.topic.trash.min.free.percent=100"];
-    for (settings, reason) in [(expired, "because it has expired"), (full, "is nearly full")] {
+    let expired = ["coreline.topic.trash.ms=1", NEVER_FULL, metrics::ANY_PORT];
+    let full = [A_DAY, "coreline.topic.trash.min.free.percent=100", metrics::ANY_PORT];
+    for (settings, reason, counts) in
+        [(expired, "because it has expired", [0, 1, 0]), (full, "is nearly full", [0, 0, 1])]
+    {
         let dir = directory();
         let node = Node::start(dir.path(), &settings);
         node.ok(&["topic", "create", "t"], "");
@@ -61,13 +73,14 @@ fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
         node.ok(&["topic", "delete", "t"], "");
         eventually("the topic stays", || node.log().contains(reason).then_some(()));
         assert!(node.fails(&["topic", "undelete", "t"], "").contains("The trash has no topic 't'"));
+        eventually("the purge is not counted", || (measured(&node) == counts).then_some(()));
     }
 }
 
 #[test]
-fn commands_say_how_to_lift_the_protection() {
+fn commands_and_the_console_say_how_to_lift_the_protection() {
     let dir = directory();
-    let node = Node::start(dir.path(), &[]);
+    let node = Node::start(dir.path(), &[http::ANY_PORT, "coreline.http.console.actions=on"]);
     node.ok(&["topic", "create", "t", "--config", "coreline.deletion.protection=true"], "");
     for command in [&["topic", "delete", "t"][..], &["topic", "delete-records", "t", "--before", "end"]] {
         for flags in [&[][..], &["--dry-run"]] {
@@ -75,6 +88,45 @@ fn commands_say_how_to_lift_the_protection() {
             assert!(refused.contains("--delete-config coreline.deletion.protection"), "{refused}");
         }
     }
+    node.ok(&["produce", "t"], &lines(0..3));
+    let act = |action, step| {
+        post(&node, &format!("/console/actions/{action}"), "", &format!("topic=t&confirm=t&step={step}"))
+    };
+    for action in ["delete-topic", "empty-topic"] {
+        for (status, page) in ["preview", "apply"].map(|step| act(action, step)) {
+            assert!(status == 409 && page.contains("--delete-config coreline.deletion.protection"), "{page}");
+        }
+    }
+    assert_eq!(node.values("t"), expected(0..3));
     node.ok(&["topic", "alter", "t", "--delete-config", "coreline.deletion.protection"], "");
-    node.ok(&["topic", "delete", "t"], "");
+    assert_eq!(act("delete-topic", "apply").0, 303);
+}
+
+/// Protection is a setting of each cluster. A mirror that stopped at a DeleteRecords would keep records for ever, because it cannot
+/// tell that from the retention of its source.
+#[test]
+fn a_mirror_neither_copies_nor_lifts_protection_and_follows_the_log_start() {
+    let dirs = [directory(), directory()];
+    let [source, copy] = dirs.each_ref().map(|dir| Node::start(dir.path(), &["coreline.cores=1"]));
+    let protect =
+        |node: &Node, topic| node.ok(&["topic", "alter", topic, "--config", "coreline.deletion.protection=true"], "");
+    for topic in ["here", "there"] {
+        source.ok(&["produce", topic], &lines(0..5));
+    }
+    protect(&source, "there");
+    copy.ok(&["mirror", "create", "m", "--from", &source.address], "");
+    copy.ok(&["mirror", "verify", "m"], "");
+    protect(&copy, "here");
+    source.ok(&["topic", "delete-records", "here", "--before", "2"], "");
+    source.ok(&["produce", "here"], &lines(5..6));
+    eventually("the log start is not followed", || (copy.values("here") == expected(2..6)).then_some(()));
+
+    let refused = copy.fails(&["mirror", "delete", "m", "--delete-topics"], "");
+    assert!(refused.contains("'here' is protected"), "{refused}");
+    // A promotion waits for these records, and copies the settings once more.
+    source.ok(&["produce", "here"], &lines(6..7));
+    copy.ok(&["mirror", "promote", "m"], "");
+    assert_eq!(copy.values("here"), expected(2..7));
+    assert!(copy.fails(&["topic", "delete", "here"], "").contains("is protected"));
+    copy.ok(&["topic", "delete", "there"], "");
 }
