@@ -45,6 +45,9 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
             .ends_with("has left maintenance, and leads 2 partitions\n")
     );
 
+    let with_trash = ["topic", "alter", "t", "--config", "coreline.topic.trash.ms=86400000"];
+    eventually("the cluster cannot have a trash", || first.run(&with_trash, "").status.success().then_some(()));
+
     // As an operator does who does not know of decommissioning.
     third.stop();
     let said = eventually("the broker is not unregistered", || {
@@ -52,6 +55,8 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
         (code == Some(0)).then_some(said)
     });
     assert!(said.contains("WARNING: broker 3 was unregistered, but is still assigned 4 replicas"), "{said}");
+    // A topic in the trash is moved like any other.
+    first.ok(&["topic", "delete", "t"], "");
     let left = first.json(&["broker", "decommission", "3", "--json"]);
     assert_eq!((column(&left, "id"), column(&left, "replicas")), (json!([1, 2]), json!([6, 6])));
     assert_eq!(first.json(&["quorum", "describe", "--json"])["voters"].as_array().map(Vec::len), Some(2));
@@ -60,6 +65,7 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
         "it may be repeated"
     );
     assert!(first.fails(&["broker", "decommission", "2"], "").contains("but only 1 brokers would remain"));
+    second.ok(&["topic", "undelete", "t"], "");
     assert_eq!(second.values("t"), expected(0..60));
 }
 
