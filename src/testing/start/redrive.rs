@@ -10,9 +10,7 @@ use coreline_formats::protocol::share::AcknowledgeType::{Accept, Reject};
 use serde_json::Value;
 use std::path::Path;
 
-const SETTINGS: [&str; 8] = [
-    ANY_PORT,
-    "coreline.http.console.actions=on",
+const SETTINGS: [&str; 6] = [
     "coreline.topic.trash.ms=3600000",
     "coreline.cores=2",
     "offsets.topic.num.partitions=1",
@@ -23,7 +21,11 @@ const SETTINGS: [&str; 8] = [
 
 /// Starts a node with jobs in `t`, whose groups share a dead-letter topic.
 fn start(dir: &Path, jobs: u32, groups: &[&str]) -> Node {
-    let node = Node::start(dir, &SETTINGS);
+    start_with(dir, &SETTINGS, jobs, groups)
+}
+
+fn start_with(dir: &Path, settings: &[&str], jobs: u32, groups: &[&str]) -> Node {
+    let node = Node::start(dir, settings);
     node.ok(&["topic", "create", "dlq.t", "--config", "errors.deadletterqueue.group.enable=true"], "");
     node.ok(&["produce", "t"], &lines(0..jobs));
     for group in groups {
@@ -100,7 +102,8 @@ fn each_letter_is_redriven_once_and_only_to_its_group() {
 #[test]
 fn the_console_redrives_only_the_letters_of_its_preview() {
     let dir = directory();
-    let node = start(dir.path(), 6, &["q"]);
+    let settings = [ANY_PORT, "coreline.http.console.actions=on", "coreline.cores=1", "offsets.topic.num.partitions=1"];
+    let node = start_with(dir.path(), &settings, 6, &["q"]);
     let mut member = Member::new(&node, "q");
     let send = |form: &str| post(&node, "/console/actions/redrive", "", &format!("group=q&{form}"));
     let confirmation = || {
