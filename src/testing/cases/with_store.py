@@ -1,14 +1,49 @@
-"""One node with a directory as its object store, for the programs in bucket/."""
+"""Nodes with an object store, for the programs in bucket/. It is a directory, or with STORE=s3 a bucket of SeaweedFS."""
 
-from nodes import BINARY, attempt, wait_for
+import atexit
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from nodes import BINARY, attempt, until, wait_for
 from three_nodes import ONE, Cluster
+
+
+def attach_store(cluster):
+    """Gives all nodes an empty store. Returns the directory in which the program sees and changes its objects, as files."""
+    cluster.store = cluster.home / "store"
+    cluster.store_url = f"file://{cluster.store}"
+    if os.environ.get("STORE") == "s3":
+        mount_bucket(cluster)
+    cluster.store.mkdir(parents=True)
+    cluster.configure(f"coreline.remote.storage.url={cluster.store_url}")
+    return cluster.store
+
+
+def mount_bucket(cluster):
+    """The nodes use S3's protocol. Only the program uses the mount."""
+    from stores import PREFIX, S3
+
+    home, mount = Path(tempfile.mkdtemp(prefix="seaweedfs-", dir=cluster.home.parent)), cluster.home / "bucket"
+    atexit.register(shutil.rmtree, home)
+    server = S3(home)
+    atexit.register(server.close)
+    mount.mkdir()
+    command = [os.environ["WEED"], "mount", f"-filer={server.filer}", "-filer.path=/buckets/tiers", f"-dir={mount}", f"-cacheDir={home}"]
+    process = subprocess.Popen([*command, f"-localSocket={home}/mount.sock"], cwd=home, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    until("the bucket is mounted", mount.is_mount)
+    cluster.mounts.append(mount)
+    cluster.configure(server.settings)
+    cluster.store_url = server.settings[PREFIX + "url"]
+    cluster.store = mount / cluster.store_url.removeprefix("s3://tiers/")
 
 
 def single(*settings):
     cluster = Cluster(*ONE, "remote.log.manager.task.interval.ms=500", *settings, count=1)
-    cluster.store = cluster.home / "store"
-    cluster.store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{cluster.store}")
+    attach_store(cluster)
     return cluster
 
 

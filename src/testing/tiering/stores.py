@@ -97,7 +97,9 @@ class S3(Proxied):
         users["identities"].append({"name": "reader", "credentials": [reader], "actions": ["Read", "List"]})
         (home / "users.json").write_text(json.dumps(users))
         (home / "weed").mkdir()
-        ports = [f"-{part}.port{kind}={reserve_ports()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
+        numbers = {f"{part}.port{kind}": reserve_ports() for part in ("master", "volume", "filer") for kind in ("", ".grpc")}
+        ports = [f"-{flag}={port}" for flag, port in numbers.items()]
+        self.filer = f"127.0.0.1:{numbers['filer.port']}.{numbers['filer.port.grpc']}"
         command = [os.environ["WEED"], "server", f"-dir={home}/weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", *ports]
         command += ["-master.volumeSizeLimitMB=64", "-volume.max=32", "-s3", f"-s3.port={self.port}", f"-s3.port.grpc={reserve_ports()}", "-s3.port.iceberg=0"]
         self.launch([*command, f"-s3.config={home}/users.json"], home, self.create_bucket)
@@ -119,7 +121,8 @@ class S3(Proxied):
         ]
         subprocess.run(create, capture_output=True)
         write = [*create[:-1], "-m5", "-dx", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"{create[-1]}/ready"]
-        return subprocess.run(write, capture_output=True).returncode == 0
+        # SeaweedFS sometimes accepts the first object, and then none for the 15 s in which it waits for volume servers.
+        return all(subprocess.run(write, capture_output=True).returncode == 0 for _ in range(3))
 
     def credentials(self, request: BaseHTTPRequestHandler, _: bytes) -> Response | None:
         self.metadata_requests += 1

@@ -9,11 +9,11 @@ import requests
 from confluent_kafka import Consumer, TopicPartition
 from nodes import wait_for
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "coreline.http.console.actions=on", "remote.log.manager.task.interval.ms=500", "log.retention.check.interval.ms=500", count=1) as cluster:
-    url, store = f"http://{cluster.address(1, 3)}", cluster.home / "store"
-    store.mkdir()
-    cluster[1].configure(f"coreline.http.listener={url}", f"coreline.remote.storage.url=file://{store}")
+    url, store = f"http://{cluster.address(1, 3)}", attach_store(cluster)
+    cluster[1].configure(f"coreline.http.listener={url}")
     cluster.begin()
     cluster.create("orders", [[1]], remote_storage_enable="true", local_retention_ms=1000, segment_ms=1000)
     for _ in range(10):

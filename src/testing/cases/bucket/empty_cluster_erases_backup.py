@@ -12,11 +12,10 @@ import shutil
 import time
 from nodes import BINARY, attempt, wait_for
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
-    store, file = cluster.home / "store", cluster[1].config
-    store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
+    store, file = attach_store(cluster), cluster[1].config
     size = lambda: sum(path.stat().st_size for path in store.rglob("*") if path.is_file())
     cluster.begin()
     cluster.create("orders", [[1]])

@@ -9,10 +9,10 @@ With --control, the policy is `delete`.
 import time
 from nodes import wait_for
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", count=1) as cluster:
-    (cluster.home / "store").mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{cluster.home / 'store'}")
+    attach_store(cluster)
     cluster.begin()
     cluster.create(
         "history",

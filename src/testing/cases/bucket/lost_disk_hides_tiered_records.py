@@ -13,11 +13,10 @@ from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient
 from nodes import BINARY, attempt, wait_for
 from three_nodes import CONTROL, Cluster, finish
+from with_store import attach_store
 
 with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000") as cluster:
-    store = cluster.home / "store"
-    store.mkdir()
-    cluster.configure(f"coreline.remote.storage.url=file://{store}")
+    store = attach_store(cluster)
     cluster.begin()
     cluster.create("history", [[3]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1, min_insync_replicas=1)
     assert cluster.produce("history", [0] * 300, 1000) == 300

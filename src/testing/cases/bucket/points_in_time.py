@@ -68,7 +68,7 @@ with single(*SETTINGS) as cluster:
     assert not list(copy.iterdir()) and backup(*export) == planned
     next(copy.rglob("*.data")).unlink()
     assert backup(*export)["objects"] == 1, "a repeated export copies only what is missing"
-    assert refused("Export to an empty bucket", "backup", "export", "--to", f"file://{cluster.store}")
+    assert refused("Export to an empty bucket", "backup", "export", "--to", cluster.store_url)
     assert refused("still exists", "backup", "purge", "--topic", "plain")
 
     whole, damaged = dict.fromkeys(TOPICS, 20), {"plain": 3, "tiered": 3, "expiring": 0}

@@ -13,11 +13,10 @@ import time
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "coreline.backup.interval.ms=5000", "remote.log.manager.copy.max.bytes.per.second=500000", count=1) as cluster:
-    store = cluster.home / "store"
-    store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
+    store = attach_store(cluster)
     cluster.begin()
     cluster.create("orders", [[1]] * 32)
     cluster.create("app-repartition", [[1]] * 32)

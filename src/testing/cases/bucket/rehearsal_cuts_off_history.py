@@ -13,11 +13,10 @@ import subprocess
 import time
 from nodes import BINARY, attempt, wait_for
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
-    store = cluster.home / "store"
-    store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
+    store = attach_store(cluster)
     cluster.begin()
     cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
     assert cluster.produce("history", [0] * 200, 1000) == 200

@@ -12,10 +12,10 @@ import subprocess
 import time
 from nodes import BINARY, run, wait_for
 from three_nodes import CONTROL, Cluster, finish
+from with_store import attach_store
 
 with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=1000", initial_controllers=True) as cluster:
-    (cluster.home / "store").mkdir()
-    cluster.configure(f"coreline.remote.storage.url=file://{cluster.home / 'store'}")
+    attach_store(cluster)
     cluster.begin()
     cluster.create("orders", [[1, 2, 3]])
     time.sleep(4)

@@ -15,11 +15,10 @@ import time
 from confluent_kafka import Producer
 from nodes import BINARY, attempt, run, wait_for
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=3600000", "log.retention.ms=-1", count=1) as cluster:
-    store, file = cluster.home / "store", cluster[1].config
-    store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
+    store, file = attach_store(cluster), cluster[1].config
     cluster.begin()
 
     def fill(topic, days):

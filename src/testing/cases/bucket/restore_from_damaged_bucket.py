@@ -12,11 +12,11 @@ import shutil
 import time
 from nodes import BINARY, run, wait_for
 from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=500", count=1) as cluster:
-    store, copy, file = cluster.home / "store", cluster.home / "copy", cluster[1].config
-    store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
+    store, file = attach_store(cluster), cluster[1].config
+    copy = store.with_name("copy")
     cluster.begin()
     cluster.create("orders", [[1]])
     cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)

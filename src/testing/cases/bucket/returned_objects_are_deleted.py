@@ -18,18 +18,18 @@ with single() as c:
         time.sleep(2)
 
     add()
-    shutil.copytree(c.store, c.home / "early")
+    shutil.copytree(c.store, c.store.with_name("early"))
     early = set(data(c))
     add()
     c.stop(1)
     later = set(data(c)) - early
-    c.store.rename(c.home / "late")
-    (c.home / "early").rename(c.store)
+    c.store.rename(c.store.with_name("late"))
+    c.store.with_name("early").rename(c.store)
     up(c)
     time.sleep(1.5)
     s = status(c)[0]
     for p in later:
-        shutil.copy(c.home / "late" / p.relative_to(c.store), p)
+        shutil.copy(c.store.with_name("late") / p.relative_to(c.store), p)
     time.sleep(7)
     left = [p for p in later if p.exists()]
     n = c.readable("t", 5)

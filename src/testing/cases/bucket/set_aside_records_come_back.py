@@ -13,11 +13,10 @@ import subprocess
 import time
 from nodes import BINARY, run, wait_for
 from three_nodes import ONE, Cluster, finish
+from with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
-    store, file = cluster.home / "store", cluster[1].config
-    store.mkdir()
-    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
+    store, file = attach_store(cluster), cluster[1].config
     tier = lambda *words: json.loads(run(BINARY, "tier", words[0], file, *words[1:], "--json"))
     ends = lambda: {each["topic"]: each["tiered_end_offset"] for each in tier("status")["partitions"] if each["state"] == "tiered"}
 

@@ -41,7 +41,7 @@ with single("coreline.backup.interval.ms=500", "coreline.backup.delete.delay.ms=
     cluster.configure("auto.create.topics.enable=false")
     cluster.begin()
     cluster.create("old", [[1]], **TIERED)
-    cluster.create("trashed", [[1]], coreline_topic_trash_ms=15000)
+    cluster.create("trashed", [[1]], coreline_topic_trash_ms=40000)
     assert all(cluster.produce(topic, [0] * 20, 50) == 20 for topic in ("old", "trashed"))
     cluster.run("topic", "delete", "trashed")
     # Thinning may drop a backup, so those before it must have the same contents.
