@@ -102,8 +102,10 @@ impl Delivery {
         let (mut sent, mut run) = (Batches(batches.0.clone()), 0);
         let mut count = self.count();
         let result = loop {
+            // Behind a record that a limit has held back, nothing can be acquired, and no leader epoch may be noted.
+            let is_reached = added.next <= partition.end();
             let header = match batches.peek() {
-                Ok(Some(header)) if allowance.records > 0 && count < fair_share => header,
+                Ok(Some(header)) if is_reached && allowance.records > 0 && count < fair_share => header,
                 other => break other.map(|_| ()),
             };
             let (first, last, size) = (header.base_offset.0, header.last_offset().0, header.size_in_bytes());

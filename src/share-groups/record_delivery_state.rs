@@ -125,6 +125,8 @@ pub struct SharePartition {
     pub dropped: Vec<(i64, i64)>,
     /// The dead letters whose records were made available again.
     pub redriven: Redriven,
+    /// New records are acquired only up to this number of unfinished ones, even within a batch. At most [`UNFINISHED_MAX`].
+    pub unfinished_max: i64,
     /// No record from this offset on was delivered.
     end: i64,
     lineage: Lineage,
@@ -148,6 +150,7 @@ impl SharePartition {
             outcomes: Outcomes::default(),
             dropped: Vec::new(),
             redriven: snapshot.redriven.clone(),
+            unfinished_max: UNFINISHED_MAX,
             end,
             lineage: snapshot.lineage.clone(),
             ranges: BTreeMap::new(),
@@ -219,10 +222,10 @@ impl SharePartition {
         &self.lineage
     }
 
-    /// Returns the number of ranges in memory. 4 spans of redriven letters take as much as one range.
+    /// Returns the number of ranges in memory, which is at most that of the unfinished records.
     #[must_use]
     pub fn ranges(&self) -> usize {
-        self.ranges.len() + self.redriven.spans().div_ceil(4)
+        self.ranges.len()
     }
 
     /// Returns the number of records that were delivered and are not finished.
@@ -320,7 +323,8 @@ impl SharePartition {
         {
             let (mut count, deliveries) = match self.overlapping(offset, offset).next() {
                 Some((_, range)) => (range.last.min(last) - offset + 1, range.deliveries),
-                None => ((last - offset + 1).min(UNFINISHED_MAX - self.unfinished), 0),
+                None if self.unfinished >= self.unfinished_max => break,
+                None => ((last - offset + 1).min(self.unfinished_max - self.unfinished), 0),
             };
             // A record that crashes its consumers must not take its neighbours to the delivery limit. So records that have
             // failed often are delivered apart from others, fewer each time, and alone at their last attempt.

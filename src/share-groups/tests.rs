@@ -250,6 +250,22 @@ fn the_fair_share_and_batch_optimized_end_with_whole_batches() {
 }
 
 #[test]
+fn the_memory_limit_divides_a_batch_and_holds_back_only_new_records() {
+    let mut later = BatchBuilder::default();
+    later.push(5, None, Some(b"v"));
+    let batches = [built(0, 10, BatchBuilder::default()), later.build(Offset(10), LeaderEpoch(3))].concat();
+    let (p, mut delivery) = (&mut partition(|_| {}), Delivery::default());
+    p.unfinished_max = 4;
+    let read = Read { from: 0, batches: in_pieces(&batches, 999), aborted: Vec::new() };
+    let allowance = &mut Allowance { records: 500, is_exact: false, is_empty: true };
+    delivery.add(p, (0, &"a".into()), read, allowance, 500).expect("valid");
+    assert_eq!((delivery.count(), p.end(), p.lineage().newest()), (4, 4, Some(LeaderEpoch(0))));
+    p.unfinished_max = 1;
+    assert!(ack(p, 0, "a", (1, 1), Release) && ack(p, 0, "a", (2, 2), Accept));
+    assert_eq!(take(p, 0, "b", (0, 9), 500), [(1, 1, 2)]);
+}
+
+#[test]
 fn dead_letters_keep_headers_and_fit_their_topic() {
     let mut lineage = Lineage::default();
     lineage.note(LeaderEpoch(7), Offset(10));

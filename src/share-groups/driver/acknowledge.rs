@@ -1,6 +1,5 @@
 //! Applies acknowledgements on the core that owns their partitions, and waits until they are durable.
 
-use super::acquire::out_of_memory;
 use super::active_share_partition::Queue;
 use super::messages::ShareReply;
 use super::{Shares, refusal};
@@ -58,14 +57,7 @@ impl<H: ShareHost> Shares<H> {
             if state.settings.backoff_first_ms > 0 && all.iter().any(|each| each.kind == AcknowledgeType::Release) {
                 queue.arm(now_ms + state.settings.backoff_first_ms);
             }
-            // Each acknowledgement can split a range into three.
-            if !self.memory.allows(&queue.account, state.ranges() + 2 * all.len()) {
-                let mut tried = state.clone();
-                tried.acknowledge(now_ms, &session.member, all)?;
-                if !self.memory.allows(&queue.account, tried.ranges()) {
-                    return Err(out_of_memory());
-                }
-            }
+            // The memory for the ranges that this may split was reserved when the records were acquired.
             state.acknowledge(now_ms, &session.member, all)
         };
         self.update(&queue, acknowledge).ok_or_else(not_held)??;

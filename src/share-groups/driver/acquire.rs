@@ -12,7 +12,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::{Clock, Monotonic, Tasks};
 use coreline_shards::ShardId;
-use coreline_store::{Isolation, ReadRequest};
+use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use futures_util::FutureExt;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const READS_MAX: usize = 16;
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
 
-pub(super) fn out_of_memory() -> CommandError {
+fn out_of_memory() -> CommandError {
     let message = "The share group has reached its memory limit on this core. Finish records, or increase queued.max.request.bytes.";
     CommandError::new(ErrorCode::UnknownServerError, message)
 }
@@ -35,7 +35,7 @@ impl<H: ShareHost> Shares<H> {
         if queue.is_paused(|| self.now_ms()) {
             return None;
         }
-        let is_held_back = !self.memory.allows(&queue.account, state.ranges() + 1);
+        let is_held_back = state.unfinished() >= self.memory.unfinished_max(&queue.account);
         state.next_offset(from, queue.readable_end(state).min(if is_held_back { state.end() } else { i64::MAX }))
     }
 
@@ -150,7 +150,7 @@ impl<H: ShareHost> Shares<H> {
     /// try again at once would not help.
     ///
     /// A fetch waits for the object store only while it has no records, and only until `downloads_until` for all its partitions.
-    /// The downloads continue, and a later attempt finds their records.
+    /// The downloads continue, and a later attempt finds their records. Meanwhile, and if they fail, local records are delivered.
     async fn deliver(
         &self,
         queue: &Queue,
@@ -158,7 +158,7 @@ impl<H: ShareHost> Shares<H> {
         (allowance, max_bytes, downloads_until): (&mut Allowance, &mut usize, Monotonic),
         delivery: &mut Delivery,
     ) -> Result<bool, CommandError> {
-        let (host, mut next) = (&self.host, 0);
+        let (host, mut next, mut failure) = (&self.host, 0, None);
         let is_tiered = host.is_tiered(queue.id);
         // The fetch whose turn it is may be waiting for a download.
         let _turn = if is_tiered && (!allowance.is_empty || self.host.runtime().now() >= downloads_until) {
@@ -190,7 +190,10 @@ impl<H: ShareHost> Shares<H> {
                     // Retention has removed the records during the read.
                     ErrorCode::OffsetOutOfRange => return Ok(self.follow_log_start(queue)),
                     ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => {
-                        return Err(CommandError::new(error.code, error.message));
+                        let error = CommandError::new(error.code, error.message);
+                        let Some(local) = self.local_start_behind(queue, from).await else { return Err(error) };
+                        (next, failure) = (local, Some(error));
+                        continue;
                     }
                     _ => return Err(CommandError::new(ErrorCode::NotLeaderOrFollower, error.message)),
                 },
@@ -199,6 +202,10 @@ impl<H: ShareHost> Shares<H> {
             if len == 0 {
                 // The time has passed, so the fetch does not spin when it is woken at once.
                 let is_downloading = found.behind && is_tiered && self.host.runtime().now() >= until;
+                if is_downloading && let Some(local) = self.local_start_behind(queue, from).await {
+                    next = local;
+                    continue;
+                }
                 return Ok(is_downloading || !delivery.acquired.is_empty());
             }
             // The session may have ended during the read: nothing would release these records.
@@ -211,6 +218,7 @@ impl<H: ShareHost> Shares<H> {
                 (Read { from, batches: Batches::new(found.records), aborted }, self.now_ms(), delivery.bytes);
             let added = self.update(queue, |state| {
                 queue.arm(now_ms + state.settings.lock_duration_ms);
+                state.unfinished_max = self.memory.unfinished_max(&queue.account);
                 delivery.add(state, (now_ms, &session.member), read, allowance, fair_share)
             });
             let Some(added) = added else { break };
@@ -221,7 +229,15 @@ impl<H: ShareHost> Shares<H> {
             }
             next = added.next;
         }
-        Ok(true)
+        failure.filter(|_| delivery.acquired.is_empty()).map_or(Ok(true), Err)
+    }
+
+    /// Returns the start of the local part of the log, if an offset is only in the object store.
+    async fn local_start_behind(&self, queue: &Queue, offset: i64) -> Option<i64> {
+        let epoch = LeaderEpoch(queue.leader_epoch.get());
+        // Boxed, because the future of every fetch would have space for it.
+        let start = Box::pin(self.host.find_offset(queue.id, OffsetQuery::EarliestLocal, epoch)).await.ok()??;
+        Some(start.0).filter(|start| *start > offset)
     }
 
     /// Finishes the records that retention or DeleteRecords has removed. Returns true if there were any.

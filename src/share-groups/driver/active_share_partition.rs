@@ -184,7 +184,7 @@ impl<H: ShareHost> Shares<H> {
         let mut outcomes = self.outcomes.get();
         outcomes += std::mem::take(&mut state.outcomes);
         self.outcomes.set(outcomes);
-        self.memory.update(&queue.account, state.ranges(), queue.sessions.borrow().len());
+        self.memory.update(&queue.account, state.unfinished(), state.redriven.spans(), queue.sessions.borrow().len());
         if state.dead() > 0 {
             queue.died.notify_all();
         }

@@ -81,7 +81,7 @@ impl<H: ShareHost> Shares<H> {
             open.map(record_of).collect()
         };
         let found = self.find_records(queue, self.update(queue, open).unwrap_or_default()).await?;
-        let image = self.host.image();
+        let (image, unfinished_max) = (self.host.image(), self.memory.unfinished_max(&queue.account));
         let judge = |state: &mut SharePartition| {
             if !request.validate_only {
                 // Letters that were deleted, one by one or with their topic, leave no gaps.
@@ -93,7 +93,7 @@ impl<H: ShareHost> Shares<H> {
                 None => Verdict::Later,
                 Some(Some(gone)) => *gone,
                 Some(None) if request.validate_only => Verdict::Redriven,
-                Some(None) if !self.memory.allows(&queue.account, state.ranges() + 2) => Verdict::Full,
+                Some(None) if state.unfinished() >= unfinished_max => Verdict::Full,
                 Some(None) => state.redrive(letters_in, letter),
             };
             request.letters.iter().map(verdict).collect()

@@ -197,20 +197,27 @@ fn a_consumer_that_finishes_no_record_harms_no_other_group() {
     let scatter =
         |member: &mut Member, records: i64| member.acknowledge((0..records).step_by(2).map(|at| (at, Release)));
     let mut hoarders = ["a", "b", "c", "d"].map(|group| Member::new(&node, group));
-    hoarders.iter_mut().for_each(|member| drop(member.take(9000)));
-    assert_eq!(
-        hoarders.each_mut().map(|member| scatter(member, 9000)),
-        [0, -1, -1, -1],
-        "together they would exceed the plan"
-    );
-    assert_eq!(scatter(&mut hoarders[1], 7000), 0);
+    let held = hoarders.each_mut().map(|member| {
+        let mut held = member.take(1).len();
+        while let more @ 1.. = member.poll(9000 - held as i32, 100).len() {
+            held += more;
+            if held == 9000 {
+                break;
+            }
+        }
+        held as i64
+    });
+    assert!(held[0] == 9000 && held[3] < 5000, "together they would exceed the plan: {held:?}");
+    for (member, held) in hoarders.iter_mut().zip(held) {
+        assert_eq!(scatter(member, held), 0, "held records can always be acknowledged");
+    }
     let mut worker = Member::new(&node, "worker");
     worker.take(1000);
     assert_eq!(scatter(&mut worker, 1000), 0, "a small group may have many ranges");
-    assert!((PLANNED / 2.0..PLANNED * 0.6).contains(&used()), "{}", used());
+    assert!((PLANNED / 2.0..PLANNED * 0.875).contains(&used()), "{}", used());
     assert_eq!(hoarders[0].take(4500).last(), Some(&8998));
     assert_eq!(hoarders[0].poll(100, 100), [0; 0], "a large group gets no new records");
-    assert_eq!(worker.take(5000).last(), Some(&5499));
+    assert_eq!(worker.take(1000).last(), Some(&1499));
     assert_eq!(node.ok(&["consume", "t", "--share", "other", "--exit"], ""), lines(0..12_000));
     assert_eq!(hoarders[0].acknowledge((0..9000).map(|at| (at, Accept))), 0);
     assert_eq!(hoarders[0].take(1), [9000]);
