@@ -7,6 +7,7 @@
 //! ```
 
 mod copy;
+mod share_groups;
 mod source;
 mod target;
 
@@ -144,6 +145,7 @@ pub(super) async fn run(
         (replicas < had_replicas)
             .then(|| format!("the topic had {had_replicas} replicas, but the cluster has fewer brokers")),
     );
+    warnings.extend(share_groups::warnings(&args.common.access(share_groups::TIMEOUT)?, to));
     let plan =
         TopicPlan { choice: &choice, topic, to, replicas, sources: &sources, warnings, is_resumed: begun.is_some() };
     crate::finish(Ok((if args.common.json { plan.json() } else { plan.text() }, true)));
