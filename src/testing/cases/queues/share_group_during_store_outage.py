@@ -7,41 +7,12 @@ The client waits 30 s for a response, as Java's does. The delivery limit is 2, o
 Expected: all 20 jobs arrive during the outage. With --control, the store answers.
 """
 
-import hashlib
-import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from hanging_store import answers, serve, uploads
 from nodes import wait_for
 from share_clients import ShareConsumer
 from three_nodes import CONTROL, Cluster, finish
-
-objects, answers, DATE = {}, threading.Event(), "Thu, 01 Jan 2026 00:00:00 GMT"
-tag = lambda data: '"' + hashlib.md5(data).hexdigest() + '"'
-
-
-class Store(BaseHTTPRequestHandler):
-    protocol_version, log_message = "HTTP/1.1", lambda *_: None
-
-    def reply(self, status, body=b"", **more):
-        self.send_response(status)
-        for name, value in {"Content_Length": len(body), "Last_Modified": DATE, **more}.items():
-            self.send_header(name.replace("_", "-"), value)
-        self.end_headers(), self.wfile.write(body)
-
-    def do_PUT(self):
-        body, old, asked = self.rfile.read(int(self.headers["Content-Length"])), objects.get(self.path), self.headers["If-Match"]
-        if self.headers["If-None-Match"] and old is not None or asked and (old is None or tag(old) != asked):
-            return self.reply(412)
-        objects[self.path] = body
-        self.reply(200, ETag=tag(body))
-
-    def do_GET(self):
-        answers.wait()
-        if (data := objects.get(self.path)) is None:
-            return self.reply(200, b"<ListBucketResult/>") if "list-type" in self.path else self.reply(404)
-        first, last = map(int, (self.headers["Range"] or f"bytes=0-{len(data) - 1}")[6:].split("-"))
-        self.reply(206 if self.headers["Range"] else 200, data[first : last + 1], ETag=tag(data), Content_Range=f"bytes {first}-{last}/{len(data)}")
 
 
 def work(seconds):
@@ -51,7 +22,7 @@ def work(seconds):
     return len(jobs)
 
 
-jobs, REMOTE = set(), ("url=s3://bucket/a", "access.key.id=a", "secret.access.key=b")
+jobs = set()
 with Cluster(
     "coreline.journal.preallocate=off",
     "coreline.cores=1",
@@ -59,17 +30,13 @@ with Cluster(
     "log.retention.check.interval.ms=500",
     "min.insync.replicas=1",
     "group.share.delivery.count.limit=2",
-    *("coreline.remote.storage." + each for each in REMOTE),
     count=1,
 ) as cluster:
-    store = ThreadingHTTPServer(("127.0.0.1", cluster.port(2)), Store)
-    store.handle_error = lambda *_: None
-    threading.Thread(target=store.serve_forever, daemon=True).start(), answers.set()
-    cluster[1].configure(f"coreline.remote.storage.endpoint=http://{cluster.address(2)}")
+    serve(cluster)
     cluster.begin()
     cluster.create("jobs", [[1]]), cluster.create("archive", [[1]] * 8, remote_storage_enable="true", local_retention_ms=1000)
     assert cluster.produce("archive", list(range(8)) * 5, 1000) == 40 and cluster.produce("jobs", [0] * 20, 100) == 20
-    assert wait_for(lambda: sum(name.endswith(".data") for name in list(objects)) >= 8, 40), "the records were not uploaded"
+    assert wait_for(lambda: uploads() >= 8, 40), "the records were not uploaded"
     time.sleep(5)  # until local retention has removed them
     admin, reset = AdminClient(cluster.client()), ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
     for done in admin.incremental_alter_configs([ConfigResource("group", "workers", incremental_configs=[reset])]).values():
