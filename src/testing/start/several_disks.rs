@@ -142,15 +142,14 @@ fn a_topic_in_the_trash_leaves_a_cordoned_disk_and_comes_back_without_that_disk(
     fill(&node, "t");
     let cordon = format!("cordoned.log.dirs={}", machine.path("b").display());
     node.ok(&["setting", "set", &cordon, "--broker", "1"], "");
-    assert_eq!(machine.partitions_in("b").len(), 2);
-    node.ok(&["topic", "delete", "t"], "");
-    eventually("the replicas are not listed on the other disk", || {
+    let listed = |prefix: &str| {
         let (_, said) = tool(machine.0.path(), "kafka-log-dirs", &["--describe", "--bootstrap-server", &node.address]);
-        let listed: serde_json::Value = serde_json::from_str(said.lines().last()?).ok()?;
-        let count =
-            |disk: usize| listed["brokers"][0]["logDirs"][disk]["partitions"].to_string().matches("\"t~").count();
-        ([count(0), count(1)] == [4, 0]).then_some(())
-    });
+        let all: serde_json::Value = serde_json::from_str(said.lines().last().expect("a line")).expect("JSON");
+        [0, 1].map(|disk| all["brokers"][0]["logDirs"][disk]["partitions"].to_string().matches(prefix).count())
+    };
+    assert_eq!(listed("\"t-"), [2, 2]);
+    node.ok(&["topic", "delete", "t"], "");
+    eventually("the replicas are not listed on the other disk", || (listed("\"t~") == [4, 0]).then_some(()));
     node.ok(&["setting", "reset", "cordoned.log.dirs", "--broker", "1"], "");
     node.stop();
     let node = machine.configure(&["a"], trash).start();
