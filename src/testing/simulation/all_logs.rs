@@ -12,6 +12,11 @@ pub(crate) struct AllLogs(BTreeMap<String, (Partition, Log)>);
 
 impl AllLogs {
     pub(crate) async fn read(world: &World, hosts: &mut Hosts) -> Self {
+        Self::read_at_least(world, hosts, &[]).await
+    }
+
+    /// Waits for the `expected` partitions, because a broker may not know yet that a topic was undeleted.
+    async fn read_at_least(world: &World, hosts: &mut Hosts, expected: &[&String]) -> Self {
         let mut all = BTreeMap::new();
         let read = async || {
             for partition in side_topic::partitions(world).await? {
@@ -20,7 +25,10 @@ impl AllLogs {
                     all.insert(partition.name(), (partition, log));
                 }
             }
-            Ok(())
+            expected
+                .iter()
+                .find(|name| !all.contains_key(**name))
+                .map_or(Ok(()), |name| Err(format!("{name} is missing")))
         };
         hosts.until("read all partitions", read).await;
         Self(all)
@@ -28,7 +36,8 @@ impl AllLogs {
 
     /// Reads all logs again, and fails the run if they have changed.
     pub(crate) async fn check(self, world: &World, hosts: &mut Hosts) {
-        let (before, after) = (self.0, Self::read(world, hosts).await.0);
+        let after = Self::read_at_least(world, hosts, &Vec::from_iter(self.0.keys())).await.0;
+        let before = self.0;
         if !before.keys().eq(after.keys()) {
             fail(format!("the partitions {:?} have become {:?}", before.keys(), after.keys()));
         }

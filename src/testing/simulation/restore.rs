@@ -15,6 +15,7 @@ use crate::features::Omissions;
 use crate::probe::{self, Probe};
 use crate::small_cluster::ALL;
 use crate::topics::ServerNumber;
+use crate::trash::{put_away, take_out};
 use crate::world::{World, fail};
 use coreline::backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnation_index, trash};
 use coreline::controller::ClusterImage;
@@ -33,6 +34,11 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     let archive = Archive::new(bucket::of_operator(world));
     await_backup(hosts, &archive).await;
     let before = AllLogs::read(world, hosts).await;
+    let has_trash = world.scenario.features.trash;
+    if has_trash {
+        hosts.until("delete a topic before the last backup", async || put_away(world).await).await;
+        await_backup(hosts, &archive).await;
+    }
     let is_rehearsal = world.rng().one_in(REHEARSALS_ONE_IN);
     world.fault(&format!("all disks are lost, and the cluster is restored; as a rehearsal: {is_rehearsal}"));
     hosts.all.iter_mut().for_each(|host| host.crash_for(false, Duration::ZERO));
@@ -41,6 +47,9 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     }
     hosts.wait_until_ready().await;
     let stored = changeable_objects(world, &archive).await;
+    if has_trash {
+        hosts.until("undelete a topic after the restore", async || take_out(world).await).await;
+    }
     before.check(world, hosts).await;
     let mut probe = Probe::new(world);
     hosts.until("create a topic after the restore", async || probe.create().await).await;

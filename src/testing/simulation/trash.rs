@@ -92,9 +92,19 @@ pub(crate) async fn run(world: Rc<World>) -> BTreeMap<i64, u32> {
     acknowledged
 }
 
+/// Puts the topic into the trash. Succeeds once the metadata show that.
+pub(crate) async fn put_away(world: &World) -> Result<(), String> {
+    delete(world, checked_topic(world)?).await
+}
+
+/// Takes the topic out of the trash. Succeeds once the metadata show that.
+pub(crate) async fn take_out(world: &World) -> Result<(), String> {
+    undelete(world, TOPIC, checked_topic(world)?).await
+}
+
 /// Undeletes the topic once more, because a deletion that had timed out may have been carried out late.
 pub(crate) async fn bring_back(world: &World) {
-    world.retry(TOPIC, async || undelete(world, TOPIC, checked_topic(world)?).await).await;
+    world.retry(TOPIC, async || take_out(world).await).await;
 }
 
 #[test]
