@@ -52,6 +52,12 @@ impl Kept {
         self.points.iter().any(|point| point.index == index)
     }
 
+    /// Returns the number of points that have a tiered partition.
+    #[must_use]
+    pub fn count_tiered(&self) -> usize {
+        self.points.iter().filter(|point| point.has_tiered).count()
+    }
+
     /// Returns true if a topic was removed from a backup.
     #[must_use]
     pub fn is_purged(&self, topic: TopicId, index: Name) -> bool {

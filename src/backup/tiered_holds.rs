@@ -92,7 +92,9 @@ impl<R: Runtime> Driver<R> {
         let (Some(starts), index) = (starts?, self.cluster.image().index) else { return Ok(()) };
         let newest = kept.points.last().filter(|last| last.is_of(index)).map_or(0, |last| last.metadata_index);
         let all_after = (!self.schedule.keep.is_zero()).then_some(newest);
-        let holds = Holds { starts, all_after, has_set_aside: kept.points.iter().any(|point| !point.is_of(index)) };
+        let has_set_aside = kept.points.iter().any(|point| !point.is_of(index));
+        let oldest_index = kept.points.iter().map(|point| point.metadata_index).min().or(all_after.map(|_| index));
+        let holds = Holds { starts, all_after, has_set_aside, oldest_index };
         // A shard that misses this holds too much until the next backup.
         let _ = Participants::new(&*self.cluster, attempt, Mode::Lenient).ask(Step::Keep(holds), HOLD_MAX).await;
         Ok(())

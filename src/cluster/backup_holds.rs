@@ -14,11 +14,13 @@ pub struct Holds {
     pub all_after: Option<u64>,
     /// True if some of the backups are of another incarnation, whose records a restore has set aside.
     pub has_set_aside: bool,
+    /// No backup that is kept, now or later, has metadata before this index. `None` if there will be none.
+    pub oldest_index: Option<u64>,
 }
 
 impl Holds {
     /// What a shard assumes until it is told.
-    pub const ALL: Self = Self { starts: Vec::new(), all_after: Some(0), has_set_aside: true };
+    pub const ALL: Self = Self { starts: Vec::new(), all_after: Some(0), has_set_aside: true, oldest_index: Some(0) };
 
     /// Returns the lowest log start offset of a partition, if a backup has it as tiered.
     #[must_use]

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 pub(crate) const DISCARD: &str = "discard";
 
 impl Bucket {
-    /// Asks the cluster to delete the objects of a partition, if it has no tiered topic with that id.
+    /// Asks the cluster to delete the objects of a partition, unless it has that partition as tiered.
     ///
     /// # Errors
     /// The store cannot be written.

@@ -1,5 +1,5 @@
 //! Removes the objects of topics that were deleted or are no longer tiered.
-//! They stay while a kept backup needs them. The records of a topic that the cluster does not know are kept and reported.
+//! They stay while a kept backup needs them. The records of a partition that the cluster does not know are kept and reported.
 
 use crate::TierError;
 use crate::cleanup_round::DISCARD;
@@ -17,6 +17,15 @@ use std::collections::BTreeSet;
 const CLOSED_INTERVALS: i64 = 20;
 
 impl<R: Runtime> Tiers<R> {
+    /// Nothing is decided about a partition that its topic lacks, as after a restore. Unlike an unknown topic, it may be added
+    /// and tiered at any time.
+    fn fate_of(&self, id: PartitionId) -> Fate {
+        match self.logs.fate(id.topic) {
+            Fate::Tiered | Fate::Untiered(_) if !self.logs.has_partition(id) => Fate::Untiered(0),
+            fate => fate,
+        }
+    }
+
     /// Returns true if the folder of a partition has records that were not given up.
     pub(crate) async fn has_contents(&self, id: PartitionId) -> Result<bool, TierError> {
         match self.bucket.manifest(id).await {
@@ -32,7 +41,7 @@ impl<R: Runtime> Tiers<R> {
         self.check().await?;
         let mut result = Ok(());
         for id in self.bucket.partitions().await? {
-            if self.logs.fate(id.topic) == Fate::Tiered {
+            if self.fate_of(id) == Fate::Tiered {
                 self.cleaned.borrow_mut().remove(&id);
             } else {
                 result = result.and(self.remove(id, unknown).await);
@@ -43,7 +52,7 @@ impl<R: Runtime> Tiers<R> {
     }
 
     pub(crate) async fn remove(&self, id: PartitionId, unknown: &mut BTreeSet<PartitionId>) -> Result<(), TierError> {
-        if self.is_in_kept_backup(id) && self.logs.fate(id.topic) == Fate::Deleted {
+        if self.is_in_kept_backup(id) && self.fate_of(id) == Fate::Deleted {
             return Ok(());
         }
         let stored = match self.bucket.manifest(id).await {
@@ -55,7 +64,7 @@ impl<R: Runtime> Tiers<R> {
         }
         self.cleaned.borrow_mut().remove(&id);
         let is_discarded = self.bucket.store.get(&self.bucket.key(id, DISCARD), None).await?.is_some();
-        let (fate, index) = (self.logs.fate(id.topic), self.logs.metadata_index());
+        let (fate, index) = (self.fate_of(id), self.logs.metadata_index());
         let is_decided = match fate {
             Fate::Tiered => return Ok(()),
             Fate::Deleted => true,
@@ -111,7 +120,7 @@ impl<R: Runtime> Tiers<R> {
             self.delete_orphans(id, closed, None, Orphans::Anywhere).await?;
         }
         // A topic that exists may be tiered again at any time, and a deletion cannot be conditional. A topic id is never reused.
-        let is_gone = match self.logs.fate(id.topic) {
+        let is_gone = match self.fate_of(id) {
             Fate::Deleted => true,
             Fate::Unknown => closed.metadata_index <= self.logs.metadata_index(),
             Fate::Tiered | Fate::Untiered(_) => false,
@@ -134,7 +143,8 @@ impl<R: Runtime> Tiers<R> {
 
     async fn remove_manifests(&self, id: PartitionId) -> Result<(), TierError> {
         let mut names = self.bucket.store.list(&self.bucket.folder_of(id)).await?;
-        let is_saved = |name: &str| name.strip_prefix(SAVED).is_some_and(|n| n.parse::<u32>().is_ok());
+        let are_numbers = |text: &str| text.splitn(2, '-').all(|n| n.parse::<u32>().is_ok());
+        let is_saved = |name: &str| name.strip_prefix(SAVED).is_some_and(are_numbers);
         names.retain(|name| name == DISCARD || name == DISCARD_SET_ASIDE || is_saved(name));
         for name in names.iter().map(String::as_str).chain(["manifest"]) {
             self.bucket.store.delete(&self.bucket.key(id, name)).await?;

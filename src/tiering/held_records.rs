@@ -1,7 +1,8 @@
 //! Holds deleted records in the object store while a kept backup needs them.
 //!
 //! Retention and DeleteRecords move the log start as always, but the manifest goes on naming the objects before it, so no sweep
-//! deletes them. A deleted topic keeps its manifests. Neither costs a request.
+//! deletes them. A deleted topic keeps its manifests. Neither costs a request. If tiered storage is disabled and enabled again, the
+//! old manifest is saved, and the new one has its records set aside.
 //!
 //! ```text
 //!                held.start       start                 end
@@ -10,13 +11,15 @@
 //! clients                           [────────────────────)
 //! ```
 
+use crate::TierError;
 use crate::manifest::{Entry, Manifest};
-use crate::shard::Tiers;
+use crate::shard::{Tiers, report};
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_io::Runtime;
+use coreline_jobs::{Job, Kind};
 use std::ops::Range;
 
 /// The records of a manifest before its log start.
@@ -24,6 +27,15 @@ use std::ops::Range;
 pub(crate) struct Held {
     pub(crate) start: i64,
     pub(crate) epochs: LeaderEpochs,
+}
+
+/// Says which of the records that are set aside were given up with their generation, and which backups may need them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct GivenUp {
+    /// Their objects have lower sequence numbers.
+    pub(crate) sequence: u64,
+    /// The backups that have them have metadata before this index.
+    pub(crate) metadata_index: u64,
 }
 
 impl Manifest {
@@ -113,8 +125,49 @@ impl<R: Runtime> Tiers<R> {
         holds.start_of(id).unwrap_or(if is_new || is_unknown { i64::MIN } else { i64::MAX })
     }
 
-    /// Returns true if kept backups may need records that are set aside.
-    pub(crate) fn holds_set_aside(&self) -> bool {
-        self.holds.borrow().has_set_aside && self.logs.identity().is_recorded
+    /// Returns true if kept backups may need records that are set aside, and perhaps `given_up`.
+    pub(crate) fn holds_set_aside(&self, given_up: Option<GivenUp>) -> bool {
+        let holds = self.holds.borrow();
+        let has_earlier = holds.oldest_index.zip(given_up).is_some_and(|(oldest, it)| oldest < it.metadata_index);
+        (holds.has_set_aside || has_earlier) && self.logs.identity().is_recorded
+    }
+
+    /// Takes the place of the backup task on a broker that has none. A missing setting does not prove that no backups are kept, so
+    /// the shard holds all records until the store shows that. Then this returns.
+    pub async fn release_without_backups(&self) {
+        let job = self.jobs.track(Kind::Tiering, "kept backups");
+        while !self.try_release(&job).await {
+            self.rt.sleep(self.options.interval).await;
+        }
+    }
+
+    /// Releases all records if no kept backup has a tiered partition, and returns true then.
+    pub(crate) async fn try_release(&self, job: &Job) -> bool {
+        if !self.options.watches_store && self.all_led().is_empty() {
+            return false;
+        }
+        let kept = self.logs.kept_backups().await;
+        // A store that is not mounted has no backups either. Another job reports it.
+        if self.check().await.is_err() {
+            return false;
+        }
+        let obstacle = match kept {
+            Ok(0) => None,
+            Ok(count) => Some(TierError::Blocked {
+                cause: format!(
+                    "this broker takes no backups, so it deletes no tiered records while the object store has kept \
+                     backups: {count}"
+                ),
+                next_step: "set coreline.backup.interval.ms, or give them up with `coreline backup purge --config \
+                            server.properties --all`"
+                    .to_owned(),
+            }),
+            Err(error) => Some(error),
+        };
+        report(job, obstacle.as_ref().filter(|_| self.options.watches_store));
+        if obstacle.is_none() {
+            self.hold(Holds::default());
+        }
+        obstacle.is_none()
     }
 }

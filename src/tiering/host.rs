@@ -95,10 +95,14 @@ pub trait LocalLogs {
     fn identify(&self, location: Option<u64>) -> LocalBoxFuture<'_, Result<(), TierError>>;
     /// Reads the backup in the object store.
     fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>>;
+    /// Reads how many kept backups in the object store have a tiered partition.
+    fn kept_backups(&self) -> LocalBoxFuture<'_, Result<usize, TierError>>;
     /// Returns what is decided about the objects of a topic.
     fn fate(&self, topic: TopicId) -> Fate;
     /// Returns true if a topic exists.
     fn exists(&self, topic: TopicId) -> bool;
+    /// Returns true if a partition exists.
+    fn has_partition(&self, id: PartitionId) -> bool;
     /// Returns true if this shard should clean up after deleted topics. It is safe if several do.
     fn cleans_up(&self) -> bool;
     /// Returns the log start offset that a partition of a rehearsal has in the backup.

@@ -76,6 +76,7 @@ pub use export::Object;
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
 pub use manifest::Manifest;
+pub use manifest_rewind::Origin;
 pub use object_format::Batches;
 pub use owner::{Incarnation, Owner};
 pub use request_timeouts_and_quotas::Requests;

@@ -6,7 +6,7 @@
 //! ```
 
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
-use crate::held_records::Held;
+use crate::held_records::{GivenUp, Held};
 use bytes::{BufMut, Bytes};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
@@ -201,6 +201,8 @@ pub struct Manifest {
     pub(crate) set_aside: Vec<Entry>,
     /// Deleted records that kept backups need. It is stored only if present, which is never below level 1 of `coreline.format.version`.
     pub(crate) held: Option<Held>,
+    /// Present while `set_aside` has the records of an earlier generation. It is stored like `held`.
+    pub(crate) given_up: Option<GivenUp>,
 }
 
 fn put_epochs(out: &mut Vec<u8>, epochs: &LeaderEpochs) {
@@ -239,6 +241,13 @@ impl Manifest {
             if let Some(held) = &self.held {
                 out.put_i64(held.start);
                 put_epochs(out, &held.epochs);
+            } else if self.given_up.is_some() {
+                out.put_i64(self.start);
+                put_epochs(out, &LeaderEpochs::default());
+            }
+            if let Some(given_up) = self.given_up {
+                out.put_u64(given_up.sequence);
+                out.put_u64(given_up.metadata_index);
             }
         })
     }
@@ -261,7 +270,11 @@ impl Manifest {
         };
         (manifest.entries, manifest.set_aside) = (fields.list(Entry::get)?, fields.list(Entry::get)?);
         if !fields.0.is_empty() {
-            manifest.held = Some(Held { start: fields.i64()?, epochs: get_epochs(&mut fields)? });
+            let held = Held { start: fields.i64()?, epochs: get_epochs(&mut fields)? };
+            manifest.held = (held.start != manifest.start).then_some(held);
+        }
+        if !fields.0.is_empty() {
+            manifest.given_up = Some(GivenUp { sequence: fields.u64()?, metadata_index: fields.u64()? });
         }
         Ok(manifest)
     }

@@ -4,11 +4,13 @@
 //! | the manifest | the leader |
 //! | --- | --- |
 //! | is that of another incarnation | returns to the one that its own incarnation last had |
+//! | is that of an earlier generation | begins anew, and sets the records aside while kept backups need them |
 //! | is missing, or older than the local log start | adds the objects that it does not name |
 //! | has more of the same records than the log | continues its log after them |
 //! | has other records than the log | sets those aside |
 
 use crate::TierError;
+use crate::held_records::GivenUp;
 use crate::host::Leadership;
 use crate::manifest::Manifest;
 use crate::ownership_check::Standing;
@@ -30,6 +32,8 @@ pub(crate) struct View {
     pub(crate) standing: Standing,
     /// The stored manifest, if it is that of another incarnation.
     pub(crate) superseded: Option<Manifest>,
+    /// The manifest of an earlier generation, if kept backups may need it.
+    pub(crate) given_up: Option<Manifest>,
     /// The stored manifest has a later leader.
     pub(crate) is_fenced: bool,
     /// The offset from which records were set aside.
@@ -80,7 +84,7 @@ impl<R: Runtime> Tiers<R> {
                 }
                 None => {
                     (unnamed_from, is_inherited) = (0, true);
-                    other.clone().inherited_in(epoch)
+                    other.clone().inherited_in(epoch, local.start)
                 }
             }),
         };
@@ -90,6 +94,7 @@ impl<R: Runtime> Tiers<R> {
             is_fenced: stored.as_ref().is_some_and(|stored| stored.leader_epoch > epoch),
             diverged_at: None,
             gap: None,
+            given_up: None,
             version,
             standing,
             superseded,
@@ -112,7 +117,15 @@ impl<R: Runtime> Tiers<R> {
                     local = self.local(led).await?;
                 }
             }
-            Some(_given_up) => {}
+            Some(old) => {
+                let given_up = Some(GivenUp { sequence, metadata_index: leadership.metadata_index });
+                if old.closed_ms.is_none() && self.holds_set_aside(given_up) {
+                    (view.manifest.set_aside, view.manifest.given_up) =
+                        (old.all_entries().copied().collect(), given_up);
+                    // An inherited one is saved for its own incarnation.
+                    view.given_up = (!is_inherited).then_some(old);
+                }
+            }
             None => {
                 self.rebuild(led, &mut view, 0).await?;
                 local = self.local(led).await?;

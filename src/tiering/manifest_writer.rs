@@ -81,7 +81,8 @@ impl<R: Runtime> Tiers<R> {
 
     /// Writes a view as the manifest of this leader.
     async fn claim(&self, led: &Led, view: View) -> Result<(Manifest, LocalFacts), TierError> {
-        let View { manifest: mut next, version, local, standing, superseded, is_fenced, diverged_at, gap } = view;
+        let View { manifest: mut next, version, local, standing, superseded, given_up, is_fenced, diverged_at, gap } =
+            view;
         let (owner, me) = (self.prove(standing).await?, self.logs.identity().incarnation);
         if is_fenced {
             return Err(TierError::NotLeader);
@@ -92,6 +93,9 @@ impl<R: Runtime> Tiers<R> {
                 return Err(Standing::Taken(None).refusal(me, self.bucket.cluster_id()).expect("a refusal"));
             }
             self.bucket.save_manifest(led.id, other).await?;
+        }
+        if let Some(old) = &given_up {
+            self.bucket.save_generation(led.id, old).await?;
         }
         let leadership = self.leadership(led)?;
         (next.leader_epoch, next.generation) = (led.term.epoch, led.term.generation);

@@ -14,6 +14,7 @@ use crate::TierError;
 use crate::bucket::Bucket;
 use crate::manifest::Manifest;
 use crate::manifest_loading::View;
+use crate::manifest_rewind::Origin;
 use crate::ownership_check::Standing;
 use crate::shard::{Led, Tiers};
 use bytes::Bytes;
@@ -111,9 +112,10 @@ impl<R: Runtime> Tiers<R> {
     pub(crate) async fn rehearsed_view(&self, led: &Led) -> Result<View, TierError> {
         let (stored, local) = (self.bucket.manifest(led.id).await?, self.local(led).await?);
         self.check_production().await?;
-        let backup_index = u64::from(self.logs.identity().incarnation.restore.saturating_sub(1)) << 32;
+        let restore = self.logs.identity().incarnation.restore.saturating_sub(1);
+        let origin = Origin { restore, generation: led.term.generation };
         let stored = match stored {
-            Some((stored, _)) => Some(self.bucket.manifest_of_backup(led.id, stored, backup_index).await?),
+            Some((stored, _)) => Some(self.bucket.manifest_of_backup(led.id, stored, origin).await?),
             None if local.start > 0 && self.bucket.has_objects(led.id).await? => return Err(outdated()),
             None => None,
         };
@@ -139,6 +141,7 @@ impl<R: Runtime> Tiers<R> {
             local,
             standing,
             superseded: None,
+            given_up: None,
             is_fenced: false,
             diverged_at: None,
             gap: None,

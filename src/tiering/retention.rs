@@ -84,10 +84,13 @@ impl<R: Runtime> Tiers<R> {
         }
         next.expired_bytes = self.expired_bytes(led.id, &next).await?;
         let (config, now_ms) = (&leadership.config, self.rt.wall_ms());
-        if config.deletes && config.retention_ms >= 0 && !self.holds_set_aside() {
-            next.set_aside.retain(|entry| now_ms.saturating_sub(entry.newest_ms) <= config.retention_ms);
-        }
-        if !self.holds_set_aside() {
+        if !self.holds_set_aside(next.given_up) {
+            if let Some(given_up) = next.given_up.take() {
+                next.set_aside.retain(|entry| entry.name.sequence >= given_up.sequence);
+            }
+            if config.deletes && config.retention_ms >= 0 {
+                next.set_aside.retain(|entry| now_ms.saturating_sub(entry.newest_ms) <= config.retention_ms);
+            }
             self.bucket.drop_discarded(led.id, &mut next.set_aside).await;
         }
         let boundaries = local.segments.iter().map(|(base, _)| *base).chain([local.due]);

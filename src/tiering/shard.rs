@@ -44,7 +44,7 @@ pub struct Options {
     pub has_tiered_topics: bool,
     /// True if this shard checks the store even while it leads nothing, and reports the result for its broker.
     pub watches_store: bool,
-    /// True if the cluster keeps earlier backups. The shard then [holds](Holds) all records until it is told which they need.
+    /// True if the store may have kept backups. The shard then [holds](Holds) all records until it knows which they need.
     pub keeps_backups: bool,
     /// The interval between passes.
     pub interval: Duration,
@@ -218,7 +218,7 @@ pub struct Tiers<R: Runtime> {
     pub(crate) cleanup_job: Job,
     pub(crate) proof: Proof,
     is_rehearsal: bool,
-    jobs: Jobs,
+    pub(crate) jobs: Jobs,
     metered: Rc<Metered<R>>,
     led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
     loads: Rc<Semaphore>,

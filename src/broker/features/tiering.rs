@@ -17,7 +17,7 @@ use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers, rehearsal,
 };
-use futures_util::future::{LocalBoxFuture, join, select};
+use futures_util::future::{LocalBoxFuture, join3, select};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -65,7 +65,7 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
     let options = Options {
         has_tiered_topics: tiered.is_some(),
         watches_store: shard.id == ShardId(0),
-        keeps_backups: !shard.config.backup_keep().is_zero(),
+        keeps_backups: true,
         interval: Duration::from_millis(setting(INTERVAL)),
         cache_bytes: usize::try_from(setting(CACHE_BYTES)).unwrap_or(usize::MAX),
         copy_bytes_per_second: share_of(COPY_RATE),
@@ -77,8 +77,14 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
         Tiers::new(runtime.clone(), Rc::new(store), &image.cluster_id, logs.clone(), shard.jobs.clone(), options);
     shard.store.use_tiers(Some(Rc::clone(&tiers)), runtime);
     let shutdown = shard.shutdown.clone();
+    let lacks_backups = shard.config.backup_interval().is_none() && shard.config.quorum.is_broker;
     drop(runtime.spawn(TaskGroup::Background, "tiered storage", async move {
-        let running = join(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)));
+        let releasing = Box::pin(async {
+            if lacks_backups && !tiers.is_rehearsal() {
+                tiers.release_without_backups().await;
+            }
+        });
+        let running = join3(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)), releasing);
         select(pin!(running), pin!(shutdown.requested())).await;
     }));
     Ok(())
@@ -136,6 +142,10 @@ impl<R: Runtime> ShardLogs<R> {
         self.shard.upgrade().ok_or(TierError::NotLeader)
     }
 
+    fn archive(&self) -> Result<Archive, TierError> {
+        Ok(Archive::new(self.shard()?.store.tiers().ok_or(TierError::NotLeader)?.store()))
+    }
+
     /// Notes deletions and unclean elections, until the future is dropped.
     async fn watch_metadata(&self, tiers: &Rc<Tiers<R>>) {
         let Ok(controller) = self.shard().map(|shard| shard.controller.clone()) else { return };
@@ -175,6 +185,13 @@ impl<R: Runtime> ShardLogs<R> {
                 }
             }));
         }
+    }
+}
+
+fn backup_error(error: BackupError) -> TierError {
+    match error {
+        BackupError::Store(error) => TierError::Store(error),
+        BackupError::Other(why) => TierError::Store(ObjectError::Unavailable(why)),
     }
 }
 
@@ -232,21 +249,26 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
 
     fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>> {
         Box::pin(async move {
-            let archive = Archive::new(self.shard()?.store.tiers().ok_or(TierError::NotLeader)?.store());
-            let failed = |error| match error {
-                BackupError::Store(error) => TierError::Store(error),
-                BackupError::Other(why) => TierError::Store(ObjectError::Unavailable(why)),
+            let archive = self.archive()?;
+            let Some((head, _)) = archive.head().await.map_err(backup_error)? else {
+                return Ok(BackupFacts::default());
             };
-            let Some((head, _)) = archive.head().await.map_err(failed)? else { return Ok(BackupFacts::default()) };
             let mut topics = BTreeSet::new();
             // A backup without a readable index proves nothing, and cannot be restored either.
             if let Some(latest) = head.latest
-                && let Ok(backup) = archive.backup(latest.index).await.map_err(failed)?
+                && let Ok(backup) = archive.backup(latest.index).await.map_err(backup_error)?
             {
                 topics.extend(backup.chains.keys().map(|id| id.topic));
             }
             head.deleted.iter().for_each(|topic| _ = topics.remove(topic));
             Ok(BackupFacts { metadata_index: head.metadata_index, topics })
+        })
+    }
+
+    fn kept_backups(&self) -> LocalBoxFuture<'_, Result<usize, TierError>> {
+        Box::pin(async move {
+            let head = self.archive()?.head().await.map_err(backup_error)?;
+            Ok(head.map_or(0, |(head, _)| head.additions.kept.count_tiered()))
         })
     }
 
@@ -262,6 +284,10 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
 
     fn exists(&self, topic: TopicId) -> bool {
         self.shard.upgrade().is_none_or(|shard| shard.image().topic_by_id(topic).is_some())
+    }
+
+    fn has_partition(&self, id: PartitionId) -> bool {
+        self.shard.upgrade().is_none_or(|shard| shard.image().partition(id).is_some())
     }
 
     fn start_in_backup(&self, id: PartitionId) -> Option<i64> {

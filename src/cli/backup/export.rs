@@ -19,7 +19,7 @@ use coreline_config::tiering::URL;
 use coreline_config::{Override, parse_override};
 use coreline_formats::ids::PartitionId;
 use coreline_io::objects::Version;
-use coreline_tiering::{Bucket, Manifest, Object, TierError};
+use coreline_tiering::{Bucket, Manifest, Object, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use std::rc::Rc;
@@ -101,13 +101,13 @@ impl Export {
     /// Returns the manifest of a tiered partition for the target, and the objects that it lacks.
     async fn survey(
         &self,
-        (id, incarnation): (PartitionId, u64),
+        (id, origin): (PartitionId, Origin),
         chain: &Chain,
         is_kept: bool,
     ) -> Result<Option<(Manifest, Vec<Object>)>, TierError> {
         let (mut offsets, last_epoch) = (chain.tiered_offsets(), chain.tiered.and_then(|tiered| tiered.last_epoch));
         let lost = TierError::Corrupt(format!("tiered storage lacks some of the offsets before {}", offsets.end));
-        let Some(mut manifest) = manifest_for(&self.from.bucket, id, incarnation).await? else {
+        let Some(mut manifest) = manifest_for(&self.from.bucket, id, origin).await? else {
             return if offsets.is_empty() { Ok(None) } else { Err(lost) };
         };
         manifest.reduce_to(&offsets);
@@ -157,7 +157,7 @@ impl Export {
         let chunks = chains.clone().flat_map(|(_, chain)| &chain.chunks).filter(|chunk| !present.contains(&chunk.name));
         let (mut lacking, mut manifests) = (Vec::from_iter(chunks.copied().map(Lacking::Chunk)), Vec::new());
         let survey = async |(id, chain): (&PartitionId, &Chain)| {
-            let found = self.survey((*id, incarnation), chain, is_kept).await;
+            let found = self.survey((*id, Origin::new(incarnation, &image, id.topic)), chain, is_kept).await;
             found.map(|found| (*id, found)).map_err(|why| format!("{}: {why}", image.partition_name(*id)))
         };
         let tiered = stream::iter(chains.filter(|(_, chain)| chain.tiered.is_some()));

@@ -10,7 +10,7 @@ use crate::restore::Patient;
 use crate::tier::{StoreSettings, block_on};
 use coreline_backup::{Archive, Head, Latest};
 use coreline_formats::ids::PartitionId;
-use coreline_tiering::{Bucket, Manifest, TierError};
+use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use std::process::ExitCode;
 use std::rc::Rc;
 
@@ -31,7 +31,7 @@ enum Action {
     /// The cluster may be running. If the command is interrupted, run it again to resume. A later export to the same store
     /// copies only what is new.
     Export(export::ExportArgs),
-    /// Remove a deleted topic from all kept backups, or give up the backups before a time. This cannot be undone.
+    /// Remove a deleted topic from all kept backups, or give up the backups before a time, or all. This cannot be undone.
     Purge(purge::PurgeArgs),
 }
 
@@ -59,10 +59,10 @@ fn backups_in(head: &Head) -> Vec<Latest> {
     all
 }
 
-/// Returns the manifest for a backup of the incarnation with this metadata index; `None` if there is none, or it was given up.
-async fn manifest_for(bucket: &Bucket, id: PartitionId, backup_index: u64) -> Result<Option<Manifest>, TierError> {
+/// Returns the manifest for a backup of this origin; `None` if there is none, or it was given up.
+async fn manifest_for(bucket: &Bucket, id: PartitionId, origin: Origin) -> Result<Option<Manifest>, TierError> {
     match bucket.manifest(id).await?.filter(|(manifest, _)| manifest.closed_ms.is_none()) {
-        Some((stored, _)) => bucket.manifest_of_backup(id, stored, backup_index).await.map(Some),
+        Some((stored, _)) => bucket.manifest_of_backup(id, stored, origin).await.map(Some),
         None => Ok(None),
     }
 }

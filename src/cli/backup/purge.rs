@@ -8,16 +8,17 @@ use coreline_backup::{Archive, Head};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_cluster::controller::object_store::restore_of;
+use coreline_config::tiering::{generation, is_enabled};
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, TierError};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 const MANIFESTS_AT_ONCE: usize = 16;
 
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("what").required(true).args(["topic", "before"]))]
+#[command(group = clap::ArgGroup::new("what").required(true).args(["topic", "before", "all"]))]
 pub(super) struct PurgeArgs {
     #[command(flatten)]
     settings: StoreSettings,
@@ -27,6 +28,9 @@ pub(super) struct PurgeArgs {
     /// Give up the backups before this time, except the last complete one. In UTC unless an offset follows.
     #[arg(long, value_name = "TIME", value_parser = parse_point)]
     before: Option<i64>,
+    /// Give up all kept backups, as after disabling backups. The last one then holds no deleted records.
+    #[arg(long)]
+    all: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -67,23 +71,25 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
 }
 
 /// Tiered records that no purge of backups removes, because they may be the only copy of acknowledged records.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Remainder {
+    id: TopicId,
     topic: String,
-    /// False if the cluster does not know the topic at all.
+    /// False if the cluster does not know their partitions as tiered.
     is_set_aside: bool,
 }
 
 impl Remainder {
-    fn command(&self, id: TopicId) -> String {
+    fn command(&self) -> String {
         let flag = if self.is_set_aside { " --set-aside" } else { "" };
-        format!("coreline tier discard --config server.properties --topic-id {id}{flag}")
+        format!("coreline tier discard --config server.properties --topic-id {}{flag}", self.id)
     }
 }
 
 /// Returns what restores and unclean elections have left in tiered storage.
-async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<BTreeMap<TopicId, Remainder>, String> {
-    let Some(latest) = head.latest else { return Ok(BTreeMap::new()) };
-    let (image, mut found) = (archive.backup(latest.index).await??.image()?, BTreeMap::new());
+async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<BTreeSet<Remainder>, String> {
+    let Some(latest) = head.latest else { return Ok(BTreeSet::new()) };
+    let (image, mut found) = (archive.backup(latest.index).await??.image()?, BTreeSet::new());
     let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
     let mut manifests = stream::iter(ids).map(async |id| (id, bucket.manifest(id).await)).buffered(MANIFESTS_AT_ONCE);
     while let Some((id, stored)) = manifests.next().await {
@@ -92,12 +98,14 @@ async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<B
             Ok(_) | Err(TierError::Corrupt(_)) => continue,
             Err(error) => return Err(error.to_string()),
         };
-        let exists = image.topic_by_id(id.topic).is_some();
-        // A topic of this incarnation may just be newer than the backup.
+        let configs = image.partition(id).and(image.topic_by_id(id.topic)).map(|topic| &topic.configs);
+        let (is_tiered, has_set_aside) = (configs.is_some_and(is_enabled), manifest.set_aside_bytes() > 0);
+        // A partition of this incarnation may just be newer than the backup.
         let is_inherited = restore_of(manifest.metadata_index) != restore_of(head.metadata_index);
-        let remains = if exists { manifest.set_aside_bytes() > 0 } else { is_inherited };
-        if remains && !image.object_store.is_discarded(id.topic) {
-            found.insert(id.topic, Remainder { topic: manifest.topic, is_set_aside: exists });
+        let is_given_up = image.object_store.is_discarded(id.topic)
+            || !is_tiered && configs.is_some_and(|configs| manifest.generation < generation(configs));
+        if (has_set_aside || is_inherited && !is_tiered) && !is_given_up {
+            found.insert(Remainder { id: id.topic, topic: manifest.topic, is_set_aside: is_tiered });
         }
     }
     Ok(found)
@@ -112,13 +120,16 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
     };
     let mut remaining = remainders(&bucket, &archive, &read_head().await?.0).await?;
     let is_asked_for = |left: &Remainder| args.topic.as_ref().is_none_or(|name| *name == left.topic);
-    remaining.retain(|id, left| !topics.contains(id) && is_asked_for(left));
+    remaining.retain(|left| !topics.contains(&left.id) && is_asked_for(left));
     // The cluster writes the head twice for each backup.
     let (given_up, left) = loop {
         let (mut head, version) = read_head().await?;
         let (latest, kept) = (head.latest.map(|latest| latest.index), &mut head.additions.kept);
         let before = kept.clone();
         kept.points.retain(|point| args.before.is_none_or(|time| point.time_ms >= time) || Some(point.index) == latest);
+        if args.all {
+            kept.points.clear();
+        }
         topics.iter().for_each(|topic| kept.purge(*topic));
         let counts = (before.points.len() - kept.points.len(), kept.points.len());
         if args.dry_run.is_on || *kept == before || archive.put_head(&head, Some(version)).await?.is_some() {
@@ -133,9 +144,9 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
         }
     }
     if args.json {
-        let remaining = Vec::from_iter(remaining.iter().map(|(id, left)| {
+        let remaining = Vec::from_iter(remaining.iter().map(|left| {
             json!({
-                "topic": left.topic, "topic_id": id.to_string(), "set_aside": left.is_set_aside, "command": left.command(*id),
+                "topic": left.topic, "topic_id": left.id.to_string(), "set_aside": left.is_set_aside, "command": left.command(),
             })
         }));
         let ids = Vec::from_iter(topics.iter().map(ToString::to_string));
@@ -155,10 +166,11 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
             format!("{} {}; {left} left", args.dry_run.words("Gave up", "Would give up"), counted(given_up, "backup"))
         }
     };
-    let mut text = format!("{done}. The cluster deletes the objects during its next backups.\n");
-    for (id, left) in &remaining {
+    let without = if args.all { ". Without backups, it deletes only the tiered records" } else { "" };
+    let mut text = format!("{done}. The cluster deletes the objects during its next backups{without}.\n");
+    for left in &remaining {
         let why = if left.is_set_aside { "that are set aside" } else { "that the cluster does not know" };
-        let (topic, command) = (printable(&left.topic), left.command(*id));
+        let (topic, command) = (printable(&left.topic), left.command());
         text += &format!("Tiered storage keeps records of {topic} {why}. To delete them, run `{command}`.\n");
     }
     Ok(text)

@@ -7,7 +7,7 @@ use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Backup, Chain, Head, Latest, Name, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_formats::ids::PartitionId;
-use coreline_tiering::{Bucket, Manifest, TierError, verify};
+use coreline_tiering::{Bucket, Manifest, Origin, TierError, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use std::cell::{Cell, RefCell};
@@ -35,8 +35,8 @@ struct Verifier {
     head: Head,
     /// The chunks that were read, each with its problem.
     chunks: RefCell<BTreeMap<Name, Option<String>>>,
-    /// By partition and incarnation.
-    tiered: RefCell<BTreeMap<(PartitionId, u64), Tiered>>,
+    /// By partition and origin.
+    tiered: RefCell<BTreeMap<(PartitionId, Origin), Tiered>>,
     /// The number and the size of the intact objects.
     intact: Cell<(u64, u64)>,
 }
@@ -47,8 +47,8 @@ impl Verifier {
     }
 
     /// The oldest backup comes first, so the objects of later ones are checked with it.
-    async fn read_tiered(&self, (id, incarnation): (PartitionId, u64), start: i64) -> Result<Tiered, TierError> {
-        let mut manifest = match manifest_for(&self.bucket, id, incarnation).await {
+    async fn read_tiered(&self, (id, origin): (PartitionId, Origin), start: i64) -> Result<Tiered, TierError> {
+        let mut manifest = match manifest_for(&self.bucket, id, origin).await {
             Ok(Some(manifest)) => manifest,
             Ok(None) => return Ok((None, Vec::new())),
             Err(TierError::Corrupt(why)) => return Ok((None, vec![why])),
@@ -61,7 +61,12 @@ impl Verifier {
         Ok((Some(manifest), verified.problems))
     }
 
-    async fn check_chain(&self, key: (PartitionId, u64), chain: &Chain, is_kept: bool) -> Result<Vec<String>, String> {
+    async fn check_chain(
+        &self,
+        key: (PartitionId, Origin),
+        chain: &Chain,
+        is_kept: bool,
+    ) -> Result<Vec<String>, String> {
         let (mut problems, mut offsets) = (Vec::new(), chain.tiered_offsets());
         for chunk in &chain.chunks {
             if !self.chunks.borrow().contains_key(&chunk.name) {
@@ -98,7 +103,7 @@ impl Verifier {
         let is_kept = kept.contains(index);
         let is_left_out = |topic| kept.is_purged(topic, index) || !is_kept && self.head.deleted.contains(&topic);
         let check = async |(id, chain): (&PartitionId, &Chain)| {
-            let problems = self.check_chain((*id, incarnation), chain, is_kept).await?;
+            let problems = self.check_chain((*id, Origin::new(incarnation, &image, id.topic)), chain, is_kept).await?;
             Ok(Vec::from_iter(problems.iter().map(|why| format!("{}: {why}", image.partition_name(*id)))))
         };
         let needed = chains.iter().filter(|(id, _)| !is_left_out(id.topic));

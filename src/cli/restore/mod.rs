@@ -32,7 +32,7 @@ use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
 use coreline_io::objects::Version;
 use coreline_tiering::rehearsal::{production_of, read_only};
-use coreline_tiering::{Bucket, Incarnation, TierError};
+use coreline_tiering::{Bucket, Incarnation, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 pub(crate) use patient_store::Patient;
 use restore_preview::Survey;
@@ -142,7 +142,10 @@ impl RestoreArgs {
 /// Chooses a backup that is only read. It keeps what was deleted after it, unless that was purged from the backups.
 async fn choose_unchanged(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Choice, Backup), String> {
     let (mut choice, backup) = Choice::make(archive, head, selection).await?;
-    choice.deleted = head.additions.kept.purged_of(choice.latest.index).collect();
+    // An export has no objects of the topics that it has left out.
+    if !head.additions.is_export {
+        choice.deleted = head.additions.kept.purged_of(choice.latest.index).collect();
+    }
     choice.is_point_in_time = head.additions.kept.contains(choice.latest.index);
     Ok((choice, backup))
 }
@@ -415,11 +418,13 @@ async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool
     let backup_index = incarnation_index(&restore.old);
     let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
     let rewinds = stream::iter(tiered).map(async |(id, chain)| {
-        let start = restore.choice.revived_start(chain);
-        match bucket.rewind_and_revive(*id, (backup_index, chain.start), start, epoch, metadata_index).await {
+        let (start, origin) = (restore.choice.revived_start(chain), Origin::new(backup_index, &restore.old, id.topic));
+        match bucket.rewind_and_revive(*id, (origin, chain.start), start, epoch, metadata_index).await {
             Err(TierError::Corrupt(_)) if accepts_loss => Ok(()),
             result => result,
         }
     });
-    rewinds.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
+    rewinds.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+    let was_tiered = |id| restore.backup.chains.get(&id).is_some_and(|chain| chain.tiered.is_some());
+    bucket.rewind_untiered((&restore.new, metadata_index), was_tiered).await
 }

@@ -5,7 +5,7 @@ use super::backup_selection::{earlier_backup, when};
 use super::tiered::Manifests;
 use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
-use coreline_backup::{Archive, Backup, Details, incarnation_index};
+use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_config::BrokerConfig;
@@ -57,7 +57,7 @@ impl Survey {
             let (name, why) = (new.partition_name(id), Archive::missing(chunk.name));
             survey.losses.push(format!("{name}: offsets {} to {}: {why}", chunk.base, chunk.end - 1));
         }
-        let manifests = Manifests::read(bucket, incarnation_index(&restore.old)).await?;
+        let manifests = Manifests::read(bucket, &restore.old).await?;
         manifests.survey(restore, &mut survey);
         let is_whole = |other: &Backup| {
             let mut chains = other.chains.iter().filter(|(id, _)| !restore.plan.deleted.contains(&id.topic));

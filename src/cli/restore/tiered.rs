@@ -2,10 +2,11 @@
 
 use super::restore_preview::Survey;
 use super::{REQUESTS_AT_ONCE, Restore};
-use coreline_backup::Chain;
+use coreline_backup::{Chain, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
+use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{PartitionId, TopicId};
-use coreline_tiering::{Bucket, Manifest, TierError};
+use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,10 +16,10 @@ type Found = Result<Manifest, String>;
 
 const NO_MANIFEST: &str = "its manifest is missing. The leader rebuilds it from the objects that still exist";
 
-async fn find(bucket: &Bucket, id: PartitionId, backup_index: u64) -> Result<Found, TierError> {
+async fn find(bucket: &Bucket, id: PartitionId, origin: Origin) -> Result<Found, TierError> {
     match bucket.manifest(id).await {
         Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => {
-            bucket.manifest_of_backup(id, manifest, backup_index).await.map(Ok)
+            bucket.manifest_of_backup(id, manifest, origin).await.map(Ok)
         }
         Ok(Some(_)) => Ok(Err("the topic was deleted or tiered storage was disabled after the backup".to_owned())),
         Ok(None) => Ok(Err(NO_MANIFEST.to_owned())),
@@ -45,21 +46,22 @@ fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String>
 pub(crate) async fn check_tiered(
     bucket: &Bucket,
     id: PartitionId,
-    (backup_index, chain): (u64, &Chain),
+    (origin, chain): (Origin, &Chain),
 ) -> Result<Result<i64, String>, TierError> {
     if chain.tiered_offsets().is_empty() {
         return Ok(Ok(0));
     }
-    Ok(compare(chain, find(bucket, id, backup_index).await?.as_ref().map_err(String::as_str)))
+    Ok(compare(chain, find(bucket, id, origin).await?.as_ref().map_err(String::as_str)))
 }
 
 /// The manifests of all partitions in the store, each with the offsets whose objects are missing.
 pub(super) struct Manifests(BTreeMap<PartitionId, (Found, Vec<Range<i64>>)>);
 
 impl Manifests {
-    pub(super) async fn read(bucket: &Bucket, backup_index: u64) -> Result<Self, String> {
-        let read = async |id| {
-            let found = find(bucket, id, backup_index).await?;
+    pub(super) async fn read(bucket: &Bucket, old: &ClusterImage) -> Result<Self, String> {
+        let backup_index = incarnation_index(old);
+        let read = async |id: PartitionId| {
+            let found = find(bucket, id, Origin::new(backup_index, old, id.topic)).await?;
             let missing =
                 if let Ok(manifest) = &found { bucket.missing_offsets(id, manifest).await? } else { Vec::new() };
             Ok::<_, TierError>((id, (found, missing)))

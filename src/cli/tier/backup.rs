@@ -5,7 +5,8 @@ use crate::restore::check_tiered;
 use coreline_backup::{Archive, Head, Latest, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_client::now_ms;
-use coreline_tiering::Bucket;
+use coreline_formats::ids::PartitionId;
+use coreline_tiering::{Bucket, Origin};
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 
@@ -70,10 +71,11 @@ impl BackupReport {
             return Ok(());
         }
         let backup_index = incarnation_index(&image);
+        let origin = |id: PartitionId| Origin::new(backup_index, &image, id.topic);
         let mut checks = stream::iter(chains)
             .map(async |(id, chain)| {
                 let mut problems = Vec::from_iter(
-                    check_tiered(bucket, *id, (backup_index, chain)).await.map_err(|e| e.to_string())?.err(),
+                    check_tiered(bucket, *id, (origin(*id), chain)).await.map_err(|e| e.to_string())?.err(),
                 );
                 for chunk in &chain.chunks {
                     problems.extend(archive.chunk(chunk).await?.err());

@@ -103,6 +103,6 @@ pub(super) async fn discard(args: &DiscardArgs) -> Result<String, String> {
     Ok(if args.set_aside {
         format!("The cluster {deletes} what is set aside in {partitions}, once no kept backup needs it.\n")
     } else {
-        format!("The cluster {deletes} {partitions}, unless it has a tiered topic with that id.\n")
+        format!("The cluster {deletes} {partitions}, except those that it has as tiered.\n")
     })
 }

@@ -21,7 +21,7 @@ use coreline::backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnatio
 use coreline::controller::ClusterImage;
 use coreline::ids::BrokerId;
 use coreline::log::partition_metadata;
-use coreline::tiering::{Bucket, Incarnation, TierError, rehearsal};
+use coreline::tiering::{Bucket, Incarnation, Origin, TierError, rehearsal};
 use coreline_io::Clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -134,9 +134,18 @@ async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive, is_rehears
     }
     for (id, chain) in backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some() && !is_rehearsal) {
         bucket
-            .rewind(*id, (incarnation_index(&old), chain.start), plan.epoch, plan.metadata_index)
+            .rewind(
+                *id,
+                (Origin::new(incarnation_index(&old), &old, id.topic), chain.start),
+                plan.epoch,
+                plan.metadata_index,
+            )
             .await
             .map_err(text)?;
+    }
+    if !is_rehearsal {
+        let was_tiered = |id| backup.chains.get(&id).is_some_and(|chain| chain.tiered.is_some());
+        bucket.rewind_untiered((&new, plan.metadata_index), was_tiered).await.map_err(text)?;
     }
     for host in &mut hosts.all {
         let mut files =

@@ -38,7 +38,7 @@ fn back_up(single: &Single, times: u64, held: Option<i64>) {
             single.tiers.upload_to(partition(0), single.broker.end()).await.expect("the store works");
             if let Some(batches) = held {
                 let starts = vec![(partition(0), (single.broker.end() - batches * RECORDS).max(0))];
-                single.tiers.hold(Holds { starts, all_after: Some(1), has_set_aside: false });
+                single.tiers.hold(Holds { starts, all_after: Some(1), ..Holds::default() });
             }
             pass(single).await;
             pass(single).await;

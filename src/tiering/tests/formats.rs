@@ -2,6 +2,7 @@
 
 use super::new_batch;
 use crate::fuzz::{decode_all, fuzz_seeds};
+use crate::held_records::GivenUp;
 use crate::manifest::{Entry, Manifest, Name};
 use crate::object_format::{Batches, ObjectBuilder, decode_index, select, split_object};
 use crate::owner::{Incarnation, Owner};
@@ -34,6 +35,7 @@ fn manifest() -> impl Strategy<Value = Manifest> {
         (manifest.start, manifest.end, manifest.local_start) = (n.4, n.5, n.6);
         (manifest.generation, manifest.expired_bytes) = (n.7, n.8);
         manifest.epochs.note(LeaderEpoch(n.1), Offset(n.4));
+        manifest.given_up = (n.8 % 2 == 0).then_some(GivenUp { sequence: n.8, metadata_index: n.0 });
         manifest
     })
 }

@@ -3,6 +3,7 @@
 mod costs;
 mod formats;
 mod held_records;
+mod other_histories;
 mod ownership;
 mod reads;
 mod recovery;
@@ -67,6 +68,7 @@ struct Broker {
     /// The brokers of a cluster share it.
     identity: Rc<Cell<Identity>>,
     backup: RefCell<BackupFacts>,
+    kept_backups: Cell<usize>,
     /// All batches since offset 0, including those that the broker has deleted.
     batches: RefCell<Vec<Bytes>>,
     /// The batches that followed these before an unclean election. Without them, the log does not skip.
@@ -149,6 +151,10 @@ impl LocalLogs for Broker {
         Box::pin(async { Ok(self.backup.borrow().clone()) })
     }
 
+    fn kept_backups(&self) -> LocalBoxFuture<'_, Result<usize, TierError>> {
+        Box::pin(async { Ok(self.kept_backups.get()) })
+    }
+
     fn fate(&self, _: TopicId) -> Fate {
         match self.view.get() {
             View { is_unknown: true, .. } => Fate::Unknown,
@@ -160,6 +166,10 @@ impl LocalLogs for Broker {
 
     fn exists(&self, topic: TopicId) -> bool {
         !matches!(self.fate(topic), Fate::Deleted | Fate::Unknown)
+    }
+
+    fn has_partition(&self, id: PartitionId) -> bool {
+        (id.index.0 as usize) < self.starts.borrow().len()
     }
 
     fn cleans_up(&self) -> bool {

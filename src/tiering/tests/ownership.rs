@@ -1,6 +1,7 @@
 //! Other incarnations of the cluster, other stores, and stores that take no writes.
 
 use super::*;
+use crate::Origin;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 
 const RESTORED: u64 = (1 << 32) + 1;
@@ -120,7 +121,7 @@ fn restore(single: &Single) -> Single {
     single.world.block_on(async {
         let bucket = &single.tiers.bucket;
         bucket.take_for_restore(broker.identity().incarnation, 1).await.expect("taken");
-        bucket.rewind(partition(0), (0, 16), LeaderEpoch(100_000), RESTORED).await.expect("rewound");
+        bucket.rewind(partition(0), (Origin::default(), 16), LeaderEpoch(100_000), RESTORED).await.expect("rewound");
     });
     single.join(&broker)
 }
@@ -131,7 +132,7 @@ fn the_restore_of_an_earlier_backup_can_be_corrected() {
     restore(&single);
     single.world.block_on(async {
         let (bucket, id) = (&single.tiers.bucket, partition(0));
-        bucket.rewind(id, (0, 32), LeaderEpoch(200_000), 2 * RESTORED).await.expect("rewound");
+        bucket.rewind(id, (Origin::default(), 32), LeaderEpoch(200_000), 2 * RESTORED).await.expect("rewound");
         let (manifest, _) = bucket.manifest(id).await.expect("readable").expect("a manifest");
         assert_eq!((manifest.start, manifest.end, manifest.set_aside.len()), (0, 32, 0));
         assert_eq!(bucket.missing_offsets(id, &manifest).await, Ok(Vec::new()));

@@ -21,8 +21,9 @@ use coreline_client::topic_changes::Mode;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::PROTECTION;
+use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{TOPIC_KEYS, topic_key};
-use coreline_tiering::Bucket;
+use coreline_tiering::{Bucket, Origin};
 use serde_json::json;
 use source::Source;
 use std::collections::BTreeMap;
@@ -73,16 +74,13 @@ async fn choose(
 }
 
 /// Returns the settings of the new topic, but for those that it inherits.
-fn own_settings(topic: &TopicImage, changes: &[String]) -> Result<Settings, String> {
+fn own_settings(topic: &TopicImage, changes: &Settings) -> Settings {
     // Throttles name the brokers of the old replicas.
     let is_copied = |name: &str| topic_key(name).is_ok() && !name.ends_with(".throttled.replicas");
     let mut settings = topic.configs.clone();
     settings.retain(|name, _| is_copied(name));
-    for change in changes {
-        let (name, value) = crate::units::setting(change)?;
-        settings.insert(name.to_owned(), value);
-    }
-    Ok(settings)
+    settings.extend(changes.clone());
+    settings
 }
 
 /// Returns the defaults that a topic had in a backup, and that the new topic would not get.
@@ -124,19 +122,32 @@ pub(super) async fn run(
             "topic {to} is being restored from {begun}, not from {mark}. Delete it, or choose another name"
         ));
     }
-    let mut settings = own_settings(topic, &args.set)?;
+    let change = |text: &String| crate::units::setting(text).map(|(name, value)| (name.to_owned(), value));
+    let mut changes = args.set.iter().map(change).collect::<Result<Settings, _>>()?;
+    let mut settings = own_settings(topic, &changes);
+    // These two change only when the topic is complete.
+    changes.retain(|name, _| name != RESTORING_FROM && name != PROTECTION);
     settings.insert(RESTORING_FROM.to_owned(), mark);
     let had_replicas = topic.partitions.first().map_or(1, |partition| partition.target().count());
     let replicas = had_replicas.min(target.brokers);
     let shape = (topic.partitions.len(), replicas);
-    let effective =
-        if begun.is_some() { target.settings()? } else { target.create(shape, &settings, Mode::ValidateOnly)? };
-    if begun.is_none() {
+    let effective = if begun.is_some() {
+        target.change(&changes, Mode::ValidateOnly)?;
+        target.settings()?.into_iter().chain(changes.clone()).collect()
+    } else {
+        let mut effective = target.create(shape, &settings, Mode::ValidateOnly)?;
         settings.extend(lost_defaults(&backup, &settings, &effective));
+        effective.extend(settings.clone());
+        effective
+    };
+    if target.is_rehearsal && is_enabled(&effective) {
+        return Err(format!(
+            "the cluster is a rehearsal, which cannot upload the records of a tiered topic. Add --set {ENABLE}=false"
+        ));
     }
-    let sources = Source::of_topic(store, (incarnation_index(&old), &backup), topic).await?;
-    let retention = settings.get("retention.ms").filter(|_| begun.is_none()).or(effective.get("retention.ms"));
-    let policy = settings.get("cleanup.policy").or(effective.get("cleanup.policy"));
+    let sources =
+        Source::of_topic(store, (Origin::new(incarnation_index(&old), &old, topic.id), &backup), topic).await?;
+    let (retention, policy) = (effective.get("retention.ms"), effective.get("cleanup.policy"));
     let expiry = retention.filter(|ms| *ms != "-1" && policy.is_some_and(|policy| policy.contains("delete")));
     let mut warnings = Vec::from_iter(choice.warning.clone().into_iter().chain(expiry.map(|ms| {
         format!("records keep their timestamps, so retention.ms={ms} deletes older ones. To keep them, add --set retention.ms=-1")
@@ -165,6 +176,8 @@ pub(super) async fn run(
     let protection = settings.remove(PROTECTION);
     if begun.is_none() {
         target.create(shape, &settings, Mode::Apply)?;
+    } else {
+        target.change(&changes, Mode::Apply)?;
     }
     let copied = copy::partitions(&target, &sources, args.accept_loss).await;
     copied.and_then(|()| target.finish(protection.as_deref())).map_err(|why| {

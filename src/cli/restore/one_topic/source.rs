@@ -6,7 +6,7 @@ use coreline_backup::{Archive, Backup, Chain};
 use coreline_client::in_words::counted;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::ids::PartitionId;
-use coreline_tiering::{Bucket, Manifest, TierError};
+use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// The batches of one object and the offset after them, or why that object is missing or corrupt.
@@ -30,7 +30,7 @@ impl<'a> Source<'a> {
     /// Finds out what the store has of each partition of a topic.
     pub(super) async fn of_topic(
         store: (&'a Bucket, &'a Archive),
-        (backup_index, backup): (u64, &'a Backup),
+        (origin, backup): (Origin, &'a Backup),
         topic: &TopicImage,
     ) -> Result<Vec<Self>, String> {
         let names = store.1.names().await?;
@@ -40,7 +40,7 @@ impl<'a> Source<'a> {
                 let chain = backup.chains.get(&id).ok_or_else(|| format!("backups do not have {}", topic.name))?;
                 let (losses, notes) = (Vec::new(), Vec::new());
                 let mut source = Self { store, id, chain, manifest: None, start: chain.start, losses, notes };
-                source.add_tiered(backup_index).await.map_err(|error| error.to_string())?;
+                source.add_tiered(origin).await.map_err(|error| error.to_string())?;
                 let missing = chain.chunks.iter().filter(|chunk| !names.contains(&chunk.name));
                 source.losses.extend(missing.map(|chunk| {
                     format!("offsets {} to {}: {}", chunk.base, chunk.end - 1, Archive::missing(chunk.name))
@@ -54,12 +54,12 @@ impl<'a> Source<'a> {
         stream::iter(0..topic.partitions.len()).map(survey).buffered(REQUESTS_AT_ONCE).try_collect().await
     }
 
-    async fn add_tiered(&mut self, backup_index: u64) -> Result<(), TierError> {
+    async fn add_tiered(&mut self, origin: Origin) -> Result<(), TierError> {
         let (bucket, id, end) = (self.store.0, self.id, self.chain.start);
         let Some(tiered) = self.chain.tiered.filter(|tiered| tiered.start < end) else { return Ok(()) };
         let found = match bucket.manifest(id).await {
             Ok(Some((stored, _))) => {
-                let mut manifest = bucket.manifest_of_backup(id, stored, backup_index).await?;
+                let mut manifest = bucket.manifest_of_backup(id, stored, origin).await?;
                 manifest.revive(tiered.start);
                 Ok(manifest)
             }

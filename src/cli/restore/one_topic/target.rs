@@ -13,6 +13,7 @@ use coreline_connection::{Client, retry};
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_formats::protocol::retriable_errors::Cause;
+use coreline_tiering::rehearsal::production_of;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use std::time::{Duration, Instant};
@@ -29,6 +30,7 @@ pub(super) struct Target {
     id: Uuid,
     /// Those that are down count, too.
     pub(super) brokers: usize,
+    pub(super) is_rehearsal: bool,
 }
 
 /// Returns true if another attempt may find the new leader, the new topic, or the new end of the log.
@@ -66,7 +68,8 @@ impl Target {
         let id = cluster.topics.get(name).filter(|topic| topic.error_code == 0).map_or(Uuid::nil(), |topic| topic.id);
         let brokers =
             registered_brokers(&mut client)?.ok_or("the broker does not list the brokers that are down")?.len();
-        Ok(Self { access, name: name.to_owned(), id, brokers })
+        let is_rehearsal = cluster.id.as_deref().and_then(production_of).is_some();
+        Ok(Self { access, name: name.to_owned(), id, brokers, is_rehearsal })
     }
 
     fn client(&self) -> Result<Client, Trouble> {
@@ -127,9 +130,19 @@ impl Target {
     pub(super) fn finish(&self, protection: Option<&str>) -> Result<(), String> {
         // Settings are changed by name, and the topic may have been replaced.
         self.sender()?.end_of(0)?;
+        let protection = protection.map(|value| (PROTECTION, Some(value)));
+        self.alter(&Vec::from_iter([(RESTORING_FROM, None)].into_iter().chain(protection)), Mode::Apply)
+    }
+
+    /// Changes settings of the topic that an earlier run has created.
+    pub(super) fn change(&self, changes: &Settings, mode: Mode) -> Result<(), String> {
+        let changes = Vec::from_iter(changes.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))));
+        if changes.is_empty() { Ok(()) } else { self.alter(&changes, mode) }
+    }
+
+    fn alter(&self, changes: &[(&str, Option<&str>)], mode: Mode) -> Result<(), String> {
         patiently(|| {
-            let change = [(RESTORING_FROM, None)].into_iter().chain(protection.map(|value| (PROTECTION, Some(value))));
-            let refused = change_settings(&mut self.client()?, TOPIC, &self.name, change, Mode::Apply)?;
+            let refused = change_settings(&mut self.client()?, TOPIC, &self.name, changes.iter().copied(), mode)?;
             refused.map_or(Ok(()), |refused| check(&self.name, refused.error_code, refused.error_message.as_ref()))
         })
     }

@@ -1,0 +1,57 @@
+//! Partitions that a restored cluster does not have as tiered, although the store has records of them.
+
+use super::{Broker, Single, View, partition, small_options};
+use crate::Origin;
+use coreline_formats::ids::LeaderEpoch;
+
+const RESTORED: u64 = 1 << 32;
+
+/// Returns a cluster that is restored to the first 8 offsets of `first`, which are on its disk. Its manifests are not rewound.
+fn restored(first: &Single, partitions: usize) -> Single {
+    let broker = Broker::new(partitions, 4, -1);
+    broker.identity.set(first.broker.identity.get());
+    broker.view.set(View { index: RESTORED, epoch: 100_000, ..broker.view.get() });
+    broker.batches.replace(first.broker.batches.borrow()[..4].to_vec());
+    first
+        .world
+        .block_on(first.tiers.bucket.take_for_restore(crate::LocalLogs::identity(&*broker).incarnation, 1))
+        .expect("taken");
+    first.join(&broker)
+}
+
+#[test]
+fn an_inherited_manifest_does_not_delete_local_records() {
+    let first = Single::new(1, 0..16, small_options());
+    first.world.block_on(first.tiers.delete_records(partition(0), 24)).expect("no faults");
+    let second = restored(&first, 1);
+    second.clean_up_for(5);
+    assert_eq!(second.read_all(), Ok((0, second.broker.between(0, 8))));
+}
+
+#[test]
+fn records_that_a_restore_has_undone_are_kept_and_not_served_once_the_partition_is_tiered_again() {
+    let first = Single::new(1, 0..16, small_options());
+    let (second, bucket, id) = (restored(&first, 1), &first.tiers.bucket, partition(0));
+    first.world.block_on(bucket.set_all_aside(id, LeaderEpoch(100_000), RESTORED)).expect("no faults");
+    (0..8).for_each(|time| second.broker.append(time));
+    second.broker.starts.replace(vec![16]);
+    second.clean_up_for(5);
+    assert_eq!(second.read_all(), Ok((16, second.broker.between(16, 24))));
+    first.world.block_on(async {
+        let (stored, _) = bucket.manifest(id).await.expect("no faults").expect("a manifest");
+        let old = bucket.manifest_of_backup(id, stored, Origin::default()).await.expect("no faults");
+        assert_eq!((old.start, old.end, bucket.missing_offsets(id, &old).await), (0, 32, Ok(Vec::new())));
+    });
+}
+
+#[test]
+fn a_partition_that_its_topic_lacks_is_kept_and_reported_until_it_is_discarded() {
+    let first = Single::new(2, 0..16, small_options());
+    let second = restored(&first, 1);
+    let objects = || second.data_keys().iter().filter(|key| key.contains("_1/")).count();
+    second.clean_up_for(30);
+    assert!(objects() == 4 && second.problems().contains("tier discard"), "{}", second.problems());
+    second.world.block_on(second.tiers.bucket.discard(partition(1))).expect("no faults");
+    second.clean_up_for(5);
+    assert_eq!((objects(), second.problems()), (0, String::new()));
+}
