@@ -4,7 +4,7 @@ A node takes one backup with 100 records. Without backups, it then uploads 50 mo
 is restored.
 
 Expected: the 50 records are listed, and come back through `coreline produce`. The second topic stays in the store until
-`coreline tier discard` gives it up.
+`coreline tier discard` gives it up, and `coreline backup purge` the kept backups, for which a node without backups holds everything.
 """
 
 import json
@@ -48,6 +48,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     is_kept = "later" in ends()
     [topic_id] = [each["topic_id"] for each in tier("status")["partitions"] if each["topic"] == "later"]
     tier("discard", "--topic-id", topic_id)
+    run(BINARY, "backup", "purge", file, "--all")
     is_discarded = wait_for(lambda: not list(store.glob(f"*/{topic_id}_0/*/*.data")), 20)
 finish(
     (listed, count) == (50, 150) and is_kept and is_discarded,
