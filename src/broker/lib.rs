@@ -57,6 +57,7 @@ pub mod self_test;
 pub mod server;
 pub mod shard;
 mod telemetry;
+mod write_refusals;
 
 /// The storage engine, under the path that it was released with.
 pub use coreline_store as store;

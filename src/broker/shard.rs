@@ -12,6 +12,7 @@ use super::net::timeline::CurrentRequest;
 use super::objective::ShardObjective;
 use super::peers::Peers;
 use super::security::ServerSecurity;
+use super::write_refusals::WriteRefusals;
 use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_cluster::stalls::self_check::Symptom;
@@ -76,6 +77,8 @@ pub struct Shard<R: Runtime> {
     pub current_request: CurrentRequest,
     /// Holds back requests for a partition that moves to another shard.
     pub gate: PartitionGate,
+    /// Which partitions refuse writes with `acks=all`.
+    pub(crate) write_refusals: WriteRefusals,
     /// Held while a partition moves. Only the controller's shard uses it.
     pub move_lock: Rc<Semaphore>,
     /// Tells whether this broker may have been replaced as the leader of a partition.

@@ -1,6 +1,7 @@
 //! The settings that hold for this node and its topics: static configuration combined with the cluster's metadata.
 
 use crate::controller::commands::{TopicRef, TrashRule};
+use crate::controller::elections::ElectionSettings;
 use crate::controller::{ClusterImage, Command, CommandError, TopicImage};
 use coreline_config::deletion::TRASH_MS;
 use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
@@ -49,6 +50,12 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
     }
     log.topic_name = (topic.name != topic.directory).then(|| topic.name.clone());
     (log, min_in_sync)
+}
+
+/// Returns the settings by which this node decides whether a topic's partitions have enough in-sync replicas.
+#[must_use]
+pub fn in_sync_settings(config: &BrokerConfig, image: &ClusterImage, topic: &TopicImage) -> ElectionSettings {
+    ElectionSettings::of_node(config).of_topic_on(BrokerId(config.node_id), image, topic)
 }
 
 /// Returns true while `coreline restore --topic` has not completed a topic. Released versions do not know that state.

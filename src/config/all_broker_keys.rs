@@ -22,6 +22,7 @@ const TABLES: &[&[Definition]] = &[
     TOKEN_KEYS,
     QUOTA_KEYS,
     ACL_KEYS,
+    super::racks::KEYS,
     super::deletion::KEYS,
     super::tiering::KEYS,
     super::backup::KEYS,

@@ -32,6 +32,7 @@ mod oauth_keys;
 mod properties;
 mod quorum;
 mod quota_keys;
+pub mod racks;
 mod reference_document;
 mod reload;
 mod replication_throttles;

@@ -48,7 +48,7 @@ enum Safer {
 #[derive(Clone, Copy, Debug)]
 struct Setting(&'static str, Safer);
 
-const SETTINGS: [Setting; 15] = [
+const SETTINGS: [Setting; 16] = [
     Setting("log.retention.ms", Safer::Higher),
     Setting("log.retention.bytes", Safer::Higher),
     Setting("log.cleanup.policy", Safer::Subset),
@@ -56,6 +56,7 @@ const SETTINGS: [Setting; 15] = [
     Setting("log.cleaner.delete.retention.ms", Safer::Higher),
     Setting("offsets.retention.minutes", Safer::Higher),
     Setting("min.insync.replicas", Safer::Higher),
+    Setting(super::racks::MIN_RACKS, Safer::Higher),
     Setting("unclean.leader.election.enable", Safer::Word("false")),
     Setting("coreline.durability", Safer::Word("durable")),
     Setting("log.flush.interval.messages", Safer::Lower),

@@ -3,6 +3,7 @@
 use super::BrokerConfig;
 use super::broker::RACK_AWARE;
 use super::listeners::{Endpoint, Listener};
+use super::racks::MIN_RACKS_CAP;
 use super::value::items;
 use coreline_security::settings::{ClientSecurity, TokenCheck};
 use coreline_security::{Mechanism, Principal};
@@ -22,7 +23,7 @@ const EMPTIED_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
 
 /// Returns true if a setting can only be made at run time.
 pub(super) fn has_no_effect_in_file(key: &str) -> bool {
-    THROTTLE_KEYS.contains(&key)
+    THROTTLE_KEYS.contains(&key) || key == MIN_RACKS_CAP
 }
 
 impl BrokerConfig {
@@ -83,6 +84,7 @@ impl BrokerConfig {
             self.believed_notice(),
             self.open_keys_notice(),
             self.throttle_notice(),
+            self.rack_cap_notice(),
             self.metadata_dir_notice(),
             self.heartbeat_notice(),
             self.cores_notice(),
@@ -238,6 +240,11 @@ impl BrokerConfig {
             "an attacker between this node and the identity provider could authenticate at {names} as any user, \
              because sasl.oauthbearer.jwks.endpoint.url uses http instead of https"
         ))
+    }
+
+    fn rack_cap_notice(&self) -> Option<String> {
+        let is_set = self.explicit(MIN_RACKS_CAP).is_some();
+        is_set.then(|| format!("{MIN_RACKS_CAP} takes effect only if it is set dynamically, for all brokers"))
     }
 
     fn throttle_notice(&self) -> Option<String> {

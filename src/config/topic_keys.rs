@@ -9,6 +9,7 @@ use super::general_broker_keys::{
     ZSTD_LEVELS,
 };
 use super::key_definition::{Definition, Kind, Rule, TopicDefinition};
+use super::racks::{KEEP_RACKS, KEEP_RACKS_DOC, LEADER_RACKS, LEADER_RACKS_DOC, MIN_RACKS, MIN_RACKS_DOC};
 use super::tiering::{LAG_BYTES_DOC, LAG_MS_DOC};
 
 const I32: i64 = i32::MAX as i64;
@@ -244,6 +245,9 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         &[("coreline.durability", 1)],
         "When a write is acknowledged. durable: after it is written and synced to disk (fsync). written: after it is written with direct I/O, without fsync.",
     ),
+    topic(MIN_RACKS, Kind::Int, "1", Rule::AtLeast(1), &[(MIN_RACKS, 1)], MIN_RACKS_DOC),
+    topic(LEADER_RACKS, Kind::List, "", Rule::Any, &[(LEADER_RACKS, 1)], LEADER_RACKS_DOC),
+    topic(KEEP_RACKS, Kind::Boolean, "true", Rule::Any, &[(KEEP_RACKS, 1)], KEEP_RACKS_DOC),
     topic(PROTECTION, Kind::Boolean, "false", Rule::Any, &[], PROTECTION_DOC),
     topic(TRASH_MS, Kind::Long, "0", Rule::AtLeast(0), &[(TRASH_MS, 1)], TRASH_DOC),
     topic("coreline.validate.compressed", Kind::Boolean, "false", Rule::Any, &[], VALIDATE_DOC),

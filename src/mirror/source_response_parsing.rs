@@ -17,12 +17,13 @@ const DEFAULT_CONFIG: i8 = 5;
 /// cluster may have another one.
 const ALWAYS_COPIED: [&str; 4] = ["cleanup.policy", "delete.retention.ms", "retention.bytes", "retention.ms"];
 /// The beginnings of settings about the brokers and disks of one cluster. They stay as they are here.
-const LOCAL: [&str; 8] = [
+const LOCAL: [&str; 9] = [
     "coreline.",
     "flush.",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "local.retention.",
+    "min.insync.racks",
     "min.insync.replicas",
     "remote.",
     "unclean.leader.election.enable",

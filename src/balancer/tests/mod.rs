@@ -76,7 +76,7 @@ impl Cluster {
             num_partitions: 1,
             replication_factor: 1,
             delete_topics: true,
-            elections: ElectionSettings { min_in_sync: 2, unclean: false },
+            elections: ElectionSettings { min_in_sync: 2, ..ElectionSettings::default() },
             random: &mut random,
             is_alive: &|_| false,
             is_running: &|_| false,

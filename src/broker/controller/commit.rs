@@ -25,7 +25,6 @@ use coreline_cluster::controller::raft_node::{RaftNode, VoterChange, VoterChange
 use coreline_cluster::controller::records::encode_records;
 use coreline_cluster::controller::voters::Voter;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, MetadataRecord, Outcome};
-use coreline_config::DynamicValues;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender};
@@ -243,7 +242,7 @@ impl<R: Runtime> Committer<R> {
         let mut done = Evaluated { records: Vec::new(), encoded: BytesMut::new(), image: base.clone(), outcomes, lost };
         done.add(self.first_users.missing_in(base), &self.node.runtime).await;
         self.comparison.note_log_reports(base, batch);
-        let elections = self.election_settings();
+        let elections = ElectionSettings::of_node(&self.node.config);
         for waiting in batch {
             self.node.runtime.yield_if_due().await;
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
@@ -295,14 +294,6 @@ impl<R: Runtime> Committer<R> {
             comparison: self.node.config.compares_logs.then_some(Comparison { reports: &reports, now }),
         };
         evaluate(&mut context)
-    }
-
-    /// Returns this node's own settings about leaders.
-    fn election_settings(&self) -> ElectionSettings {
-        ElectionSettings {
-            min_in_sync: usize::try_from(self.node.config.integer("min.insync.replicas")).unwrap_or(1),
-            unclean: self.node.config.flag(DynamicValues::default(), "unclean.leader.election.enable"),
-        }
     }
 
     /// Evaluates a command on `image`, unless its reason is gone since it was sent. `base` is the committed image.

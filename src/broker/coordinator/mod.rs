@@ -389,6 +389,11 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         }
     }
 
+    fn refuses_writes(&self, id: PartitionId) -> bool {
+        let Shard { controller, write_refusals, config, .. } = &*self.shard;
+        controller.look(|image| write_refusals.of_id(config, image, id).is_some())
+    }
+
     /// Waits for the commit of a batch. While other replicas take too long, asks the clients that wait for it to try
     /// again. The records stay, and so does the state that has them.
     async fn wait_for_commit(
@@ -396,11 +401,22 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         hosted: &Hosted<K>,
         append: impl Future<Output = Result<CommitTimes, AppendError>>,
     ) -> Result<CommitTimes, AppendError> {
-        if !hosted.has_replicas.get() {
+        let is_alone = !hosted.has_replicas.get();
+        if is_alone && !self.refuses_writes(hosted.id) {
             return append.await;
         }
         let runtime = &self.shard.runtime;
-        let mut append = pin!(append);
+        let mut append = pin!(async {
+            let times = append.await?;
+            // The high watermark of a single replica waits for nobody, but `min.insync.racks` holds for it, too.
+            while is_alone && self.refuses_writes(hosted.id) {
+                if self.shard.image().partition(hosted.id).is_none_or(|known| known.leader != self.shard.node_id()) {
+                    return Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "another broker leads"));
+                }
+                self.shard.controller.changed().await;
+            }
+            Ok(times)
+        });
         let mut is_known = false;
         loop {
             if let Either::Left((done, _)) = select(append.as_mut(), pin!(runtime.sleep(REPLICATED_WITHIN))).await {

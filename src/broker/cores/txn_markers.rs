@@ -4,7 +4,6 @@ use super::messages::{PartitionReply, PartitionRequest};
 use super::partition_requests::scatter_resolved;
 use super::resolve::{Resolved, led_partition};
 use crate::Shard;
-use crate::controller::settings::topic_config;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
@@ -55,14 +54,9 @@ fn resolve<R: Runtime>(
     let refused = |code: ErrorCode| AppendError::new(code, code.text());
     let topic = image.topic_by_id(id.topic).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     let (resolved, partition) = led_partition(shard, topic, id.index.0).map_err(refused)?;
-    let (replicas, in_sync) = (partition.replicas.len(), partition.isr.len());
-    // Markers wait for all in-sync replicas, as with acks=all. To find out the settings of a topic takes some
-    // microseconds: most partitions have all replicas in sync.
-    if in_sync < replicas {
-        let min_in_sync = usize::try_from(topic_config(&shard.config, image, topic).1).unwrap_or(usize::MAX);
-        if partition.lacks_in_sync(min_in_sync).is_some() {
-            return Err(refused(ErrorCode::NotEnoughReplicas));
-        }
+    // Markers wait for all in-sync replicas, as with acks=all.
+    if let Some(shortfall) = shard.write_refusals.of((&shard.config, image), topic, (id.index.0, partition)) {
+        return Err(AppendError::new(ErrorCode::NotEnoughReplicas, shortfall.to_string()));
     }
-    Ok((resolved, replicas > 1))
+    Ok((resolved, partition.replicas.len() > 1))
 }

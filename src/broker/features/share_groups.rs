@@ -222,6 +222,9 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
         let image = self.shard.image();
         let (shard, _) = self.locate(&image, id).map_err(|code| CommandError::new(code, code.text()))?;
         check(&image)?;
+        if let Some(shortfall) = self.shard.write_refusals.of_id(&self.shard.config, &image, id) {
+            return Err(CommandError::new(ErrorCode::NotEnoughReplicas, shortfall.to_string()));
+        }
         let (now_ms, within) = (self.shard.runtime.wall_ms(), Some(within));
         let wrap = |batches| {
             PartitionRequest::Append(AppendRequest { acks: Acks::All, now_ms, batches, within, is_light: false })

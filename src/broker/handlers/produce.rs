@@ -9,7 +9,6 @@ use super::support::current_leaders::tell_producer;
 use super::support::out_of_order_sequence::GapCheck;
 use super::support::producer_weight::Weight;
 use crate::Shard;
-use crate::controller::settings::topic_config;
 use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::{
     AppendReply, AppendRequest, BrokerMesh, PartitionReply, PartitionRequest, Reply, Request,
@@ -24,9 +23,8 @@ use bytes::BytesMut;
 use coreline_cluster::controller::mirrors::{TopicState, read_only_message};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::is_restoring;
-use coreline_config::{BrokerConfig, ListenerId};
+use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::id_map::TopicMap;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
 use coreline_formats::protocol::{self, ApiKey, ResponseFrame};
@@ -39,7 +37,6 @@ use coreline_security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
 use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted, VerificationGuard};
 use futures_util::future::LocalBoxFuture;
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -61,24 +58,6 @@ const CODEC_AT: usize = 22;
 const TRANSACTIONAL: u16 = 0x10;
 /// The first version whose clients may send zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-
-/// `min.insync.replicas` of topics, cached for one metadata image, and until settings in the file of this node change.
-#[derive(Debug, Default)]
-struct MinInSync {
-    /// The index of the image, and how often the settings had changed.
-    version: Cell<(u64, usize)>,
-    by_topic: RefCell<TopicMap<i32>>,
-}
-
-impl MinInSync {
-    fn get(&self, config: &BrokerConfig, image: &ClusterImage, topic: &TopicImage) -> i32 {
-        let (version, mut by_topic) = ((image.index, config.changes()), self.by_topic.borrow_mut());
-        if self.version.replace(version) != version {
-            by_topic.clear();
-        }
-        *by_topic.entry(topic.id).or_insert_with(|| topic_config(config, image, topic).1)
-    }
-}
 
 /// Why the records of a partition are refused before they reach the log.
 pub(super) type Refusal = (ErrorCode, Option<String>);
@@ -183,12 +162,11 @@ pub(super) struct ProduceHandler<R: Runtime> {
     pub(super) transactions: Rc<Transactions<R>>,
     /// The appends on other shards that wait for other replicas.
     pub(super) remote_appends: RemoteAppends,
-    min_in_sync: MinInSync,
 }
 
 impl<R: Runtime> ProduceHandler<R> {
     pub(super) fn new(shard: Rc<Shard<R>>, transactions: Rc<Transactions<R>>) -> Self {
-        Self { shard, transactions, remote_appends: RemoteAppends::default(), min_in_sync: MinInSync::default() }
+        Self { shard, transactions, remote_appends: RemoteAppends::default() }
     }
 
     pub(super) async fn handle(
@@ -271,8 +249,6 @@ impl<R: Runtime> ProduceHandler<R> {
                 name => rights.check(Operation::Write, Resource::Topic(name)).and_then(|()| found.ok_or(missing)),
             };
             let mut outcome = TopicOutcome { name, id, partitions: Vec::with_capacity(partitions.len()) };
-            let min_in_sync = found.ok().filter(|_| checks.acks == ACKS_ALL);
-            let min_in_sync = min_in_sync.map_or(0, |topic| self.min_in_sync.get(&self.shard.config, image, topic));
             for (p, partition) in partitions.into_iter().enumerate() {
                 let known = found.and_then(|topic| match topic.partition(partition.index) {
                     Some(_) => Ok(topic),
@@ -281,7 +257,7 @@ impl<R: Runtime> ProduceHandler<R> {
                 let checked = checks.transaction.clone().and_then(|()| {
                     let topic = known.map_err(|code| (code, None))?;
                     let records = checks.check_records(partition.records)?;
-                    Ok((self.resolve(image, &checks, min_in_sync, topic, partition.index)?, records))
+                    Ok((self.resolve(image, &checks, topic, partition.index)?, records))
                 });
                 let (error, message) = match checked {
                     Ok(((id, target), records)) => {
@@ -299,13 +275,11 @@ impl<R: Runtime> ProduceHandler<R> {
         (outcomes, routed)
     }
 
-    /// Returns the partition and where its batches go, if the client may write to it. `min_in_sync` counts only for
-    /// `acks=all`.
+    /// Returns the partition and where its batches go, if the client may write to it.
     fn resolve(
         &self,
         image: &ClusterImage,
         checks: &Checks,
-        min_in_sync: i32,
         topic: &TopicImage,
         index: i32,
     ) -> Result<(PartitionId, Target), Refusal> {
@@ -323,12 +297,11 @@ impl<R: Runtime> ProduceHandler<R> {
         if is_restoring(image, topic) {
             return Err((ErrorCode::PolicyViolation, Some(incomplete_message(&topic.name))));
         }
-        if checks.acks == ACKS_ALL {
-            let wanted = usize::try_from(min_in_sync).unwrap_or(1);
-            if let Some(min_in_sync) = partition.lacks_in_sync(wanted) {
-                let message = format!("min.insync.replicas={min_in_sync}, in sync: {}", partition.isr.len());
-                return Err((ErrorCode::NotEnoughReplicas, Some(message)));
-            }
+        if checks.acks == ACKS_ALL
+            && let Some(shortfall) =
+                self.shard.write_refusals.of((&self.shard.config, image), topic, (index, partition))
+        {
+            return Err((ErrorCode::NotEnoughReplicas, Some(shortfall.to_string())));
         }
         Ok((id, Target { shard, waits: checks.acks == ACKS_ALL && partition.replicas.len() > 1 }))
     }

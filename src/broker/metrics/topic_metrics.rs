@@ -3,8 +3,8 @@
 use super::meters::TopicFetches;
 use super::node_report::NodeReport;
 use super::shard_report::ShardReport;
-use crate::controller::settings::topic_config;
-use coreline_cluster::controller::{PartitionImage, TopicImage};
+use coreline_cluster::controller::elections::ElectionSettings;
+use coreline_cluster::controller::{InSyncRule, PartitionImage};
 use coreline_formats::ids::TopicId;
 use coreline_monitoring::metrics::{Family, Kind, Page};
 use coreline_store::{LogFacts, TopicIntake};
@@ -139,22 +139,19 @@ struct PartitionFacts {
 }
 
 impl PartitionFacts {
-    /// Returns the facts of a partition. Like Kafka, only the leader counts replicas.
-    fn of(partition: &PartitionImage, is_led: bool, min_in_sync: usize, log: Option<LogFacts>) -> Self {
-        if !is_led {
-            return Self { log, ..Self::default() };
-        }
+    /// Returns the facts of a partition. Like Kafka, only the leader counts replicas: `rule` is `None` on the others.
+    fn of(partition: &PartitionImage, rule: Option<InSyncRule>, log: Option<LogFacts>) -> Self {
+        let Some(rule) = rule else { return Self { log, ..Self::default() } };
         let in_sync = partition.isr.len();
-        // As in Kafka: never more than the partition has replicas.
-        let min_in_sync = partition.min_to_write(min_in_sync);
-        // Also as in Kafka: those that a reassignment is adding do not count yet.
+        let is_refused = rule.refusal(partition).is_some();
+        // As in Kafka, those that a reassignment is adding do not count yet.
         let replicas = partition.replicas.len().saturating_sub(partition.adding.len());
         Self {
             replicas: replicas as u64,
             in_sync: in_sync as u64,
             under_replicated: u64::from(in_sync < replicas),
-            under_min_isr: u64::from(in_sync < min_in_sync),
-            at_min_isr: u64::from(in_sync == min_in_sync),
+            under_min_isr: u64::from(is_refused),
+            at_min_isr: u64::from(!is_refused && rule.is_at_minimum(&partition.isr)),
             replica_lag: None,
             log,
         }
@@ -201,19 +198,6 @@ impl PartitionFacts {
     }
 }
 
-/// `min.insync.replicas` of topics. All topics without a value of their own have the same, which is computed once.
-#[derive(Debug, Default)]
-struct MinInSync(Option<i32>);
-
-impl MinInSync {
-    fn of(&mut self, node: &NodeReport, topic: &TopicImage) -> usize {
-        let own = topic.configs.get("min.insync.replicas").and_then(|text| text.trim().parse().ok());
-        let min =
-            own.unwrap_or_else(|| *self.0.get_or_insert_with(|| topic_config(&node.config, &node.image, topic).1));
-        usize::try_from(min).unwrap_or(0)
-    }
-}
-
 /// Numbers of partitions of the whole cluster.
 #[derive(Debug, Default)]
 struct Counts {
@@ -237,15 +221,17 @@ pub(super) async fn put_topics(
     let limit = |key| usize::try_from(node.config.integer(key)).unwrap_or(0);
     let mut topics = Shown::<TopicSums>::first(limit("coreline.metrics.topics.max"));
     let mut partitions = Shown::<PartitionFacts>::first(limit("coreline.metrics.partitions.max"));
-    let (mut counts, mut all, mut settings) = (Counts::default(), PartitionFacts::default(), MinInSync::default());
+    let (mut counts, mut all) = (Counts::default(), PartitionFacts::default());
+    let of_node = ElectionSettings::of_node(&node.config);
     for topic in node.image.topics() {
-        let (min_in_sync, mut of_topic) = (settings.of(node, topic), PartitionFacts::default());
+        let (settings, mut of_topic) = (of_node.of_topic_on(node.id(), &node.image, topic), PartitionFacts::default());
         for (index, partition) in topic.partitions.iter().enumerate() {
             let is_led = counts.add(partition, node);
             // As in Kafka, a node tells only of its own replicas.
             if partition.is_on(node.id()) {
                 let id = topic.partition_id(index);
-                let facts = PartitionFacts::of(partition, is_led, min_in_sync, node.log_of(partition, id));
+                let rule = is_led.then(|| settings.rule_for_writes(&node.image, partition));
+                let facts = PartitionFacts::of(partition, rule, node.log_of(partition, id));
                 let facts = PartitionFacts { replica_lag: node.replica_lag_of(partition, id), ..facts };
                 of_topic.add(&facts);
                 if partitions.takes_one() {

@@ -1,8 +1,7 @@
 //! What several parts of replication ask of their shard and its metadata.
 
 use crate::Shard;
-use crate::controller::settings::topic_config;
-use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_cluster::controller::{PartitionImage, TopicImage};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::{Runtime, TaskGroup};
 use futures_util::future::{LocalBoxFuture, select};
@@ -68,9 +67,4 @@ pub(super) fn is_in_sync_again<R: Runtime>(shard: &Shard<R>) -> impl Fn(&str, i3
             .and_then(|topic| topic.partition(index))
             .is_none_or(|found| found.isr.contains(&me))
     }
-}
-
-/// Returns how many replicas of a topic's partitions must be in sync.
-pub(super) fn min_in_sync_of<R: Runtime>(shard: &Shard<R>, image: &ClusterImage, topic: &TopicImage) -> usize {
-    usize::try_from(topic_config(&shard.config, image, topic).1).unwrap_or(1)
 }

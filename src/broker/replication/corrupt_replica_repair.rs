@@ -8,10 +8,11 @@
 //! A log of which only old records cannot be read stays in use until another broker leads. It is given up only if the other
 //! replicas can do without it. That is not so while a follower is stuck at the damage: then another broker leads first.
 
-use super::common::{is_in_sync_again, min_in_sync_of};
+use super::common::is_in_sync_again;
 use crate::Shard;
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_cluster::settings::in_sync_settings;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
@@ -23,8 +24,6 @@ use std::time::Duration;
 
 /// The pause before partitions are looked at again that could not be replaced: others may be back, or there is room.
 const AGAIN: Duration = Duration::from_secs(5);
-/// The fewest other replicas in sync while a log that is in use is replaced: the next disk may fail meanwhile.
-const OTHERS_MIN: usize = 2;
 
 /// What an operator can do about a replica that cannot be replaced.
 const NEXT_STEP: &str = "start the brokers of the other replicas, free disk space, or see the log of this broker";
@@ -144,8 +143,9 @@ impl<R: Runtime> Repairs<R> {
         let image = self.shard.image();
         let Some(topic) = image.topic_by_id(id.topic) else { return false };
         let Some(partition) = topic.partition(id.index.0) else { return false };
-        let others_min = partition.min_in_sync(min_in_sync_of(&self.shard, &image, topic)).max(OTHERS_MIN);
-        partition.all_in_sync() && partition.isr.len() > others_min
+        let others: Vec<BrokerId> = partition.isr.iter().copied().filter(|id| *id != self.shard.node_id()).collect();
+        let rule = in_sync_settings(&self.shard.config, &image, topic).rule_for_writes(&image, partition);
+        partition.all_in_sync() && rule.is_enough_after_eviction(&others)
     }
 
     /// Leaves the replicas that may lead partitions. Those that this broker has to keep are loaded again when somebody

@@ -4,10 +4,11 @@
 //! It asks for that in the name of the leader, which does not know why the follower is late. The leader may end before the
 //! controller gets the request. So another follower must stay in sync, and can lead then.
 
-use super::common::{CHANGES_MAX, min_in_sync_of};
+use super::common::CHANGES_MAX;
 use crate::Shard;
 use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::controller::{ClusterImage, Command};
+use coreline_cluster::settings::in_sync_settings;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use coreline_io::sync::Notify;
@@ -58,16 +59,17 @@ impl<R: Runtime> WithoutRoom<R> {
     }
 
     /// Returns the leader of a partition, and the change that takes this broker out of the in-sync replicas. `None` if it is
-    /// not among them, or if too few would be left.
+    /// not among them, or if the partition needs it.
     fn without_this_broker(&self, image: &ClusterImage, id: PartitionId) -> Option<(BrokerId, IsrChange)> {
         let (topic, me) = (image.topic_by_id(id.topic)?, self.shard.node_id());
         let partition = topic.partition(id.index.0).filter(|partition| partition.isr.contains(&me))?;
-        // -1 stands for any process of a broker that stays.
-        let others = partition.isr.iter().filter(|other| **other != me).map(|other| (*other, -1));
-        let isr: Vec<(BrokerId, i64)> = others.collect();
-        if isr.len() < partition.min_after_eviction(min_in_sync_of(&self.shard, image, topic)) {
+        let others: Vec<BrokerId> = partition.isr.iter().copied().filter(|other| *other != me).collect();
+        let rule = in_sync_settings(&self.shard.config, image, topic).rule(image, partition);
+        if !rule.may_evict(&partition.isr, &others) {
             return None;
         }
+        // -1 stands for any process of a broker that stays.
+        let isr = others.into_iter().map(|other| (other, -1)).collect();
         let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
         Some((partition.leader, IsrChange { partition: id, leader_epoch, partition_epoch, isr }))
     }

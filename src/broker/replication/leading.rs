@@ -10,7 +10,7 @@ use super::full_disk_leaves_isr::WithoutRoom;
 use super::sessions::{Serving, Sessions};
 use crate::Shard;
 use coreline_cluster::controller::commands::IsrChange;
-use coreline_cluster::controller::{Command, CommandError, Outcome, PartitionImage};
+use coreline_cluster::controller::{Command, CommandError, InSyncRule, Outcome, PartitionImage};
 use coreline_cluster::replication::leading::{IsrRules, Leading};
 use coreline_cluster::replication::session::Position;
 use coreline_cluster::stalls::{Standing, Thresholds};
@@ -33,7 +33,6 @@ const LOOK: Duration = Duration::from_millis(500);
 /// A partition that this broker leads.
 struct Led {
     leading: Leading,
-    min_in_sync: usize,
     /// The end of what this broker has committed.
     end: i64,
     /// The low watermark that the store knows.
@@ -132,22 +131,22 @@ impl<R: Runtime> Leader<R> {
     }
 
     /// Leads a partition, or takes over newer metadata of one that it leads.
-    pub(super) fn lead(&self, id: PartitionId, partition: &PartitionImage, min_in_sync: usize) {
+    pub(super) fn lead(&self, id: PartitionId, partition: &PartitionImage, rule: InSyncRule) {
         assert_eq!(partition.leader, self.shard.node_id(), "{id}: only the elected broker leads");
 
         let now = self.now();
         let mut led = self.led.borrow_mut();
         if let Some(known) = led.get_mut(&id).filter(|known| known.leading.epoch() == partition.leader_epoch) {
-            known.leading.update(partition, now);
-            (known.min_in_sync, known.is_watched) = (min_in_sync, true);
+            known.leading.update(partition, rule, now);
+            known.is_watched = true;
         } else {
             // Not loaded: the first position of a follower loads it. What is not committed here was not acknowledged,
             // and a full disk may take it back.
             let end = self.shard.store.log(id).local_end_offsets().map_or(-1, |ends| ends.committed.0);
-            let leading = Leading::new(id, partition, end, now);
+            let leading = Leading::new(id, partition, rule, end, now);
             let (low_watermark, followers_begin, is_watched) = (-1, i64::MAX, true);
             let sessions = Vec::new();
-            led.insert(id, Led { leading, min_in_sync, end, low_watermark, followers_begin, is_watched, sessions });
+            led.insert(id, Led { leading, end, low_watermark, followers_begin, is_watched, sessions });
         }
         drop(led);
         self.watched.borrow_mut().insert(id);
@@ -277,7 +276,7 @@ impl<R: Runtime> Leader<R> {
             .led
             .borrow()
             .get(&id)
-            .and_then(|led| Some((led.leading.epoch(), led.leading.high_watermark(led.end, led.min_in_sync)?)));
+            .and_then(|led| Some((led.leading.epoch(), led.leading.high_watermark(led.end)?)));
         if let Some((epoch, to)) = moved {
             self.shard.store.log(id).set_high_watermark(epoch, Offset(to));
         }
@@ -339,8 +338,7 @@ impl<R: Runtime> Leader<R> {
             let standings = self.follower_watch.standings.borrow();
             active_epoch(id).map_or(Standing::Healthy, |epoch| standings.of((id, epoch), now))
         };
-        // Each partition has its own minimum.
-        let rules = IsrRules { lag_max, active_epoch: &active_epoch, min_in_sync: 0, standing_of: &standing_of };
+        let rules = IsrRules { lag_max, active_epoch: &active_epoch, standing_of: &standing_of };
         let mut changes = Vec::new();
         for id in of {
             let Some((ends, change)) = self.look(*id, now, rules) else { continue };
@@ -383,7 +381,7 @@ impl<R: Runtime> Leader<R> {
                 standing => standing,
             }
         };
-        let rules = IsrRules { min_in_sync: led.min_in_sync, standing_of: &standing_of, ..rules };
+        let rules = IsrRules { standing_of: &standing_of, ..rules };
         let change = led.leading.due_change(led.end, ends.high_watermark.0, now, rules);
         if led.leading.is_at_rest() {
             led.is_watched = false;

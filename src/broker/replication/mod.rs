@@ -43,10 +43,12 @@ mod throttles;
 pub use serve_follower_fetches::{News, Served};
 
 use crate::Shard;
-use common::{LeaderCore, min_in_sync_of, own_partitions, spawn};
+use common::{LeaderCore, own_partitions, spawn};
+use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_cluster::replication::leading::lag_metrics::Lags;
+use coreline_cluster::settings::in_sync_settings;
 use coreline_cluster::stalls::self_check::CoreSample;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::ids::PartitionId;
@@ -231,7 +233,7 @@ impl<R: Runtime> Replication<R> {
             self.offer_uncommitted();
         }
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id(), self.shard.runtime.now().since_start());
-        // The address of a leader or `min.insync.replicas` may have changed.
+        // The address of a leader, a rack or a setting about in-sync replicas may have changed.
         let is_same = has_same_settings
             && image.brokers == seen.brokers
             && image.broker_shards == seen.broker_shards
@@ -272,9 +274,9 @@ impl<R: Runtime> Replication<R> {
     ) {
         // To find out the settings of a topic takes some microseconds, and it may have ten thousand partitions.
         let found = OnceCell::new();
-        let min_in_sync = || *found.get_or_init(|| min_in_sync_of(&self.shard, image, topic));
+        let settings = || *found.get_or_init(|| in_sync_settings(&self.shard.config, image, topic));
         for (id, partition) in partitions {
-            self.follow_partition(image, id, partition, &min_in_sync);
+            self.follow_partition(image, id, partition, &settings);
             self.shard.runtime.yield_if_due().await;
         }
         self.shard.runtime.yield_if_due().await;
@@ -285,7 +287,7 @@ impl<R: Runtime> Replication<R> {
         image: &ClusterImage,
         id: PartitionId,
         partition: &PartitionImage,
-        min_in_sync: &dyn Fn() -> usize,
+        settings: &dyn Fn() -> ElectionSettings,
     ) {
         let is_replicated = partition.replicas.len() > 1;
         self.leaderless.borrow_mut().remove(&id);
@@ -294,7 +296,7 @@ impl<R: Runtime> Replication<R> {
         if is_replicated && partition.leader == me {
             self.follower.stop_following(id);
             assert!(self.follower.leader_of(id).is_none(), "{id}: a follower does not lead");
-            self.leader.lead(id, partition, min_in_sync());
+            self.leader.lead(id, partition, settings().rule(image, partition));
             return;
         }
         self.leader.stop_leading(id);

@@ -16,6 +16,7 @@ use crate::objective::ShardObjective;
 use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
 use crate::shard::Shard;
+use crate::write_refusals::WriteRefusals;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::disks::choice::homes;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
@@ -143,6 +144,7 @@ pub(super) async fn open<R: Runtime>(
         move_pace: node.move_pace.clone(),
         current_request,
         gate: PartitionGate::default(),
+        write_refusals: WriteRefusals::default(),
         helpers: node.helpers.clone(),
         long_work: LongWork::new(node.long_helpers.clone()),
         coordinator_work: LongWork::new(node.coordinator_helpers.clone()),

@@ -49,6 +49,7 @@ mod mirrored_topics;
 mod new_replica_assignment;
 mod partition_sweep;
 mod producer_ids;
+mod rack_checks;
 mod reassignments;
 mod refused_truncations;
 mod replicas_with_lost_records;
@@ -601,7 +602,7 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::PurgeTopics { topics, reason } => undelete_and_purge::purge(image, topics, reason),
         Command::CreatePartitions { topics, validate_only } => {
-            create_partitions::create_partitions(image, topics, *validate_only)
+            create_partitions::create_partitions(image, topics, *validate_only, context.elections.racks)
         }
         Command::AlterReassignments { reassignments, factor_may_change, unclean } => {
             let rules = ReassignmentRules { factor_may_change: *factor_may_change, unclean: *unclean };
@@ -609,7 +610,8 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::AddInternalReplicas { factors } => (internal_topic_replication::add(image, factors), Outcome::Done),
         Command::AlterConfigs { changes, validate_only } => {
-            elect_leaders::follow_settings(image, alter_configs::alter_configs(image, changes, *validate_only), context)
+            let altered = alter_configs::alter_configs(image, changes, *validate_only, context.elections.racks);
+            elect_leaders::follow_settings(image, altered, context)
         }
         Command::AllocateProducerIds => producer_ids::allocate(image),
         Command::RegisterBroker { id, host, port, rack, served, member } => {

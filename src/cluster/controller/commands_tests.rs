@@ -256,7 +256,7 @@ fn settings_that_stay_as_they_are_are_not_written_again() {
             |(key, operation, value): (&str, AlterOperation, &str)| (key.to_owned(), operation, Some(value.to_owned()));
         let operations = operations.map(operation).to_vec();
         let changes = [ConfigChange { resource: ResourceRef::Topic("a".into()), operations, replace }];
-        let (records, outcome) = alter_configs::alter_configs(&image, &changes, false);
+        let (records, outcome) = alter_configs::alter_configs(&image, &changes, false, Default::default());
         assert_eq!((records.len(), outcome), (expected, Outcome::Configs(vec![Ok(())])), "{changes:?}");
     }
 }

@@ -1,8 +1,8 @@
 //! Who leads a partition, and who may: the rules of Kafka 4.2 with eligible leader replicas (KIP-966), for one
 //! partition at a time.
 //!
-//! An in-sync replica whose broker is gone leaves the ISR as long as another replica can lead. If fewer than
-//! `min.insync.replicas` are left, it becomes an eligible replica. The high watermark stands still while there is one,
+//! An in-sync replica whose broker is gone leaves the ISR as long as another replica can lead. If those that are left
+//! are not [enough](super::InSyncRule), it becomes an eligible replica. The high watermark stands still while there is one,
 //! so it keeps all that was acknowledged with `acks=all`. The next leader comes from the ISR, then from the eligible
 //! replicas, both in the order of the replicas; then from all others, if somebody accepts that records are lost.
 //!
@@ -37,7 +37,10 @@ pub use super::leaders_to_replace::{displaced, led_in_maintenance, successor_wit
 use super::broker_list::BrokerList;
 use super::features::REPLICATION_VERSION;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
+use super::rack_settings::RackSettings;
 use super::records::MetadataRecord;
+use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
+use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::ids::{BrokerId, LeaderEpoch};
 
 /// The leader of a partition without any replica that may lead, or whose candidates have yet to be compared.
@@ -53,15 +56,27 @@ pub struct ElectionSettings {
     pub min_in_sync: usize,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
+    /// The settings about racks.
+    pub racks: RackSettings,
 }
 
 impl Default for ElectionSettings {
     fn default() -> Self {
-        Self { min_in_sync: 1, unclean: false }
+        Self { min_in_sync: 1, unclean: false, racks: RackSettings::default() }
     }
 }
 
 impl ElectionSettings {
+    /// Returns the settings in a node's file.
+    #[must_use]
+    pub fn of_node(config: &BrokerConfig) -> Self {
+        Self {
+            min_in_sync: usize::try_from(config.integer(MIN_IN_SYNC)).unwrap_or(1),
+            unclean: config.flag(DynamicValues::default(), UNCLEAN),
+            racks: RackSettings::of_node(config),
+        }
+    }
+
     /// Returns the settings of a topic: its own, then those of the whole cluster, then these. Those of a single broker
     /// do not count: another one may lead next.
     #[must_use]
@@ -72,13 +87,23 @@ impl ElectionSettings {
         Self {
             min_in_sync: value(MIN_IN_SYNC).and_then(|text| text.parse().ok()).unwrap_or(self.min_in_sync),
             unclean: value(UNCLEAN).map_or(self.unclean, |text| text.eq_ignore_ascii_case("true")),
+            racks: self.racks.of_topic(image, &topic.configs),
         }
     }
 
-    /// Returns true if a record changes one of these settings.
+    /// Returns the settings of a topic as a `leader` applies them, which may have a `min.insync.replicas` of its own.
+    #[must_use]
+    pub fn of_topic_on(self, leader: BrokerId, image: &ClusterImage, topic: &TopicImage) -> Self {
+        let settings = self.of_topic(image, topic);
+        let own = topic.configs.get(MIN_IN_SYNC).or_else(|| image.broker_configs.get(&Some(leader))?.get(MIN_IN_SYNC));
+        Self { min_in_sync: own.and_then(|text| text.trim().parse().ok()).unwrap_or(settings.min_in_sync), ..settings }
+    }
+
+    /// Returns true if a record changes a setting that decides which replicas may lead.
     #[must_use]
     pub fn is_changed_by(record: &MetadataRecord) -> bool {
-        matches!(record, MetadataRecord::ConfigChanged { name, .. } if name == MIN_IN_SYNC || name == UNCLEAN)
+        let keys = [MIN_IN_SYNC, MIN_RACKS, MIN_RACKS_CAP, UNCLEAN];
+        matches!(record, MetadataRecord::ConfigChanged { name, .. } if keys.contains(&name.as_str()))
     }
 }
 
@@ -143,12 +168,11 @@ impl ElectionRules<'_> {
         let PartitionImage { leader, isr, eligible, .. } = partition;
         isr.contains(leader)
             && isr.iter().all(|id| self.can_lead(*id) && !is_emptied(id))
-            && (eligible.is_empty() || isr.len() < self.min_in_sync(partition) && !eligible.iter().any(is_emptied))
+            && (eligible.is_empty() || !self.has_enough(partition) && !eligible.iter().any(is_emptied))
     }
 
-    /// Returns how many replicas must be in sync: at most all.
-    fn min_in_sync(&self, partition: &PartitionImage) -> usize {
-        partition.min_in_sync(self.settings.min_in_sync)
+    fn has_enough(&self, partition: &PartitionImage) -> bool {
+        self.settings.rule_for_writes(self.image, partition).is_enough(&partition.isr)
     }
 
     /// Returns what becomes of the partition `before`, or `None` if it stays as it is. `isr` are its in-sync replicas, or
@@ -165,7 +189,7 @@ impl ElectionRules<'_> {
         // While nobody leads, nothing is acknowledged: whoever has everything may still lead, also after the minimum was
         // lowered.
         let may_acknowledge = self.can_lead(after.leader)
-            && after.isr.len() >= self.min_in_sync(&after)
+            && self.has_enough(&after)
             && after.isr.iter().any(|id| !(self.may_have_ended)(*id));
         after.eligible = if is_clean && !may_acknowledge {
             safe.into_iter().filter(|id| !after.isr.contains(id)).collect()

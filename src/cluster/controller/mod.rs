@@ -13,7 +13,8 @@
 //! | `leaders_to_replace` | working leaders that should hand over |
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
 //! | `log_comparison`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
-//! | `min_insync_replicas` | how many replicas must be in sync for a write with `acks=all` |
+//! | `min_insync_replicas` | whether the in-sync replicas are enough, in number and in racks |
+//! | `rack_settings` | what a topic's settings say about racks |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `balancing` | modes of brokers, and the moves and decisions of the balancer |
 //! | `core_balancing` | decides which partition moves to another shard |
@@ -65,6 +66,7 @@ pub mod partition_names;
 pub mod preferred_leader_return;
 pub mod quorum_followers;
 pub mod quorum_recovery;
+mod rack_settings;
 pub mod raft_log;
 pub mod raft_node;
 pub mod raft_wire;
@@ -83,8 +85,9 @@ pub use broker_list::BrokerList;
 pub use commands::{Command, CommandError, Context, NewTopic, Outcome, TopicOutcome, evaluate};
 pub use encoding::DecodeError;
 pub use image::{ClusterImage, Member, NamedAddress, PartitionImage, Registration, TopicImage};
-pub use min_insync_replicas::AFTER_EVICTION_MIN;
+pub use min_insync_replicas::{AFTER_EVICTION_MIN, InSyncRule, Shortfall};
 pub use moved_replicas::MovedReplicas;
+pub use rack_settings::RackSettings;
 pub use records::{ConfigResource, MetadataRecord};
 pub use replicas_by_core::ReplicasByCore;
 

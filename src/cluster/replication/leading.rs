@@ -13,7 +13,7 @@ mod high_watermark;
 mod isr;
 pub mod lag_metrics;
 
-use crate::controller::{BrokerList, PartitionImage};
+use crate::controller::{BrokerList, InSyncRule, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use std::time::Duration;
 
@@ -65,8 +65,10 @@ pub struct Leading {
     log_start: i64,
     partition_epoch: i32,
     isr: BrokerList,
-    /// The replicas of which some must be in sync: those that are not being added.
-    settled: usize,
+    /// Which in-sync replicas are enough.
+    rule: InSyncRule,
+    /// Records may be committed: `isr` is enough, and no other replica is eligible.
+    may_commit: bool,
     /// The replicas outside of the ISR that may lead: they must keep all that is acknowledged.
     eligible: BrokerList,
     /// The in-sync replicas that the leader has asked for, until it knows what became of that.
@@ -84,7 +86,7 @@ impl Leading {
     /// Creates the state of a partition whose leader epoch has just begun. `end` is the end of the leader's log, or -1
     /// if the log is not loaded.
     #[must_use]
-    pub fn new(id: PartitionId, partition: &PartitionImage, end: i64, now: Duration) -> Self {
+    pub fn new(id: PartitionId, partition: &PartitionImage, rule: InSyncRule, end: i64, now: Duration) -> Self {
         let mut leading = Self {
             id,
             me: partition.leader,
@@ -93,7 +95,8 @@ impl Leading {
             log_start: UNKNOWN,
             partition_epoch: partition.partition_epoch,
             isr: BrokerList::default(),
-            settled: 1,
+            rule: rule.clone(),
+            may_commit: false,
             eligible: BrokerList::default(),
             asked: None,
             asked_at: None,
@@ -101,7 +104,7 @@ impl Leading {
             followers: Vec::new(),
             is_at_rest: false,
         };
-        leading.update(partition, now);
+        leading.update(partition, rule, now);
         leading
     }
 
@@ -111,8 +114,8 @@ impl Leading {
         self.epoch
     }
 
-    /// Takes over newer metadata of the same leader epoch.
-    pub fn update(&mut self, partition: &PartitionImage, now: Duration) {
+    /// Takes over newer metadata of the same leader epoch, and the rule that follows from them.
+    pub fn update(&mut self, partition: &PartitionImage, rule: InSyncRule, now: Duration) {
         assert_eq!((partition.leader, partition.leader_epoch), (self.me, self.epoch), "an epoch has one leader");
         if partition.partition_epoch != self.partition_epoch {
             // The controller has made the changes that this leader has asked for, or will refuse them.
@@ -126,7 +129,7 @@ impl Leading {
             self.joins_with = UNKNOWN;
         }
         self.isr.clone_from(&partition.isr);
-        self.settled = partition.min_in_sync(usize::MAX);
+        (self.may_commit, self.rule) = (rule.refusal(partition).is_none(), rule);
         self.eligible.clone_from(&partition.eligible);
         self.followers.retain(|follower| partition.is_on(follower.id));
         self.followers.iter_mut().for_each(|follower| follower.awaited_at = None);
@@ -233,6 +236,8 @@ impl Leading {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::RackSettings;
+    use crate::controller::elections::ElectionSettings;
     use crate::stalls::Standing;
 
     const LAG_MAX: Duration = Duration::from_secs(1);
@@ -248,7 +253,7 @@ mod tests {
     }
 
     fn rules() -> IsrRules<'static> {
-        IsrRules { lag_max: LAG_MAX, active_epoch: &epoch_of, min_in_sync: 1, standing_of: &|_| Standing::Healthy }
+        IsrRules { lag_max: LAG_MAX, active_epoch: &epoch_of, standing_of: &|_| Standing::Healthy }
     }
 
     /// The ISR, `min.insync.replicas`, the standings and ends of followers 2 and 3, and the ISR that is asked for.
@@ -269,11 +274,10 @@ mod tests {
             (&[1], 1, [(Healthy, 1), (OnProbation, 9)], Some(&[1, 3])),
         ];
         for (isr, min_in_sync, followers, expected) in cases {
-            let mut leading = leading(isr, 0);
+            let mut leading = leading_with(isr, rule(min_in_sync));
             (2..).zip(followers).for_each(|(id, (_, end))| tell(&mut leading, id, end, 9, ms(1)));
             let standing_of = |id: BrokerId| followers[id.0 as usize - 2].0;
-            let change =
-                leading.due_change(9, 5, ms(2), IsrRules { min_in_sync, standing_of: &standing_of, ..rules() });
+            let change = leading.due_change(9, 5, ms(2), IsrRules { standing_of: &standing_of, ..rules() });
             let asked: Option<Vec<i32>> = change.map(|change| change.isr.iter().map(|(id, _)| id.0).collect());
             assert_eq!(asked.as_deref(), expected, "{isr:?}, at least {min_in_sync}, {followers:?}");
         }
@@ -287,7 +291,7 @@ mod tests {
             tell(&mut leading, 3, 5, 9, ms(2));
             tell(&mut leading, 2, 9, 9, ms(2));
             assert_eq!(leading.due_change(9, 8, ms(3), IsrRules { standing_of: &|_| standing, ..rules() }), None);
-            assert_eq!(leading.high_watermark(9, 2), Some(expected), "{standing:?}");
+            assert_eq!(leading.high_watermark(9), Some(expected), "{standing:?}");
         }
     }
 
@@ -303,8 +307,57 @@ mod tests {
         }
     }
 
+    /// Returns the rule for brokers without racks.
+    fn rule(min_in_sync: usize) -> InSyncRule {
+        InSyncRule::new(ElectionSettings { min_in_sync, ..ElectionSettings::default() }, &partition(&[], 0), |_| None)
+    }
+
+    /// Returns the rule for brokers 1 and 2 in one rack, and broker 3 in another.
+    fn two_racks(min: usize, keeps: bool) -> InSyncRule {
+        let settings =
+            ElectionSettings { racks: RackSettings { min, cap: None, keeps }, ..ElectionSettings::default() };
+        InSyncRule::new(settings, &partition(&[], 0), |id| Some(if id.0 < 3 { "a" } else { "b" }))
+    }
+
+    #[test]
+    fn the_last_follower_in_another_rack_stays_during_a_stall_and_joins_during_its_probation() {
+        use Standing::{Healthy, OnProbation, Stalled};
+        // The ISR, the follower that is not healthy and its end, and the change with `coreline.stall.keep.racks` on and off.
+        let cases = [
+            (vec![1, 2, 3], (3, Stalled, 5), [None, Some(vec![1, 2])]),
+            (vec![1, 2, 3], (2, Stalled, 5), [Some(vec![1, 3]), Some(vec![1, 3])]),
+            (vec![1, 2], (3, OnProbation, 9), [Some(vec![1, 2, 3]), None]),
+            (vec![1, 3], (2, OnProbation, 9), [None, None]),
+        ];
+        for (isr, (sick, standing, end), expected) in cases {
+            let asked = [true, false].map(|keeps| {
+                let mut leading = leading_with(&isr, two_racks(1, keeps));
+                (2..=3).for_each(|id| tell(&mut leading, id, if id == sick { end } else { 9 }, 9, ms(1)));
+                let standing_of = |id: BrokerId| if id.0 == sick { standing } else { Healthy };
+                let change = leading.due_change(9, 5, ms(2), IsrRules { standing_of: &standing_of, ..rules() });
+                change.map(|change| change.isr.iter().map(|(id, _)| id.0).collect::<Vec<_>>())
+            });
+            assert_eq!(asked, expected, "{isr:?} while {sick} is {standing:?}");
+        }
+    }
+
+    #[test]
+    fn the_high_watermark_stands_still_while_too_few_racks_are_in_sync() {
+        let mut leading = leading_with(&[1, 2], two_racks(2, true));
+        (2..=3).for_each(|id| tell(&mut leading, id, 9, 9, ms(1)));
+        assert_eq!(leading.high_watermark(9), None);
+        leading.update(&partition(&[1, 2], 0), two_racks(1, true), ms(2));
+        assert_eq!(leading.high_watermark(9), Some(9), "the setting was lowered");
+        leading.update(&partition(&[1, 3], 1), two_racks(2, true), ms(3));
+        assert_eq!(leading.high_watermark(9), Some(9));
+    }
+
+    fn leading_with(isr: &[i32], rule: InSyncRule) -> Leading {
+        Leading::new(PartitionId::default(), &partition(isr, 0), rule, 0, Duration::ZERO)
+    }
+
     fn leading(isr: &[i32], end: i64) -> Leading {
-        Leading::new(PartitionId::default(), &partition(isr, 0), end, Duration::ZERO)
+        Leading::new(PartitionId::default(), &partition(isr, 0), rule(1), end, Duration::ZERO)
     }
 
     /// Notes the position of a follower whose process is the current one.
@@ -345,13 +398,13 @@ mod tests {
             (&[1], [UNKNOWN, 5, 7], 1, None),
         ];
         for (isr, [end, second, third], min_in_sync, expected) in cases {
-            let mut leading = leading(isr, 0);
+            let mut leading = leading_with(isr, rule(min_in_sync));
             for (id, end) in [(2, second), (3, third)] {
                 if end != UNKNOWN {
                     tell(&mut leading, id, end, 9, Duration::ZERO);
                 }
             }
-            assert_eq!(leading.high_watermark(end, min_in_sync), expected, "{isr:?} with a minimum of {min_in_sync}");
+            assert_eq!(leading.high_watermark(end), expected, "{isr:?} with a minimum of {min_in_sync}");
         }
         assert!(!leading(&[1], 0).followed((BrokerId(4), 1), 0, 0, Duration::ZERO), "it has no replica");
     }
@@ -364,23 +417,23 @@ mod tests {
             tell(&mut leading, 3, 5, 5, ms(1));
             assert_eq!(due(&mut leading, 5, 5, ms(1)), Some(vec![1, 2, 3]));
             tell(&mut leading, 2, 9, 9, ms(2));
-            assert_eq!(leading.high_watermark(9, 2), Some(5), "the controller may have added it already");
+            assert_eq!(leading.high_watermark(9), Some(5), "the controller may have added it already");
             assert_eq!(due(&mut leading, 9, 5, ms(4000)), None, "the answer may still come");
             leading
         };
         let mut refused = joins();
         refused.refused();
-        assert_eq!(refused.high_watermark(9, 2), Some(9));
+        assert_eq!(refused.high_watermark(9), Some(9));
 
         let mut unanswered = joins();
         tell(&mut unanswered, 3, 5, 9, ms(5000));
         // The third one is late by now, and need not be removed. The same set again settles whether it was added.
         assert_eq!(due(&mut unanswered, 9, 5, ms(6000)), Some(vec![1, 2]));
-        assert_eq!(unanswered.high_watermark(9, 2), Some(5));
+        assert_eq!(unanswered.high_watermark(9), Some(5));
         unanswered.refused();
-        assert_eq!(unanswered.high_watermark(9, 2), Some(5), "the first request may still arrive");
-        unanswered.update(&partition(&[1, 2], 1), ms(6001));
-        assert_eq!(unanswered.high_watermark(9, 2), Some(9), "and would be refused from now on");
+        assert_eq!(unanswered.high_watermark(9), Some(5), "the first request may still arrive");
+        unanswered.update(&partition(&[1, 2], 1), rule(1), ms(6001));
+        assert_eq!(unanswered.high_watermark(9), Some(9), "and would be refused from now on");
         assert_eq!(due(&mut unanswered, 9, 9, ms(6002)), None);
     }
 
@@ -391,19 +444,19 @@ mod tests {
         tell(&mut leading, 2, 9, 9, ms(1));
         tell(&mut leading, 3, 5, 9, ms(1));
         assert_eq!(due(&mut leading, 9, 5, ms(1100)), Some(vec![1, 2]));
-        assert_eq!(leading.high_watermark(9, 2), Some(5));
-        leading.update(&partition(&[1, 2], 1), ms(1101));
-        assert_eq!(leading.high_watermark(9, 2), Some(9));
+        assert_eq!(leading.high_watermark(9), Some(5));
+        leading.update(&partition(&[1, 2], 1), rule(1), ms(1101));
+        assert_eq!(leading.high_watermark(9), Some(9));
     }
 
     /// The controller may know a higher `min.insync.replicas` than the leader.
     #[test]
     fn the_high_watermark_stands_still_while_replicas_that_have_left_may_lead() {
         let eligible = PartitionImage { eligible: [BrokerId(2)].into(), ..partition(&[1], 0) };
-        let mut leading = Leading::new(PartitionId::default(), &eligible, 5, Duration::ZERO);
-        assert_eq!(leading.high_watermark(9, 1), None);
-        leading.update(&partition(&[1], 1), ms(1));
-        assert_eq!(leading.high_watermark(9, 1), Some(9));
+        let mut leading = Leading::new(PartitionId::default(), &eligible, rule(1), 5, Duration::ZERO);
+        assert_eq!(leading.high_watermark(9), None);
+        leading.update(&partition(&[1], 1), rule(1), ms(1));
+        assert_eq!(leading.high_watermark(9), Some(9));
     }
 
     #[test]
@@ -422,7 +475,7 @@ mod tests {
         for (isr, eligible, fetching, expected) in cases {
             let partition =
                 PartitionImage { eligible: eligible.into_iter().map(BrokerId).collect(), ..partition(isr, 0) };
-            let leading = Leading::new(PartitionId::default(), &partition, 0, Duration::ZERO);
+            let leading = Leading::new(PartitionId::default(), &partition, rule(1), 0, Duration::ZERO);
             let found = [false, true].map(|unclean| leading.may_be_replaced(|id| fetching.contains(&id.0), || unclean));
             assert_eq!(found, expected, "{isr:?}, {eligible:?}, {fetching:?}");
         }
@@ -440,7 +493,7 @@ mod tests {
         leading.refused();
         assert_eq!(due(&mut leading, 0, 0, ms(100)), None);
         assert_eq!(due(&mut leading, 0, 0, ms(300)), Some(vec![1, 2]));
-        leading.update(&partition(&[1, 2], 1), ms(301));
+        leading.update(&partition(&[1, 2], 1), rule(1), ms(301));
         tell(&mut leading, 3, 0, 0, ms(302));
         assert_eq!(due(&mut leading, 0, 0, ms(302)), Some(vec![1, 2, 3]), "the partition has changed since");
     }
@@ -526,7 +579,7 @@ mod tests {
         for id in [2, 3] {
             tell(&mut leading, id, 5, 9, ms(1));
         }
-        leading.update(&partition(&[1, 2], 1), ms(2));
+        leading.update(&partition(&[1, 2], 1), rule(1), ms(2));
         assert_eq!(due(&mut leading, 9, 5, ms(2)), None, "the high watermark waits for the second one");
         // It need not have what came later.
         for (end, expected) in [(8, None), (9, Some(vec![1, 2, 3]))] {
@@ -544,7 +597,7 @@ mod tests {
             // It has what was there before the last commit, never everything.
             tell(&mut alone, 2, end, end + 10, ms(20 * round));
             end += 10;
-            high_watermark = alone.high_watermark(end, 1).expect("one is enough").max(high_watermark);
+            high_watermark = alone.high_watermark(end).expect("one is enough").max(high_watermark);
             due(&mut alone, end, high_watermark, ms(20 * round))
         });
         assert_eq!(joined, Some(vec![1, 2]));
@@ -558,7 +611,7 @@ mod tests {
         // Its next position could bring it in sync, but it has ended.
         for (now, before, end, after) in [(30, 20, 30, 20), (530, 20, 30, 30), (1030, 30, 40, 40)] {
             assert_eq!(due(&mut alone, end, before, ms(now)), None);
-            assert_eq!(alone.high_watermark(end, 1), Some(after), "after {now} ms");
+            assert_eq!(alone.high_watermark(end), Some(after), "after {now} ms");
         }
     }
 
@@ -567,7 +620,7 @@ mod tests {
         let mut leading = leading(&[1, 2], 0);
         assert!(leading.followed((BrokerId(2), 20), 3, 9, ms(1)));
         assert!(leading.followed((BrokerId(2), 19), 9, 9, ms(2)));
-        assert_eq!(leading.high_watermark(9, 2), Some(3));
+        assert_eq!(leading.high_watermark(9), Some(3));
     }
 
     #[test]
@@ -587,16 +640,16 @@ mod tests {
         }
         leading.begins_at((BrokerId(2), 19), 2);
         assert_eq!(leading.low_watermark(), 7, "an earlier process has told it");
-        leading.update(&partition(&[1, 3], 1), ms(2));
+        leading.update(&partition(&[1, 3], 1), rule(1), ms(2));
         assert_eq!(leading.low_watermark(), 9);
-        leading.update(&partition(&[1], 2), ms(2));
+        leading.update(&partition(&[1], 2), rule(1), ms(2));
         assert_eq!(leading.low_watermark(), i64::MAX, "no other replica is in sync");
     }
 
     #[test]
     fn the_low_watermark_waits_for_eligible_replicas() {
         let eligible = PartitionImage { eligible: [BrokerId(2)].into(), ..partition(&[1], 0) };
-        let mut leading = Leading::new(PartitionId::default(), &eligible, 9, Duration::ZERO);
+        let mut leading = Leading::new(PartitionId::default(), &eligible, rule(1), 9, Duration::ZERO);
         assert_eq!(leading.low_watermark(), UNKNOWN);
         for (id, log_start) in [(2, 4), (3, 0)] {
             tell(&mut leading, id, 9, 9, ms(1));

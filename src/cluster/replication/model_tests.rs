@@ -1,19 +1,22 @@
 //! Runs a partition with three replicas beside a model of its controller, with messages in any order: whoever may lead
 //! next has all records below any high watermark, and in the end everything is in sync again.
 //!
-//! The controller follows KIP-966 with `min.insync.replicas=2`. Nodes learn late of changes, so that there may be
+//! The controller follows KIP-966 with `min.insync.replicas=2`, or with `min.insync.racks=2`: then every record below a
+//! high watermark is in 2 racks. Nodes learn late of changes, so that there may be
 //! several leaders at a time; processes die, and one node may lose its disk.
 
 use super::leading::{IsrRules, Leading};
 use crate::controller::commands::IsrChange;
-use crate::controller::{BrokerList, PartitionImage};
+use crate::controller::elections::ElectionSettings;
+use crate::controller::{BrokerList, InSyncRule, PartitionImage, RackSettings};
+use crate::stalls::Standing;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use proptest::prelude::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const MIN_IN_SYNC: usize = 2;
 const NODES: usize = 3;
+const RACKS: [&str; NODES] = ["a", "b", "a"];
 /// The only node whose disk may be lost: two others always have what was acknowledged.
 const FRAIL: usize = 2;
 const LAG_MAX: Duration = Duration::from_secs(1);
@@ -42,6 +45,8 @@ enum Step {
     Fence(usize),
     /// A node has a new process.
     Restart(usize),
+    /// Leaders take this node for stalled from now on, and no other one.
+    Stall(Option<usize>),
     /// A node comes back with an empty disk.
     LoseDisk,
 }
@@ -59,6 +64,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => node().prop_map(Step::GiveUp),
         1 => node().prop_map(Step::Fence),
         1 => node().prop_map(Step::Restart),
+        2 => prop::option::of(node()).prop_map(Step::Stall),
         1 => Just(Step::LoseDisk),
     ]
 }
@@ -127,11 +133,14 @@ struct Cluster {
     /// All records that were below a high watermark.
     committed: Log,
     has_lost_a_disk: bool,
+    settings: ElectionSettings,
+    stalled: Option<usize>,
 }
 
 impl Cluster {
-    fn new() -> Self {
-        let mut cluster = Self::default();
+    fn new(min_in_sync: usize, racks: RackSettings) -> Self {
+        let settings = ElectionSettings { min_in_sync, unclean: false, racks };
+        let mut cluster = Self { settings, ..Self::default() };
         let all: Vec<BrokerId> = (0..NODES).map(id).collect();
         cluster.partition =
             PartitionImage { replicas: all.clone().into(), isr: all.into(), ..PartitionImage::default() };
@@ -162,6 +171,10 @@ impl Cluster {
             Step::GiveUp(node) => self.give_up(node),
             Step::Fence(node) => self.fence(node),
             Step::Restart(node) => self.restart(node),
+            Step::Stall(node) => {
+                self.stalled = node;
+                self.nodes.iter_mut().flat_map(|node| &mut node.leads).for_each(|leads| leads.rests = false);
+            }
             Step::LoseDisk => self.lose_disk(),
         }
         self.check();
@@ -173,12 +186,19 @@ impl Cluster {
             let log = &self.nodes[node_of(*may_lead)].log;
             assert!(log.starts_with(&self.committed), "{may_lead} lacks records: {log:?} of {:?}", self.committed);
         }
+        let has_all = |node: &usize| self.nodes[*node].log.starts_with(&self.committed);
+        let racks: BTreeSet<&str> = (0..NODES).filter(has_all).map(|node| RACKS[node]).collect();
+        assert!(racks.len() >= self.settings.racks.min || self.has_lost_a_disk, "the records are only in {racks:?}");
+    }
+
+    fn rule(&self) -> InSyncRule {
+        InSyncRule::new(self.settings, &self.partition, |id| Some(RACKS[node_of(id)]))
     }
 
     // ---- nodes ----
 
     fn learn(&mut self, node: usize, is_loaded: bool) {
-        let now = self.now;
+        let (now, rule) = (self.now, self.rule());
         let this = &mut self.nodes[node];
         let before = std::mem::replace(&mut this.partition, self.partition.clone());
         this.active.clone_from(&self.active);
@@ -191,12 +211,12 @@ impl Cluster {
         }
         match &mut this.leads {
             Some(leads) if leads.leading.epoch() == this.partition.leader_epoch => {
-                leads.leading.update(&this.partition, now);
+                leads.leading.update(&this.partition, rule, now);
                 leads.rests = false;
             }
             leads => {
                 let end = if is_loaded { end_of(&this.log) } else { -1 };
-                let leading = Leading::new(PartitionId::default(), &this.partition, end, now);
+                let leading = Leading::new(PartitionId::default(), &this.partition, rule, end, now);
                 *leads = Some(Leads { leading, end, asks: false, rests: false });
             }
         }
@@ -206,7 +226,7 @@ impl Cluster {
     fn move_high_watermark(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         let Some(leads) = &this.leads else { return };
-        let Some(to) = leads.leading.high_watermark(leads.end, MIN_IN_SYNC) else { return };
+        let Some(to) = leads.leading.high_watermark(leads.end) else { return };
         // A follower with an empty disk may tell its position before the leader knows that it is not in sync any more.
         assert!(to >= this.high_watermark || self.has_lost_a_disk, "it goes from {} to {to}", this.high_watermark);
         this.high_watermark = to.max(this.high_watermark);
@@ -243,9 +263,9 @@ impl Cluster {
             return;
         }
         let active_epoch = |id: BrokerId| active.get(&id).copied();
-        let standing_of = |_| crate::stalls::Standing::Healthy;
-        let rules =
-            IsrRules { lag_max: LAG_MAX, active_epoch: &active_epoch, min_in_sync: 1, standing_of: &standing_of };
+        let standing_of =
+            |other| if self.stalled.map(id) == Some(other) { Standing::Stalled } else { Standing::Healthy };
+        let rules = IsrRules { lag_max: LAG_MAX, active_epoch: &active_epoch, standing_of: &standing_of };
         let change = leads.leading.due_change(leads.end, *high_watermark, self.now, rules);
         assert!(!leads.rests || change.is_none(), "the look was needed: {change:?}");
         leads.rests = leads.leading.is_at_rest();
@@ -334,7 +354,8 @@ impl Cluster {
     fn change(&mut self, leader: BrokerId, isr: Vec<BrokerId>, lost: Option<BrokerId>) {
         let before = self.partition.clone();
         let left = before.isr.iter().chain(&before.eligible).filter(|id| !isr.contains(id) && Some(**id) != lost);
-        self.partition.eligible = if isr.len() < MIN_IN_SYNC { left.copied().collect() } else { BrokerList::default() };
+        self.partition.eligible =
+            if self.rule().is_enough(&isr) { BrokerList::default() } else { left.copied().collect() };
         self.partition.leader_epoch.0 += i32::from(leader != before.leader);
         self.partition.partition_epoch += 1;
         (self.partition.leader, self.partition.isr) = (leader, isr.into());
@@ -398,6 +419,7 @@ impl Cluster {
 
     /// Nothing fails any more: all replicas must be in sync soon, and have everything.
     fn settle(&mut self) {
+        self.carry_out(Step::Stall(None));
         for node in 0..NODES {
             if !self.active.contains_key(&id(node)) {
                 self.restart(node);
@@ -424,8 +446,12 @@ impl Cluster {
 
 proptest! {
     #[test]
-    fn every_possible_leader_has_what_was_acknowledged(steps in prop::collection::vec(step(), 0..300)) {
-        let mut cluster = Cluster::new();
+    fn every_possible_leader_has_what_was_acknowledged(
+        (min_in_sync, min) in prop::sample::select(vec![(2, 1), (1, 2), (2, 2)]),
+        keeps in any::<bool>(),
+        steps in prop::collection::vec(step(), 0..300),
+    ) {
+        let mut cluster = Cluster::new(min_in_sync, RackSettings { min, cap: None, keeps });
         steps.into_iter().for_each(|step| cluster.carry_out(step));
         cluster.settle();
     }

@@ -18,6 +18,7 @@ use crate::net::request_memory::RequestMemory;
 use crate::net::timeline::CurrentRequest;
 use crate::peers::Peers;
 use crate::security::ServerSecurity;
+use crate::write_refusals::WriteRefusals;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use coreline_cluster::controller::node_messages::{Follower, QuorumState};
 use coreline_cluster::controller::{
@@ -364,6 +365,7 @@ impl Node {
                     move_pace: coreline_balancer::broker_move_throttle::MovePace::default(),
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
+                    write_refusals: WriteRefusals::default(),
                     helpers: coreline_shards::Blocking::inline(),
                     long_work: crate::long_work::LongWork::new(Blocking::inline()),
                     coordinator_work: crate::long_work::LongWork::new(Blocking::inline()),

@@ -1,20 +1,29 @@
 //! Commands about settings.
 
 use super::delete_topics::unknown_topic;
-use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef};
+use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef, rack_checks};
+use crate::controller::RackSettings;
 use crate::controller::image::ClusterImage;
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
+use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{alter, deletion, tiering};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 
-/// Changes settings, resource by resource.
-pub(super) fn alter_configs(image: &ClusterImage, changes: &[ConfigChange], validate_only: bool) -> Evaluated {
+/// Changes settings, resource by resource. `racks` are the controller's own settings.
+pub(super) fn alter_configs(
+    image: &ClusterImage,
+    changes: &[ConfigChange],
+    validate_only: bool,
+    racks: RackSettings,
+) -> Evaluated {
     let mut records = Vec::new();
     let mut results = Vec::new();
     for change in changes {
-        results.push(alter_resource(image, change).map(|changed| {
+        let checked = alter_resource(image, change)
+            .and_then(|changed| rack_checks::check_raise(image, &changed, racks).map(|()| changed));
+        results.push(checked.map(|changed| {
             if !validate_only {
                 records.extend(changed);
             }
@@ -42,12 +51,16 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     // An invalid value is reported even if the topic does not exist.
     let mut values = alter(change.resource.scope(), own, &change.operations)?;
     let (resource, _) = found?;
-    let is_guard = |key: &str| deletion::GUARDS.contains(&key) || key == coreline_config::backup::RESTORING_FROM;
+    let is_guard = |key: &str| {
+        deletion::GUARDS.contains(&key)
+            || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP].contains(&key)
+    };
     let is_kept = |key: &String| !change.replace || is_guard(key);
     let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
     let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
     let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
     check_guards(image, own, &after)?;
+    rack_checks::check_settings(image, &change.resource, own, &after)?;
     if let ResourceRef::Topic(name) = &change.resource {
         let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
         if is_disabled && deletion::is_protected(own) {

@@ -53,10 +53,10 @@ fn alter_one(
     check_replicas(image, partition, change)?;
     let mut isr: Vec<BrokerId> = change.isr.iter().map(|(id, _)| *id).collect();
     let is_active = |id| image.is_active(id);
-    let settings = context.elections.of_topic(image, topic);
+    let rule = context.elections.of_topic(image, topic).rule(image, partition);
     let is_unchanged =
         |isr: &[BrokerId]| isr.len() == partition.isr.len() && isr.iter().all(|id| partition.isr.contains(id));
-    if keep_out(partition, &mut isr, settings, context) && is_unchanged(&isr) {
+    if keep_out(partition, &mut isr, &rule, context) && is_unchanged(&isr) {
         return refuse(
             ErrorCode::ReplicaNotAvailable,
             "the joining replicas are on probation after a stall".to_owned(),

@@ -2,7 +2,7 @@
 
 use super::create_partitions::{check_partition_limit, count_names, place_partitions};
 use super::new_replica_assignment::replicas_of_new_topic;
-use super::{CommandError, Context, Evaluated, NewTopic, Outcome, TopicOutcome};
+use super::{CommandError, Context, Evaluated, NewTopic, Outcome, ResourceRef, TopicOutcome, rack_checks};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::records::{ConfigResource, MetadataRecord};
@@ -69,9 +69,12 @@ pub(super) fn create_topic(
     config::validate_topic(&topic.configs).map_err(|e| CommandError::new(ErrorCode::InvalidConfig, e.to_string()))?;
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
     super::alter_configs::check_guards(image, &Default::default(), &topic.configs)?;
+    rack_checks::check_settings(image, &ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
     let replicas = replicas_of_new_topic(image, topic, context)?;
     let id = new_topic_id(image, context);
     let partitions = place_partitions(image, &mut Placer::new(image), id, &[], replicas);
+    let racks = context.elections.racks.of_topic(image, &topic.configs);
+    rack_checks::check_new_partitions(image, racks, &partitions, !topic.assignments.is_empty())?;
     let mut records = vec![
         MetadataRecord::TopicCreated { id, name: topic.name.clone() },
         MetadataRecord::PartitionsCreated { topic: id, first: PartitionIndex(0), partitions: partitions.clone() },

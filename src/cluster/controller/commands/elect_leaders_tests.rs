@@ -14,6 +14,8 @@ use proptest::prelude::*;
 use std::time::Duration;
 use uuid::Uuid;
 
+#[path = "rack_tests.rs"]
+mod racks;
 #[path = "short_replicas_tests.rs"]
 mod short_replicas;
 #[path = "stalled_broker_demotion_tests.rs"]
@@ -42,6 +44,8 @@ struct Cluster {
     now: Duration,
     /// The brokers whose sessions last.
     alive: Vec<i32>,
+    /// The racks with which brokers register.
+    racks: BTreeMap<i32, String>,
 }
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
@@ -65,6 +69,7 @@ impl Cluster {
             reports: None,
             now: Duration::ZERO,
             alive: Vec::new(),
+            racks: BTreeMap::new(),
         };
         (1..=brokers).for_each(|id| cluster.start(id, true));
         let partition = |replicas: &&[i32]| {
@@ -130,9 +135,9 @@ impl Cluster {
         self.disks += 1;
         let new = Member { directory: Uuid::from_u128(self.disks), ..Member::default() };
         let member = Some(known.filter(|_| !is_emptied).unwrap_or(new));
-        let (id, host) = (BrokerId(id), "h".to_owned());
+        let (rack, id, host) = (self.racks.get(&id).cloned(), BrokerId(id), "h".to_owned());
         let served = self.image.last_epoch_of(id).filter(|_| !is_emptied);
-        let register = Command::RegisterBroker { id, host, port: 1, rack: None, served, member };
+        let register = Command::RegisterBroker { id, host, port: 1, rack, served, member };
         assert_eq!(self.run(&register), Outcome::Broker(Ok(())));
         self.serve(id.0, true);
     }
@@ -268,7 +273,7 @@ const PREFERRED: Event = Event::Elect(Election::Preferred);
 #[test]
 fn leaders_come_from_the_isr_and_then_from_the_eligible_replicas() {
     use Event::{Fail, Isr, Set, Start, StartEmpty, Stop};
-    let min = |min_in_sync| ElectionSettings { min_in_sync, unclean: false };
+    let min = |min_in_sync| ElectionSettings { min_in_sync, ..ElectionSettings::default() };
     // The example of the module's documentation.
     let example = [
         (Fail(&[1]), "2 | 2 3 | "),
@@ -325,10 +330,10 @@ fn leaders_come_from_the_isr_and_then_from_the_eligible_replicas() {
 #[test]
 fn any_replica_leads_where_lost_records_are_accepted() {
     use Event::{Fail, Set, Start};
-    let unclean = ElectionSettings { min_in_sync: 1, unclean: true };
+    let unclean = ElectionSettings { min_in_sync: 1, unclean: true, ..ElectionSettings::default() };
     check(unclean, &[(Fail(&[2, 3]), "1 | 1 | "), (Start(3), "1 | 1 | "), (Fail(&[1]), "3 | 3 | ")]);
     // Not as long as one without any loss is there.
-    let two = ElectionSettings { min_in_sync: 2, unclean: true };
+    let two = ElectionSettings { min_in_sync: 2, unclean: true, ..ElectionSettings::default() };
     check(two, &[(Fail(&[2, 3]), "1 | 1 | 2 3"), (Fail(&[1]), "(1) | 1 | 2 3"), (Start(3), "3 | 3 | 1 2")]);
     let later = [
         (Fail(&[2, 3]), "1 | 1 | "),
@@ -343,7 +348,11 @@ fn any_replica_leads_where_lost_records_are_accepted() {
 #[test]
 fn a_replica_that_is_being_added_leads_last_where_lost_records_are_accepted() {
     for (late, state) in [(&[2][..], "2 | 2 | "), (&[][..], "3 | 3 | ")] {
-        let mut cluster = Cluster::new(3, &[&[1, 2]], ElectionSettings { min_in_sync: 1, unclean: true });
+        let mut cluster = Cluster::new(
+            3,
+            &[&[1, 2]],
+            ElectionSettings { min_in_sync: 1, unclean: true, ..ElectionSettings::default() },
+        );
         cluster.fence(&[2]);
         late.iter().for_each(|id| cluster.start(*id, false));
         assert_eq!(cluster.reassign(Some(&[3])), Ok(()));
@@ -355,7 +364,7 @@ fn a_replica_that_is_being_added_leads_last_where_lost_records_are_accepted() {
 
 #[test]
 fn a_broker_that_lacks_records_does_not_lead_while_another_one_can() {
-    let settings = ElectionSettings { min_in_sync: 2, unclean: true };
+    let settings = ElectionSettings { min_in_sync: 2, unclean: true, ..ElectionSettings::default() };
     let mut cluster = Cluster::new(4, &[&[1, 2, 3]], settings);
     let nobody = Err(ErrorCode::EligibleLeadersNotAvailable);
     for (id, expected, state) in [
@@ -387,7 +396,8 @@ fn a_broker_that_lacks_records_does_not_lead_while_another_one_can() {
 /// They would wait for each other for ever. The others remove what the next leader lacks.
 #[test]
 fn brokers_with_salvaged_journals_leave_partitions_to_the_one_that_has_most() {
-    let mut cluster = Cluster::new(3, &[&[1, 2, 3]], ElectionSettings { min_in_sync: 2, unclean: false });
+    let mut cluster =
+        Cluster::new(3, &[&[1, 2, 3]], ElectionSettings { min_in_sync: 2, ..ElectionSettings::default() });
     cluster.fence(&[1, 2, 3]);
     let nobody = Err(ErrorCode::EligibleLeadersNotAvailable);
     cluster.salvaged = BTreeMap::from([(1, 10), (2, 30)]);
@@ -534,10 +544,11 @@ fn a_broker_that_was_removed_leads_again_if_its_directory_has_served() {
 
 #[test]
 fn settings_of_topics_count_before_those_of_the_cluster_and_the_controller() {
-    let mut cluster = Cluster::new(2, &[&[1, 2]], ElectionSettings { min_in_sync: 2, unclean: true });
+    let mut cluster =
+        Cluster::new(2, &[&[1, 2]], ElectionSettings { min_in_sync: 2, unclean: true, ..ElectionSettings::default() });
     let found = |cluster: &Cluster| {
         let topic = cluster.image.topic("t").expect("created");
-        let ElectionSettings { min_in_sync, unclean } = cluster.settings.of_topic(&cluster.image, topic);
+        let ElectionSettings { min_in_sync, unclean, .. } = cluster.settings.of_topic(&cluster.image, topic);
         (min_in_sync, unclean)
     };
     assert_eq!(found(&cluster), (2, true));
@@ -599,7 +610,11 @@ fn commands_about_brokers_examine_one_topic_in_each_step() {
 /// Older versions read its metadata.
 #[test]
 fn a_node_that_is_a_cluster_of_its_own_changes_no_leaders() {
-    let mut cluster = Cluster::new(0, &[&[1], &[9, 1]], ElectionSettings { min_in_sync: 1, unclean: true });
+    let mut cluster = Cluster::new(
+        0,
+        &[&[1], &[9, 1]],
+        ElectionSettings { min_in_sync: 1, unclean: true, ..ElectionSettings::default() },
+    );
     let (id, host) = (BrokerId(1), "h".to_owned());
     let register = Command::RegisterBroker { id, host, port: 1, rack: None, served: None, member: None };
     let operations = vec![("min.insync.replicas".to_owned(), AlterOperation::Set, Some("2".to_owned()))];
@@ -802,9 +817,9 @@ impl History {
     fn write(&mut self) {
         let partition = self.cluster.partition().clone();
         let topic = self.cluster.image.topic("t").expect("created");
-        let min = self.cluster.settings.of_topic(&self.cluster.image, topic).min_in_sync;
-        let is_enough = partition.isr.len() >= min.min(partition.replicas.len());
-        if partition.leader != NO_LEADER && partition.eligible.is_empty() && is_enough {
+        let image = &self.cluster.image;
+        let refusal = self.cluster.settings.of_topic(image, topic).refusal(image, &partition);
+        if partition.leader != NO_LEADER && refusal.is_none() {
             // Also under a leader that is fenced and does not know it: all in-sync replicas follow it.
             self.acknowledged += 1;
             let acknowledged = self.acknowledged;
@@ -907,7 +922,7 @@ proptest! {
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let of_partition: Vec<i32> = (1..=replicas as i32).collect();
-        let settings = ElectionSettings { min_in_sync, unclean: false };
+        let settings = ElectionSettings { min_in_sync, ..ElectionSettings::default() };
         let cluster = Cluster { unseen, ..Cluster::new(4, &[&of_partition[..]], settings) };
         let mut history = History { cluster, brokers: 4, acknowledged: 0, stored: vec![0; 4] };
         let mut epoch = LeaderEpoch(0);

@@ -5,6 +5,7 @@ use super::create_partitions::add_partitions;
 use super::create_topics::create_topic;
 use super::mirror_lifecycle::{Changes, refuse};
 use super::{CommandError, Context, MorePartitions, NewTopic, PARTITIONS_PER_COMMAND_MAX};
+use crate::controller::RackSettings;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{Link, MirrorChange, MirroredTopic, TopicState};
@@ -62,7 +63,7 @@ pub(super) fn follow_topics(
             _ if added > budget => {
                 refuse(format!("at most {PARTITIONS_PER_COMMAND_MAX} partitions can be created at once"))
             }
-            Some(local) => update_topic(&working, name, local, source),
+            Some(local) => update_topic(&working, name, local, source, context.elections.racks),
             None => new_topic(&working, (name, link), source, now_ms, context),
         };
         match records {
@@ -120,6 +121,7 @@ fn update_topic(
     name: &str,
     local: &TopicImage,
     source: &SourceTopic,
+    racks: RackSettings,
 ) -> Result<Vec<MetadataRecord>, CommandError> {
     let mirrored = image.mirrors.topic(local.id);
     let Some(mirrored) =
@@ -146,7 +148,7 @@ fn update_topic(
         .collect();
     if usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()) {
         let more = MorePartitions { name: source.name.clone(), count: source.partitions, assignments: None };
-        records.push(add_partitions(image, &more, &mut Placer::new(image))?);
+        records.push(add_partitions(image, &more, &mut Placer::new(image), racks)?);
     }
     Ok(records)
 }

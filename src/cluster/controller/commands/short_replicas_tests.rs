@@ -20,7 +20,7 @@ fn log(epoch: i32, end: i64, high_watermark: i64) -> Option<ReportedLog> {
 impl Cluster {
     /// Three brokers with one partition, whose controller compares logs.
     fn comparing(min_in_sync: usize) -> Self {
-        let settings = ElectionSettings { min_in_sync, unclean: false };
+        let settings = ElectionSettings { min_in_sync, ..ElectionSettings::default() };
         Self { reports: Some(LogReports::new(WAIT)), ..Self::new(3, &[&[1, 2, 3]], settings) }
     }
 

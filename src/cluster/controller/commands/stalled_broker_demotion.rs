@@ -1,5 +1,5 @@
 //! What the [standing](crate::stalls::verdicts) of a broker means for its partitions. Unlike fencing, a demotion never
-//! takes a partition offline and never leaves too few replicas in sync:
+//! takes a partition offline and never leaves too few replicas in sync, or [too few racks](InSyncRule::may_evict):
 //!
 //! ```text
 //! broker 1 is   leader   ISR          leader   ISR
@@ -13,6 +13,7 @@ use super::alter_partition::refuse_stale;
 use super::elect_leaders::ChangedPartitions;
 use super::partition_sweep::Sweep;
 use super::{CommandError, Context, Evaluated};
+use crate::controller::InSyncRule;
 use crate::controller::broker_sessions::DiskState;
 use crate::controller::elections::{ElectionRules, ElectionSettings};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
@@ -79,10 +80,12 @@ fn demote_in(
     let working = || partition.replicas.iter().copied().filter(works);
     let successor = || working().filter(|id| disk_of(*id) != DiskState::Full).min_by_key(|id| standing_of(*id));
     let preferred = if standing_of(leader) >= Standing::Slow { successor() } else { None };
-    let may_shrink = working().count() >= partition.min_after_eviction(settings.min_in_sync);
-    let stays =
-        |id: &BrokerId| !may_shrink || standing_of(*id) < Standing::Stalled || *id == preferred.unwrap_or(leader);
-    let isr: Vec<BrokerId> = partition.isr.iter().copied().filter(stays).collect();
+    let stays = |id: &BrokerId| standing_of(*id) < Standing::Stalled || *id == preferred.unwrap_or(leader);
+    let left: Vec<BrokerId> = partition.isr.iter().copied().filter(stays).collect();
+    let rule = settings.rule(image, partition);
+    let may_shrink =
+        rule.is_enough_after_eviction(&working().collect::<Vec<_>>()) && rule.may_evict(&partition.isr, &left);
+    let isr: &[BrokerId] = if may_shrink { &left } else { &partition.isr };
     let compares_logs = context.comparison.is_some();
     let rules = ElectionRules {
         image,
@@ -93,7 +96,7 @@ fn demote_in(
         preferred,
         compares_logs,
     };
-    rules.settle(partition, &isr)
+    rules.settle(partition, isr)
 }
 
 /// Removes the brokers that are demoted or on probation from those that a leader wants to add to the ISR, unless the
@@ -101,14 +104,14 @@ fn demote_in(
 pub(super) fn keep_out(
     partition: &PartitionImage,
     isr: &mut Vec<BrokerId>,
-    settings: ElectionSettings,
+    rule: &InSyncRule,
     context: &Context<'_>,
 ) -> bool {
     let may_join = |id: &BrokerId| partition.isr.contains(id) || (context.standing_of)(*id) == Standing::Healthy;
-    let left = isr.iter().filter(|id| may_join(id)).count();
-    let keeps_out = left < isr.len() && left >= partition.min_after_eviction(settings.min_in_sync);
+    let left: Vec<BrokerId> = isr.iter().copied().filter(may_join).collect();
+    let keeps_out = left.len() < isr.len() && rule.may_evict(isr, &left);
     if keeps_out {
-        isr.retain(may_join);
+        *isr = left;
     }
     keeps_out
 }

@@ -4,7 +4,7 @@ use super::*;
 use Standing::{OnProbation, Slow, Stalled};
 
 fn cluster(replicas: &[i32], min_in_sync: usize, standings: &[(i32, Standing)]) -> Cluster {
-    let mut cluster = Cluster::new(4, &[replicas], ElectionSettings { min_in_sync, unclean: false });
+    let mut cluster = Cluster::new(4, &[replicas], ElectionSettings { min_in_sync, ..ElectionSettings::default() });
     cluster.standings = standings.iter().copied().collect();
     cluster
 }

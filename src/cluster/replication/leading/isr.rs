@@ -4,10 +4,9 @@
 //! that may have been acknowledged, and those that were there when a replica last left. The controller makes the change.
 //!
 //! A [stalled](crate::stalls::followers) follower leaves as soon as it lacks a record, and does not join during its
-//! probation. Neither applies where fewer than `min.insync.replicas`, or fewer than 2, would be in sync.
+//! probation. Neither applies where the partition [needs it](crate::controller::InSyncRule::may_evict).
 
 use super::{Follower, Leading, UNKNOWN};
-use crate::controller::AFTER_EVICTION_MIN;
 use crate::controller::commands::IsrChange;
 use crate::stalls::Standing;
 use coreline_formats::ids::BrokerId;
@@ -25,8 +24,6 @@ pub struct IsrRules<'a> {
     pub lag_max: Duration,
     /// Returns the epoch of a broker's registration, if clients may be sent to the broker.
     pub active_epoch: &'a dyn Fn(BrokerId) -> Option<i64>,
-    /// `min.insync.replicas`.
-    pub min_in_sync: usize,
     /// Returns whether a follower is stalled, or was a short time ago.
     pub standing_of: &'a dyn Fn(BrokerId) -> Standing,
 }
@@ -84,9 +81,9 @@ impl Leading {
         self.followers.iter().any(|follower| follower.id == id && follower.end < leader_end && follower.seen.1 <= since)
     }
 
-    /// Returns true if an ISR of this size can do without further replicas.
-    pub(super) fn is_enough(&self, in_sync: usize, rules: IsrRules<'_>) -> bool {
-        self.eligible.is_empty() && in_sync >= rules.min_in_sync.min(self.settled).max(AFTER_EVICTION_MIN)
+    /// Returns true if the ISR may be `chosen` although `all` could be in sync.
+    pub(super) fn may_do_without(&self, all: &[BrokerId], chosen: &[BrokerId]) -> bool {
+        self.eligible.is_empty() && self.rule.may_evict(all, chosen)
     }
 
     /// Removes the followers that are stalled or on probation from those that belong in the ISR, unless they are needed.
@@ -97,8 +94,12 @@ impl Leading {
             Standing::Stalled => self.isr.contains(&follower.id) && follower.end >= leader_end,
             Standing::OnProbation | Standing::Slow => self.isr.contains(&follower.id),
         };
-        let welcome = belonging.iter().filter(|follower| is_welcome(follower)).count();
-        let keeps_out = welcome < belonging.len() && self.is_enough(welcome + 1, rules);
+        if belonging.iter().all(is_welcome) {
+            return false;
+        }
+        let all: Vec<BrokerId> = belonging.iter().map(|follower| follower.id).chain([self.me]).collect();
+        let welcome = belonging.iter().copied().filter(is_welcome).map(|follower| follower.id);
+        let keeps_out = self.may_do_without(&all, &welcome.chain([self.me]).collect::<Vec<_>>());
         if keeps_out {
             belonging.retain(is_welcome);
         }

@@ -58,7 +58,7 @@ impl Leading {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::PartitionImage;
+    use crate::controller::{InSyncRule, PartitionImage};
     use coreline_formats::ids::PartitionIndex;
 
     const fn at(seconds: u64) -> Duration {
@@ -74,7 +74,8 @@ mod tests {
             isr: brokers.into(),
             ..PartitionImage::default()
         };
-        let mut leading = Leading::new(PartitionId::default(), &image, 100, at(0));
+        let rule = InSyncRule::new(Default::default(), &image, |_| None);
+        let mut leading = Leading::new(PartitionId::default(), &image, rule, 100, at(0));
         let lags = |leading: &Leading, end, now| {
             leading.lags(end, at(now)).map(|(id, lag)| (id.0, lag.records, lag.time.as_secs())).collect::<Vec<_>>()
         };

@@ -1,0 +1,86 @@
+//! What a topic's settings say about racks, and whether the placement of a partition's replicas allows that.
+
+use super::image::ClusterImage;
+use coreline_config::racks::{KEEP_RACKS, MIN_RACKS, MIN_RACKS_CAP};
+use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_formats::ids::BrokerId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The settings about racks: those of a topic, or a node's own, which hold where the metadata have none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RackSettings {
+    /// `min.insync.racks` as it is configured. Replicas are placed for it also while it is capped.
+    pub min: usize,
+    /// `coreline.min.insync.racks.cap`.
+    pub cap: Option<usize>,
+    /// `coreline.stall.keep.racks`.
+    pub keeps: bool,
+}
+
+impl Default for RackSettings {
+    fn default() -> Self {
+        Self { min: 1, cap: None, keeps: true }
+    }
+}
+
+/// Returns the rack of a broker; `None` if it has none, or is not registered.
+pub(super) fn rack_of(image: &ClusterImage, id: BrokerId) -> Option<&str> {
+    image.brokers.get(&id)?.rack.as_deref().filter(|rack| !rack.is_empty())
+}
+
+impl RackSettings {
+    /// Returns the settings in a node's file.
+    #[must_use]
+    pub fn of_node(config: &BrokerConfig) -> Self {
+        let min = usize::try_from(config.integer(MIN_RACKS)).unwrap_or(1);
+        Self { min, cap: None, keeps: config.flag(DynamicValues::default(), KEEP_RACKS) }
+    }
+
+    /// Returns the settings of a topic that has these of its `own`: they come first, then those of the whole cluster, then
+    /// these.
+    #[must_use]
+    pub fn of_topic(self, image: &ClusterImage, own: &BTreeMap<String, String>) -> Self {
+        let cluster = image.broker_configs.get(&None);
+        // Values were checked when they were set.
+        let value = |key: &str| own.get(key).or_else(|| cluster?.get(key)).map(|text| text.trim());
+        Self {
+            min: value(MIN_RACKS).and_then(|text| text.parse().ok()).unwrap_or(self.min),
+            cap: Self::cap_of(image),
+            keeps: value(KEEP_RACKS).map_or(self.keeps, |text| text.eq_ignore_ascii_case("true")),
+        }
+    }
+
+    /// Returns the cluster's `coreline.min.insync.racks.cap`.
+    #[must_use]
+    pub fn cap_of(image: &ClusterImage) -> Option<usize> {
+        image.broker_configs.get(&None)?.get(MIN_RACKS_CAP)?.trim().parse().ok()
+    }
+
+    /// Returns the number of racks that must be in sync now.
+    #[must_use]
+    pub fn effective(self) -> usize {
+        self.cap.map_or(self.min, |cap| cap.min(self.min))
+    }
+
+    /// Checks that these replicas are in as many racks as `min.insync.racks` is configured to.
+    ///
+    /// # Errors
+    /// They are in fewer. The message names the brokers and their racks.
+    pub fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), String> {
+        let racks = || replicas.iter().filter_map(|id| rack_of(image, *id)).collect::<BTreeSet<_>>().len();
+        if self.min <= 1 || racks() >= self.min {
+            return Ok(());
+        }
+        let describe = |id: &BrokerId| match rack_of(image, *id) {
+            Some(rack) => format!("broker {id} in rack {rack}"),
+            None => format!("broker {id} without broker.rack"),
+        };
+        let replicas: Vec<String> = replicas.iter().map(describe).collect();
+        Err(format!(
+            "{MIN_RACKS} is {}, but the replicas are in {} rack(s): {}",
+            self.min,
+            racks(),
+            replicas.join(", ")
+        ))
+    }
+}
