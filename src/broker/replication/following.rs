@@ -1,6 +1,8 @@
 //! Fetches the partitions that one core of a leader owns: joins them, sends requests, and handles what the leader responds.
-//! `keeping_up` drives the connection for new records, and `catching_up` that for partitions that are far behind.
+//! `keeping_up` drives the connection for new records, and `catching_up` that for partitions that are far behind. Those that
+//! are far behind and in sync have a third one, see `backlog`.
 
+mod backlog;
 mod catching_up;
 mod keeping_up;
 
@@ -13,6 +15,7 @@ use super::throttles::Throttles;
 use crate::Shard;
 use crate::peers::{Connection, PeerError};
 use bytes::Bytes;
+use coreline_cluster::replication::backlog::Backlog;
 use coreline_cluster::replication::catching_up::{CatchingUp, lag_bytes_max};
 use coreline_cluster::replication::following::{Changes, Following, LogEnd};
 use coreline_cluster::replication::response_size;
@@ -53,7 +56,9 @@ const PARTITION_BYTES: usize = 4 << 10;
 enum Purpose {
     /// Partitions near the end of the leader's log: producers wait for this broker.
     KeepUp,
-    /// Partitions that are far behind.
+    /// Partitions that are far behind, although producers wait for this broker.
+    Backlog,
+    /// Other partitions that are far behind.
     CatchUp,
 }
 
@@ -63,8 +68,10 @@ struct Fetcher {
     purpose: Purpose,
     /// The partitions that the leader is asked for.
     following: RefCell<Following>,
-    /// All partitions that are far behind. Empty for [`Purpose::KeepUp`].
+    /// All partitions that are far behind. Empty except for [`Purpose::CatchUp`].
     behind: RefCell<CatchingUp>,
+    /// The same partitions as in `following` for [`Purpose::Backlog`], and otherwise empty.
+    backlog: RefCell<Backlog>,
     /// Notified when a partition joins.
     joined: Notify,
     /// Since when the leader is expected to respond; `None` while no response is awaited.
@@ -93,6 +100,7 @@ impl Fetcher {
     fn remove(&self, id: PartitionId) {
         self.following.borrow_mut().remove(id);
         self.behind.borrow_mut().remove(id);
+        self.backlog.borrow_mut().remove(id);
     }
 }
 
@@ -100,11 +108,14 @@ impl Fetcher {
 struct Received {
     id: PartitionId,
     news: ReplicaNews,
+    /// The bytes of its records.
+    taken: u64,
     /// The end of its records and the leader epoch of the last one, or why they are not committed. `None` without records.
     commit: Option<Result<(Offset, LeaderEpoch), AppendError>>,
 }
 
 /// What a request asks for besides the partitions. The fields are those of [`ReplicaFetchRequest`].
+#[derive(Clone, Copy)]
 struct Terms {
     session: i32,
     max_wait_ms: i32,
@@ -153,6 +164,8 @@ pub(super) struct Follower<R: Runtime> {
     fetch_connections: Cell<usize>,
     /// Partitions whose log start is being moved to that of their leader.
     moving_starts: RefCell<BTreeSet<PartitionId>>,
+    /// Partitions whose streamed records did not continue the log. They stay on the connection that catches up until they have.
+    with_gaps: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<TruncationGuard>,
     checked_logs: CheckedLogs,
     setbacks: Setbacks,
@@ -178,6 +191,7 @@ impl<R: Runtime> Follower<R> {
             fetchers: RefCell::default(),
             fetch_connections: Cell::default(),
             moving_starts: RefCell::default(),
+            with_gaps: RefCell::default(),
             truncations,
             checked_logs: CheckedLogs::default(),
             setbacks: Setbacks::new(shard.jobs.clone()),
@@ -208,7 +222,7 @@ impl<R: Runtime> Follower<R> {
     /// Returns the cores of leaders that have not responded for too long.
     pub(super) fn silent_leaders(&self, now: Monotonic) -> Vec<(BrokerId, u16)> {
         let fetchers = self.fetchers.borrow();
-        let keeping_up = fetchers.values().filter(|fetcher| fetcher.purpose == Purpose::KeepUp && !fetcher.is_empty());
+        let keeping_up = fetchers.values().filter(|fetcher| fetcher.purpose != Purpose::CatchUp && !fetcher.is_empty());
         let silent = keeping_up.filter(|fetcher| fetcher.silence(now) > self.silence_max);
         silent.map(|fetcher| (fetcher.leader.broker, fetcher.leader.core)).collect()
     }
@@ -247,9 +261,10 @@ impl<R: Runtime> Follower<R> {
         let Some((leader, _)) = self.followed.borrow_mut().remove(&id) else { return };
         self.checked_logs.forget(id);
         self.setbacks.forget(id);
+        self.with_gaps.borrow_mut().remove(&id);
         let fetchers = self.fetchers.borrow();
-        let both = [Purpose::KeepUp, Purpose::CatchUp].map(|purpose| fetchers.get(&(leader, purpose)));
-        both.into_iter().flatten().for_each(|fetcher| fetcher.remove(id));
+        let all = [Purpose::KeepUp, Purpose::Backlog, Purpose::CatchUp].map(|purpose| fetchers.get(&(leader, purpose)));
+        all.into_iter().flatten().for_each(|fetcher| fetcher.remove(id));
     }
 
     fn follows(&self, id: PartitionId, leader: LeaderCore, epoch: LeaderEpoch) -> bool {
@@ -291,10 +306,11 @@ impl<R: Runtime> Follower<R> {
             return Rc::clone(known);
         }
         let (following, behind, joined) = (RefCell::default(), RefCell::default(), Notify::default());
-        let (waits_since, heard) = (Cell::default(), RefCell::default());
+        let (backlog, waits_since, heard) = (RefCell::default(), Cell::default(), RefCell::default());
         let connecting =
             self.shard.jobs.track(Kind::Replication, format!("the partitions of broker {}", leader.broker));
-        let new = Rc::new(Fetcher { leader, purpose, following, behind, joined, waits_since, heard, connecting });
+        let new =
+            Rc::new(Fetcher { leader, purpose, following, behind, backlog, joined, waits_since, heard, connecting });
         self.fetchers.borrow_mut().insert((leader, purpose), Rc::clone(&new));
         spawn(&self.shard, "fetch from a leader", Rc::clone(self).fetch(Rc::clone(&new)));
         new
@@ -320,7 +336,7 @@ impl<R: Runtime> Follower<R> {
                 Ok(connection) => {
                     self.fetch_connections.set(self.fetch_connections.get() + 1);
                     let ended = match fetcher.purpose {
-                        Purpose::KeepUp => self.keep_up_on(&fetcher, &connection).await,
+                        Purpose::KeepUp | Purpose::Backlog => self.keep_up_on(&fetcher, &connection).await,
                         Purpose::CatchUp => self.catch_up_on(&fetcher, &connection).await,
                     };
                     self.fetch_connections.set(self.fetch_connections.get() - 1);
@@ -365,13 +381,17 @@ impl<R: Runtime> Follower<R> {
         i32::try_from(response_size::of_follower(memory, connections, wanted)).unwrap_or(i32::MAX)
     }
 
+    /// Returns the most bytes that a response has of one partition.
+    fn part_bytes(&self) -> u32 {
+        setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs()
+    }
+
     fn keep_up_terms(&self, max_bytes: i32) -> Terms {
-        let part = setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs();
         Terms {
             session: self.shard.id.0.into(),
             max_wait_ms: setting(&self.shard, "replica.fetch.wait.max.ms"),
             max_bytes,
-            lag_bytes_max: i64::try_from(lag_bytes_max(part.into())).unwrap_or(i64::MAX),
+            lag_bytes_max: i64::try_from(lag_bytes_max(self.part_bytes().into())).unwrap_or(i64::MAX),
         }
     }
 
@@ -465,7 +485,8 @@ impl<R: Runtime> Follower<R> {
             };
             match added {
                 Ok(commit) => {
-                    commits.push(async move { Received { id, news, commit: OptionFuture::from(commit).await } })
+                    let taken = news.records.len() as u64;
+                    commits.push(async move { Received { id, news, taken, commit: OptionFuture::from(commit).await } });
                 }
                 Err(error) if fetcher.position(id, epoch).is_some() => self.try_again(fetcher, id, &news, &error),
                 Err(_) => {}
@@ -476,7 +497,7 @@ impl<R: Runtime> Follower<R> {
 
     /// Takes over the offsets and positions of a response whose records are committed. A later one may have come first.
     fn finish(self: &Rc<Self>, fetcher: &Fetcher, received: Vec<Received>) {
-        for Received { id, news, commit } in received {
+        for Received { id, news, taken, commit } in received {
             let leader_epoch = LeaderEpoch(news.leader_epoch);
             // It may have left meanwhile, and joined again at another position.
             let Some(told) = fetcher.position(id, leader_epoch) else { continue };
@@ -492,14 +513,18 @@ impl<R: Runtime> Follower<R> {
                 }
             };
             self.take_offsets(id, &news);
-            let taken = news.records.len() as u64;
+            let lag_bytes = u64::try_from(news.lag_bytes).unwrap_or(0);
+            if fetcher.purpose == Purpose::Backlog {
+                let waiting = taken.saturating_add(lag_bytes);
+                fetcher.backlog.borrow_mut().answered(id, waiting, self.part_bytes().into(), self.now());
+            }
             if taken > 0 {
                 self.setbacks.advanced(id);
             }
-            if taken > 0 && fetcher.purpose == Purpose::KeepUp {
+            if taken > 0 && fetcher.purpose != Purpose::CatchUp {
                 fetcher.following.borrow_mut().put(id, end);
             } else if taken > 0 || news.lag_bytes >= 0 {
-                self.go_on(fetcher, id, end, (taken, u64::try_from(news.lag_bytes).unwrap_or(0)));
+                self.go_on(fetcher, id, end, (taken, lag_bytes));
             }
         }
     }
@@ -519,6 +544,7 @@ impl<R: Runtime> Follower<R> {
         fetcher.remove(id);
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
+            self.with_gaps.borrow_mut().insert(id);
             let epoch = LeaderEpoch(news.leader_epoch);
             return spawn(
                 &self.shard,
@@ -550,16 +576,17 @@ impl<R: Runtime> Follower<R> {
         refused
     }
 
-    /// Tells the position of a partition again if it is fetched by the connection for new records. For example, the
-    /// leader has just answered an older position, which was on its way on the other connection, and may take it for
+    /// Tells the position of a partition again if it is fetched by a connection for new records. For example, the
+    /// leader has just answered an older position, which was on its way on another connection, and may take it for
     /// the current one.
     fn tell_again(&self, id: PartitionId, leader: LeaderCore) {
-        let fetcher = self.fetchers.borrow().get(&(leader, Purpose::KeepUp)).cloned();
-        let Some(fetcher) = fetcher else { return };
-        let known = fetcher.following.borrow().get(id);
-        if let Some(end) = known {
-            fetcher.following.borrow_mut().put(id, end);
-            fetcher.joined.notify_all();
+        for purpose in [Purpose::KeepUp, Purpose::Backlog] {
+            let Some(fetcher) = self.fetchers.borrow().get(&(leader, purpose)).cloned() else { continue };
+            let known = fetcher.following.borrow().get(id);
+            if let Some(end) = known {
+                fetcher.following.borrow_mut().put(id, end);
+                fetcher.joined.notify_all();
+            }
         }
     }
 

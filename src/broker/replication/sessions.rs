@@ -2,6 +2,7 @@
 
 use super::common::LeaderCore;
 use crate::Shard;
+use coreline_cluster::replication::backlog::ANY_LAG;
 use coreline_cluster::replication::session::FetchSession;
 use coreline_cluster::stalls::followers::Acknowledgements;
 use coreline_formats::ids::{BrokerId, PartitionId};
@@ -32,8 +33,10 @@ pub(super) struct Serving {
     /// The number of the newest request. An older one does not wait any more.
     pub(super) newest: Cell<i32>,
     over: Cell<bool>,
-    /// True for the connection that fetches new records; false for the one that catches up.
+    /// True for the connections that fetch new records; false for the one that catches up.
     pub(super) keeps_up: bool,
+    /// True for the connection for backlogs, which a follower has only now and then.
+    is_for_backlog: bool,
     /// When the newest request arrived.
     pub(super) heard: Cell<Duration>,
     pub(super) acknowledgements: RefCell<Acknowledgements>,
@@ -103,6 +106,7 @@ impl Sessions {
                 newest: Cell::new(0),
                 over: Cell::new(false),
                 keeps_up: request.lag_bytes_max >= 0,
+                is_for_backlog: request.lag_bytes_max == ANY_LAG,
                 heard: Cell::default(),
                 acknowledgements: RefCell::default(),
                 awaited_in: Cell::default(),
@@ -127,9 +131,20 @@ impl Sessions {
     /// Returns the number of connections on which followers fetch from this shard.
     pub(super) fn live(&self, now: Duration) -> usize {
         let recent = self.live.get().filter(|(_, counted)| now < *counted + LIVE_FOR / 10);
-        let count = || self.all.borrow().values().filter(|serving| now < serving.heard.get() + LIVE_FOR).count();
-        let live = recent.unwrap_or_else(|| (count(), now));
+        let live = recent.unwrap_or_else(|| (self.count_live(now), now));
         self.live.set(Some(live));
         live.0
+    }
+
+    /// Counts the sessions in use, and ends the others that are for backlogs. A follower that has crashed may never replace such
+    /// a session. The acknowledgements that it seems to owe there would hide the stalls of other followers.
+    fn count_live(&self, now: Duration) -> usize {
+        let is_live = |serving: &Serving| now < serving.heard.get() + LIVE_FOR;
+        let mut all = self.all.borrow_mut();
+        for (_, left) in all.extract_if(.., |_, serving| serving.is_for_backlog && !is_live(serving)) {
+            left.over.set(true);
+            left.wake();
+        }
+        all.values().filter(|serving| is_live(serving)).count()
     }
 }

@@ -117,6 +117,12 @@ impl CatchingUp {
         self.lead >= 0 && [&self.asked, &self.waiting, &self.throttled].into_iter().all(are_paced)
     }
 
+    /// Returns true if a throttle or the balancer's rate applies to a partition that the leader is asked for.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.is_paced() || self.asked.iter().any(|(is_held, _, id)| *is_held || self.partitions[id].is_throttled)
+    }
+
     /// Returns the bytes that have arrived since the last call.
     pub fn take_bytes(&mut self) -> u64 {
         std::mem::take(&mut self.bytes)
@@ -235,8 +241,8 @@ mod tests {
         for (index, urgency) in [(0, Urgency::Internal), (1, Urgency::Other), (2, Urgency::Other)] {
             all.put(partition(index), Behind { is_throttled: index < 2, ..behind(0, urgency, 1) });
         }
-        assert_eq!(turns(&mut all, false), [2]);
-        assert_eq!(turns(&mut all, true), [0, 1]);
+        assert_eq!((turns(&mut all, false), all.is_limited()), (vec![2], false));
+        assert_eq!((turns(&mut all, true), all.is_limited()), (vec![0, 1], true));
         assert_eq!(all.hold_back(), [partition(0), partition(1)]);
         assert_eq!((turns(&mut all, false), turns(&mut all, true)), (vec![], vec![0, 1]));
         assert!(is_behind(1, 1 << 20, true) && !is_behind(0, 1 << 20, true), "all of it is throttled");

@@ -9,6 +9,9 @@
 //! | its journal is busy | all records, as soon as a response arrives | its next group commit has all records up to then |
 //! | the leader has more than a response can hold | all records, with further requests ahead | a long link stays busy |
 //! | it commits many records, or has no room for more | only light ones | light clients do not wait for heavy ones |
+//!
+//! The connection for [backlogs](super::backlog) has no light clients to protect. It asks for small responses, and for as many
+//! at a time as keep its disk busy.
 
 use std::time::Duration;
 
@@ -19,6 +22,8 @@ const COMMITS_MAX: usize = 256;
 pub const SHORT_COMMIT_BYTES: usize = 64 << 10;
 /// The most requests that go ahead. With 1 MiB in each response, they fill 20 ms at 400 MB/s.
 const AHEAD_MAX: usize = 8;
+/// The most requests in flight on a connection for backlogs.
+const BACKLOG_REQUESTS_MAX: usize = 32;
 /// The size of responses on a connection that has light records: these wait until the response before them is transferred.
 const BESIDE_LIGHT_BYTES: usize = 1 << 20;
 /// That size applies for this long after a light record.
@@ -71,6 +76,8 @@ pub struct FetchPace {
     light_at: Option<Duration>,
     /// The newest request is only for light records.
     omits_heavy: bool,
+    /// On a connection for backlogs, `replica.fetch.max.bytes`.
+    backlog_part: Option<usize>,
 }
 
 impl FetchPace {
@@ -78,6 +85,15 @@ impl FetchPace {
     #[must_use]
     pub fn new(streams: bool, bytes_max: usize) -> Self {
         Self { streams, bytes_max, ..Self::default() }
+    }
+
+    /// Creates the pace of a new connection for backlogs. `part` is `replica.fetch.max.bytes`.
+    #[must_use]
+    pub fn for_backlog(bytes_max: usize, part: usize) -> Self {
+        let mut pace = Self { backlog_part: Some(part), ..Self::new(true, bytes_max) };
+        // The leader is known to have at least this many responses.
+        pace.ahead = pace.backlog_ahead_max(0).min(AHEAD_MAX - 1);
+        pace
     }
 
     /// Returns true if the leader sends records without waiting for the acknowledgement of earlier ones.
@@ -115,6 +131,16 @@ impl FetchPace {
         let has_more = has_more || bytes > self.response_bytes() / 2;
         (self.is_busy, self.bytes_max) = (waits || has_more, bytes_max);
         self.light_at = if has_light { Some(now) } else { self.light_at.filter(|at| now < *at + LIGHT_CLIENT_STAYS) };
+        if self.backlog_part.is_some() {
+            // One step at a time: after a long group commit, the link must not stand still for several round trips.
+            let ahead = if bytes == 0 || committing >= bytes_max / 2 {
+                self.ahead.saturating_sub(1)
+            } else {
+                self.ahead + usize::from(has_more)
+            };
+            self.ahead = ahead.min(self.backlog_ahead_max(bytes));
+            return;
+        }
         self.ahead = match bytes_max.saturating_sub(committing).checked_div(bytes) {
             // The leader answers a waiting request as soon as the next one arrives, so one was too many.
             None => self.ahead.saturating_sub(1),
@@ -125,8 +151,18 @@ impl FetchPace {
         };
     }
 
+    /// Returns how many requests may go ahead of the usual 2, so that all responses together are no larger than 2 of
+    /// `bytes_max`. `last` is the size of the last one, which a single batch can make larger than what was asked for.
+    fn backlog_ahead_max(&self, last: usize) -> usize {
+        (2 * self.bytes_max / self.response_bytes().max(last).max(1)).min(BACKLOG_REQUESTS_MAX).saturating_sub(2)
+    }
+
     /// Returns the size of the responses to ask for. The 2 that may still arrive must leave room for light records.
-    fn response_bytes(&self) -> usize {
+    #[must_use]
+    pub fn response_bytes(&self) -> usize {
+        if let Some(part) = self.backlog_part {
+            return part.clamp(2 * self.bytes_max / BACKLOG_REQUESTS_MAX, self.bytes_max);
+        }
         if self.light_at.is_some() { (self.bytes_max / 2).min(BESIDE_LIGHT_BYTES) } else { self.bytes_max }
     }
 }
@@ -191,11 +227,31 @@ mod tests {
         assert_eq!(pace.due(committing(MAX - MIB, 1), false), None);
     }
 
+    #[test]
+    fn a_backlog_has_as_many_requests_in_flight_as_keep_the_disk_busy() {
+        let in_flight = |pace: &FetchPace| (0..).find(|sent| pace.due(committing(MIB, *sent), true).is_none());
+        let mut pace = FetchPace::for_backlog(MAX, MIB);
+        let full = Response { bytes: MIB, has_more: true, ..Response::default() };
+        (0..30).for_each(|_| pace.received(Duration::ZERO, full, MIB, MAX));
+        assert_eq!((in_flight(&pace), pace.response_bytes()), (Some(20), MIB));
+        pace.received(Duration::ZERO, full, MAX, MAX);
+        assert_eq!(in_flight(&pace), Some(19), "one long commit");
+        pace.received(Duration::ZERO, Response { bytes: 5 * MIB, ..full }, 0, MAX);
+        assert_eq!(in_flight(&pace), Some(4), "large batches");
+        (0..2).for_each(|_| pace.received(Duration::ZERO, Response::default(), 0, MAX));
+        assert_eq!(pace.due(committing(0, 1), false), None, "the leader has nothing");
+    }
+
     proptest! {
         /// The leader always has records, and commits end at random or never.
         #[test]
-        fn a_follower_keeps_asking_within_its_memory(streams: bool, steps in prop::collection::vec(any::<(u8, bool)>(), 0..300)) {
-            let mut pace = FetchPace::new(streams, MAX);
+        fn a_follower_keeps_asking_within_its_memory(
+            streams: bool,
+            part in prop::option::of(0..2 * MAX),
+            steps in prop::collection::vec(any::<(u8, bool)>(), 0..300),
+        ) {
+            let mut pace = part.map_or(FetchPace::new(streams, MAX), |part| FetchPace::for_backlog(MAX, part));
+            let (streams, requests_max) = (pace.streams(), part.map_or(AHEAD_MAX + 2, |_| BACKLOG_REQUESTS_MAX));
             let (mut requests, mut commits, mut has_changes) = (Vec::new(), Vec::new(), false);
             for (step, has_light) in steps {
                 let progress = |requests: &[Wanted], commits: &[usize]| {
@@ -205,7 +261,7 @@ mod tests {
                     pace.sent(wanted);
                     requests.push(wanted);
                     has_changes = false;
-                    prop_assert!(requests.len() <= AHEAD_MAX + 2);
+                    prop_assert!(requests.len() <= requests_max);
                 }
                 let InProgress { bytes: held, .. } = progress(&requests, &commits);
                 prop_assert!(held <= 3 * MAX, "{held} bytes");

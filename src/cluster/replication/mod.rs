@@ -18,14 +18,18 @@
 //! | `following` | the positions that a follower sends to a leader |
 //! | `fetch_pace` | decides when a follower asks for new records, and for how many |
 //! | `catching_up` | the partitions in which a follower is far behind: their turns, and its rests |
+//! | `long_link` | decides how many requests a follower that catches up sends at once |
+//! | `backlog` | the partitions in which a follower is in sync, but far behind |
 //! | `response_size` | divides the memory for replication among the connections of a core |
 //! | `throttle` | limits the bytes per second for replicas that are not in sync |
 //! | `truncation` | decides whether a follower may remove what its leader does not have |
 
+pub mod backlog;
 pub mod catching_up;
 pub mod fetch_pace;
 pub mod following;
 pub mod leading;
+pub mod long_link;
 #[cfg(test)]
 mod model_tests;
 pub mod response_size;

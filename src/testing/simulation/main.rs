@@ -73,6 +73,7 @@ mod handovers;
 mod kills;
 mod large_cluster;
 mod links;
+mod long_links;
 mod lost_files;
 mod lost_writes;
 mod mirror;

@@ -1,18 +1,26 @@
 //! Fetches the partitions in which this broker is far behind, on a connection of their own. What it takes, and when it
 //! rests, is decided by [`coreline_cluster::replication::catching_up`].
+//!
+//! It works in rounds. A round is one request, or on a [long link](coreline_cluster::replication::long_link) several, whose
+//! responses continue each other. Partitions change their turns and connections only between rounds.
 
-use super::{End, Fetcher, Follower, Purpose, Terms};
+use super::{End, Fetcher, Follower, Purpose, Received, Terms};
 use crate::peers::Connection;
 use crate::replication::common::{LeaderCore, is_in_sync, setting};
 use crate::replication::throttles::ASKED_EVERY;
 use coreline_balancer::move_rate_controller;
 use coreline_cluster::controller::PartitionImage;
+use coreline_cluster::replication::backlog;
 use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_cluster::replication::following::LogEnd;
+use coreline_cluster::replication::long_link::Link;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::replica_fetch::{ONLY_LIGHT, STREAMING};
 use coreline_io::Runtime;
 use coreline_store::LeadingGap;
 use futures_util::future::select;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -38,10 +46,29 @@ impl Throttled {
     }
 }
 
+/// The requests that are sent together.
+#[derive(Clone, Copy)]
+struct Round {
+    requests: usize,
+    version: i16,
+    terms: Terms,
+}
+
+/// Adds what a later response of a round has of a partition.
+fn add_later(earlier: &mut Received, later: Received) {
+    let has_lag = later.taken > 0 || later.news.lag_bytes >= 0;
+    let lag_bytes = if has_lag { later.news.lag_bytes } else { earlier.news.lag_bytes };
+    earlier.news = later.news;
+    earlier.news.lag_bytes = lag_bytes;
+    earlier.taken += later.taken;
+    earlier.commit = later.commit.or(earlier.commit.take());
+}
+
 impl<R: Runtime> Follower<R> {
     /// Fetches a few partitions at a time on one connection, until none is far behind any more.
     pub(super) async fn catch_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
+        let (mut link, mut version) = (Link::default(), 0);
         while !fetcher.is_empty() && !connection.is_used_up() {
             let joined = fetcher.joined.notified();
             if self.paced_rate(fetcher) == Some(0) {
@@ -53,16 +80,23 @@ impl<R: Runtime> Follower<R> {
                 select(joined, pin!(self.shard.runtime.sleep(throttled_for))).await;
                 continue;
             }
-            let begun = self.now();
-            let response = self.request(fetcher, connection, 0, self.catch_up_terms(fetcher)).await?;
-            match self.receive(fetcher, response, LeadingGap::Accept).await {
+            let round = self.next_round(fetcher, &link, version);
+            if std::mem::replace(&mut version, round.version) != round.version {
+                fetcher.following.borrow_mut().begin();
+            }
+            let (begun, mut received) = (self.now(), BTreeMap::new());
+            let largest = self.fetch_round(fetcher, connection, round, &mut received).await;
+            // Also after a failure: these records are committed.
+            self.finish(fetcher, received.into_values().collect());
+            let took = self.now().saturating_sub(begun);
+            match largest {
                 Err(End::Moved) => {
                     fetcher.following.borrow_mut().begin();
                     continue;
                 }
-                commit => self.finish(fetcher, commit?.await),
+                largest => link.round_ended(took, largest?),
             }
-            let rest = self.rest_after(fetcher, self.now().saturating_sub(begun));
+            let rest = self.rest_after(fetcher, took, link.round_trip());
             if !rest.is_zero() {
                 // Producers may wait for a partition that joins.
                 select(fetcher.joined.notified(), pin!(self.shard.runtime.sleep(rest))).await;
@@ -71,10 +105,57 @@ impl<R: Runtime> Follower<R> {
         Ok(())
     }
 
-    fn rest_after(&self, fetcher: &Fetcher, took: Duration) -> Duration {
+    /// Plans the next round of a session that has `version` so far.
+    fn next_round(&self, fetcher: &Fetcher, link: &Link, version: i16) -> Round {
+        let terms = self.catch_up_terms(fetcher);
+        if link.needs_probe() {
+            return Round { requests: 1, version, terms: Terms { max_wait_ms: 0, max_bytes: ONLY_LIGHT, ..terms } };
+        }
+        let [bytes, bytes_max] = [terms.max_bytes, self.response_bytes_max()].map(|size| size.unsigned_abs() as usize);
+        let requests = link.requests(bytes, bytes_max);
+        // Throttles are checked between rounds.
+        if requests == 1 || !self.overlaps_fsyncs.get() || fetcher.behind.borrow().is_limited() {
+            return Round { requests: 1, version: 0, terms };
+        }
+        // The last request would wait if the others have brought everything.
+        Round { requests, version: STREAMING, terms: Terms { max_wait_ms: 0, ..terms } }
+    }
+
+    /// Sends the requests of a round, and commits their responses one after the other. Returns the size of the largest one.
+    async fn fetch_round(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        connection: &Connection<R>,
+        Round { requests, version, terms }: Round,
+        all: &mut BTreeMap<PartitionId, Received>,
+    ) -> Result<usize, End> {
+        let responses: Vec<_> = (0..requests).map(|_| self.request(fetcher, connection, version, terms)).collect();
+        let mut largest = 0;
+        for response in responses {
+            let response = response.await?;
+            largest = largest.max(response.partitions.iter().map(|news| news.records.len()).sum());
+            // A gap is one of compaction. A partition whose records were not committed is no longer fetched, and is not asked
+            // for again before the next round.
+            for received in self.receive(fetcher, response, LeadingGap::Accept).await?.await {
+                if matches!(received.commit, Some(Err(_))) {
+                    self.finish(fetcher, vec![received]);
+                    continue;
+                }
+                match all.entry(received.id) {
+                    Entry::Occupied(earlier) => add_later(earlier.into_mut(), received),
+                    Entry::Vacant(first) => _ = first.insert(received),
+                }
+            }
+        }
+        Ok(largest)
+    }
+
+    /// Returns the rest after a round. Its round trip was no work for either broker, and the next one is a rest, too.
+    fn rest_after(&self, fetcher: &Fetcher, took: Duration, round_trip: Duration) -> Duration {
         let leaders = self.leaders_to_catch_up_with();
         let mut behind = fetcher.behind.borrow_mut();
-        let (rest, bytes) = (behind.rest_after(took, leaders), behind.take_bytes());
+        let rest = behind.rest_after(took.saturating_sub(round_trip), leaders).saturating_sub(round_trip);
+        let bytes = behind.take_bytes();
         if behind.is_paced() { rest.max(self.shard.move_pace.copied(bytes, self.shard.runtime.now())) } else { rest }
     }
 
@@ -146,19 +227,30 @@ impl<R: Runtime> Follower<R> {
         // The next position may be told on the other connection.
         fetcher.following.borrow_mut().remove(id);
         fetcher.behind.borrow_mut().answered(id, taken, lag_bytes);
-        let part = setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs();
-        if is_behind(lag_bytes, part.into(), throttled.is_limited()) {
+        let part = u64::from(self.part_bytes());
+        let is_behind = is_behind(lag_bytes, part, throttled.is_limited());
+        let has_backlog = match is_behind {
+            true => is_in_sync(&self.shard, id, self.shard.node_id()),
+            false => backlog::is_busy(taken, part) && !throttled.is_limited(),
+        };
+        if has_backlog && self.can_stream(id) {
+            fetcher.remove(id);
+            self.setbacks.caught_up(id);
+            self.stream_backlog(id, fetcher.leader, end);
+        } else if !is_behind {
+            fetcher.remove(id);
+            self.setbacks.caught_up(id);
+            self.with_gaps.borrow_mut().remove(&id);
+            self.keep_up(id, fetcher.leader, end);
+        } else {
+            fetcher.backlog.borrow_mut().remove(id);
             if taken > 0 {
                 self.setbacks.lags((id, || self.shard.image().partition_name(id)), lag_bytes, self.now());
             }
             self.catch_up(id, fetcher.leader, end, lag_bytes);
-            if fetcher.purpose == Purpose::KeepUp {
+            if fetcher.purpose != Purpose::CatchUp {
                 self.fetcher(fetcher.leader, Purpose::CatchUp).joined.notify_all();
             }
-        } else {
-            fetcher.behind.borrow_mut().remove(id);
-            self.setbacks.caught_up(id);
-            self.keep_up(id, fetcher.leader, end);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! [`FetchPace`] decides about requests. The records of light clients are committed and acknowledged first.
 
-use super::{End, Fetcher, Follower, Received};
+use super::{End, Fetcher, Follower, Purpose, Received};
 use crate::peers::Connection;
 use coreline_cluster::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
@@ -39,6 +39,10 @@ struct InFlight<'a> {
     requests: VecDeque<LocalBoxFuture<'a, Result<ReplicaFetchResponse, End>>>,
     commits: VecDeque<Commit>,
     pace: FetchPace,
+    /// Partitions that have gone to another connection. The first `left_requests` requests may carry positions of them, which
+    /// the leader would take for newer than those on that connection.
+    left: Vec<PartitionId>,
+    left_requests: usize,
 }
 
 impl InFlight<'_> {
@@ -76,15 +80,36 @@ impl<R: Runtime> Follower<R> {
         fetcher.following.borrow_mut().begin();
         fetcher.heard.replace(connection.heard());
         let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
-        let mut in_flight =
-            InFlight { pace: FetchPace::new(self.overlaps_fsyncs.get(), bytes_max), ..InFlight::default() };
+        let is_backlog = fetcher.purpose == Purpose::Backlog;
+        let pace = match is_backlog {
+            true => FetchPace::for_backlog(bytes_max, self.part_bytes() as usize),
+            false => FetchPace::new(self.overlaps_fsyncs.get(), bytes_max),
+        };
+        let mut in_flight = InFlight { pace, ..InFlight::default() };
         let ended = self.exchange(fetcher, connection, &mut in_flight).await;
         // The next connection tells the leader all positions.
         for commit in in_flight.commits {
             fetcher.waits_since.set(None);
             self.finish(fetcher, commit.done.await);
         }
+        if is_backlog && ended.is_ok() && fetcher.is_empty() {
+            self.end_backlog_session(fetcher, connection).await;
+        }
+        in_flight.left.into_iter().for_each(|id| self.tell_again(id, fetcher.leader));
         ended
+    }
+
+    /// Lets partitions leave the connection for backlogs after a response, and repeats the positions of those that have left.
+    fn release(self: &Rc<Self>, fetcher: &Fetcher, in_flight: &mut InFlight<'_>) {
+        in_flight.left_requests = in_flight.left_requests.saturating_sub(1);
+        if in_flight.left_requests == 0 {
+            in_flight.left.drain(..).for_each(|id| self.tell_again(id, fetcher.leader));
+        }
+        let leaving = self.release_backlog(fetcher);
+        if !leaving.is_empty() {
+            in_flight.left.extend(leaving);
+            in_flight.left_requests = in_flight.requests.len();
+        }
     }
 
     async fn exchange<'a>(
@@ -95,8 +120,16 @@ impl<R: Runtime> Follower<R> {
     ) -> Result<(), End> {
         let streams = in_flight.pace.streams();
         let (version, gap) = if streams { (STREAMING, LeadingGap::Refuse) } else { (0, LeadingGap::Accept) };
-        let request = |max_bytes| Box::pin(self.request(fetcher, connection, version, self.keep_up_terms(max_bytes)));
-        in_flight.requests.push_back(request(self.response_bytes_max()));
+        let is_backlog = fetcher.purpose == Purpose::Backlog;
+        let request = |wanted| {
+            let max_bytes = match wanted {
+                Wanted::All(bytes) => i32::try_from(bytes).unwrap_or(i32::MAX),
+                Wanted::Light => ONLY_LIGHT,
+            };
+            let terms = if is_backlog { self.backlog_terms(max_bytes) } else { self.keep_up_terms(max_bytes) };
+            Box::pin(self.request(fetcher, connection, version, terms))
+        };
+        in_flight.requests.push_back(request(Wanted::All(in_flight.pace.response_bytes())));
         loop {
             let since = || fetcher.waits_since.get().unwrap_or_else(|| self.shard.runtime.now());
             fetcher.waits_since.set(in_flight.awaits_response().then(since));
@@ -115,6 +148,7 @@ impl<R: Runtime> Follower<R> {
                         }
                         fetcher.following.borrow_mut().begin();
                     }
+                    Ok(()) if is_backlog => self.release(fetcher, in_flight),
                     begun => begun?,
                 },
                 Event::Request(wanted) => {
@@ -123,10 +157,7 @@ impl<R: Runtime> Follower<R> {
                         return Ok(());
                     }
                     in_flight.pace.sent(wanted);
-                    in_flight.requests.push_back(request(match wanted {
-                        Wanted::All(bytes) => i32::try_from(bytes).unwrap_or(i32::MAX),
-                        Wanted::Light => ONLY_LIGHT,
-                    }));
+                    in_flight.requests.push_back(request(wanted));
                 }
                 Event::Joined => {}
             }
