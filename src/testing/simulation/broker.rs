@@ -337,16 +337,22 @@ impl Host {
             .collect()
     }
 
+    /// Takes a directory away, with all its files.
+    pub(crate) fn remove_directory(&self, dir: &str) {
+        self.world.files_removed.borrow_mut().push(self.server);
+        self.node().remove_path(dir);
+    }
+
     /// Puts these files in the place of one directory.
     pub(crate) fn replace_mount(&self, dir: &str, files: &[(PathBuf, Vec<u8>)]) {
-        self.node().remove_path(dir);
+        self.remove_directory(dir);
         files.iter().for_each(|(path, contents)| self.node().put_file(path, contents));
     }
 
     /// Removes all files of the server, and puts these in their place. No process may run.
     pub(crate) fn replace_files(&self, files: &[(PathBuf, Vec<u8>)]) {
         assert!(self.process.is_none(), "a running server has its directories locked");
-        self.other_dirs().chain([DATA_DIR]).for_each(|dir| _ = self.node().remove_path(dir));
+        self.other_dirs().chain([DATA_DIR]).for_each(|dir| self.remove_directory(dir));
         files.iter().for_each(|(path, contents)| self.node().put_file(path, contents));
     }
 
@@ -375,14 +381,14 @@ impl Host {
         let (owner, rng) = (self.properties(), self.world.rng());
         let id = new_id(|| std::array::from_fn(|_| rng.below(256) as u8));
         let file = MetaProperties::of_log_dir(owner.node_id, &owner.cluster_id, id).encode();
-        self.node().remove_path(dir);
+        self.remove_directory(dir);
         self.node().put_file(Path::new(dir).join("meta.properties"), file.as_bytes());
     }
 
     /// Replaces only the directory with the metadata.
     pub(crate) fn replace_metadata(&self, files: Vec<NewFile>) {
         assert!(self.process.is_none(), "a running server has its directory locked");
-        self.node().remove_path(DATA_DIR);
+        self.remove_directory(DATA_DIR);
         for (path, contents) in files {
             self.node().put_file(Path::new(DATA_DIR).join(path), &contents);
         }

@@ -20,6 +20,12 @@ pub(crate) struct Features {
     pub(crate) backups: bool,
     /// The number of racks; 0 if brokers have none.
     pub(crate) racks: usize,
+    /// A topic has `min.insync.racks=2`.
+    pub(crate) promises_racks: bool,
+    /// `coreline.stall.keep.racks=false`.
+    pub(crate) prefers_latency: bool,
+    /// `coreline.leader.racks`.
+    pub(crate) leader_racks: Option<&'static str>,
     /// Share consumers work off a queue.
     pub(crate) queue: bool,
     /// A second cluster mirrors topics of this one, and this one a topic of the second.
@@ -78,6 +84,8 @@ impl Features {
             settings.push(("coreline.topic.trash.min.free.percent", "0".to_owned()));
         }
         settings.extend(self.rack(server).map(|rack| ("broker.rack", rack)));
+        settings.extend(self.prefers_latency.then(|| ("coreline.stall.keep.racks", "false".to_owned())));
+        settings.extend(self.leader_racks.map(|racks| ("coreline.leader.racks", racks.to_owned())));
         settings
     }
 
@@ -95,6 +103,7 @@ pub(crate) struct Wanted {
     pub(crate) mirrors: bool,
     pub(crate) users: bool,
     pub(crate) streams: bool,
+    pub(crate) racks: bool,
     pub(crate) trash: bool,
 }
 
@@ -113,7 +122,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
     scenario.features = Features {
         tiering: rng.one_in(4) || wanted.object_store,
         backups: rng.one_in(5) || wanted.object_store,
-        racks: if is_cluster { pick(&rng, &[0, 0, 2, 3]) } else { 0 },
+        racks: if is_cluster { pick(&rng, if wanted.racks { &[2, 2, 2, 3] } else { &[0, 0, 2, 3] }) } else { 0 },
         interval_ms: if is_cluster { pick(&rng, &[100, 400]) } else { pick(&rng, &[10, 40]) },
         queue: rng.one_in(if is_cluster { 4 } else { 10 }) || wanted.queue,
         mirrors: rng.one_in(if is_cluster { 5 } else { 20 }) || wanted.mirrors,
@@ -121,9 +130,9 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
         deleted_keys: rng.one_in(if is_replicated { 2 } else { 8 }),
         archive: rng.one_in(if is_replicated { 3 } else { 8 }),
         upgrades_format: !rng.one_in(3),
-        trash: false,
+        ..Features::default()
     };
-    scenario.features.upgrades_format |= wanted.trash;
+    scenario.features.upgrades_format |= wanted.trash || wanted.racks;
     let has_trash = SimRng::new(seed ^ OWN_OF_TRASH).one_in(if is_cluster { 3 } else { 8 }) || wanted.trash;
     scenario.features.trash = has_trash && scenario.features.upgrades_format;
     if rng.one_in(4) && scenario.group_members > 0 || wanted.streams {

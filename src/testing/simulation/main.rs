@@ -20,6 +20,7 @@
 //! | `overlapping_writes` | a leader sends records while it writes them, and may then lose them |
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
+//! | `racks`, `rack_outages` | seeds with racks, and the check of `min.insync.racks`; the stall and the loss of a rack without seeds |
 //! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |
 //! | `replica_moves` | leaders and followers move between cores, also while brokers lose power |
 //! | `balancer` | repair, decommissioning and maintenance; an operator who gives the balancer random tasks |
@@ -89,6 +90,8 @@ mod overlapping_writes;
 mod probe;
 mod producer;
 mod queue;
+mod rack_outages;
+mod racks;
 mod records;
 mod replaced_coordinator;
 mod replica_moves;

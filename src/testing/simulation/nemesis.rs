@@ -85,6 +85,7 @@ impl Nemesis {
             let at = self.target(fault);
             let whom = match fault {
                 Fault::CrashOfAll { .. } => "all nodes".to_owned(),
+                Fault::RackCrash | Fault::RackCutOff => format!("the rack of {}", server_name(at)),
                 Fault::UnreadablePartition => "the leader of a partition".to_owned(),
                 _ => server_name(at),
             };
@@ -161,6 +162,8 @@ impl Nemesis {
                     host.crash_for(power, ms(self.rng.below(1000)));
                 }
             }
+            Fault::RackCrash => self.rack_crash(at),
+            Fault::RackCutOff => self.rack_cut_off(at).await,
             Fault::SlowNetwork => self.slow_network(at).await,
             Fault::Pause => {
                 let node = self.host(at).node().clone();
@@ -340,6 +343,32 @@ impl Nemesis {
         let lasts = if self.rng.one_in(4) { 6000 } else { 200 };
         self.hosts.pass(ms(1 + self.rng.below(lasts))).await;
         end();
+    }
+
+    /// Returns the servers in the rack of one, and all others.
+    fn rack_and_others(&self, at: ServerNumber) -> (Vec<ServerNumber>, Vec<ServerNumber>) {
+        let features = self.world.scenario.features;
+        (0..self.hosts.all.len()).partition(|server| features.rack(*server) == features.rack(at))
+    }
+
+    /// The rack may still be down during the next fault.
+    fn rack_crash(&mut self, at: ServerNumber) {
+        let (power, down) = (!self.world.scenario.written, pick(&self.rng, &[100, 1000, 5000]));
+        for server in self.rack_and_others(at).0 {
+            self.hosts.all[server].crash_for(power, ms(down + self.rng.below(500)));
+        }
+    }
+
+    async fn rack_cut_off(&mut self, at: ServerNumber) {
+        let (rack, others) = self.rack_and_others(at);
+        let machine = |server: &ServerNumber| self.host(*server).node().clone();
+        let clients = self.rng.one_in(2).then(|| self.client.clone());
+        let outside: Vec<SimNode> = others.iter().map(machine).chain(clients).collect();
+        let links_of = |inside: SimNode| outside.iter().map(move |other| (inside.clone(), other.clone()));
+        let links: Vec<(SimNode, SimNode)> = rack.iter().map(machine).flat_map(links_of).collect();
+        let handle = self.world.handle.clone();
+        links.iter().for_each(|(inside, other)| handle.partition(inside, other));
+        self.lasts(Box::new(move || links.iter().for_each(|(inside, other)| handle.heal(inside, other)))).await;
     }
 
     /// Returns the machines at the other end of a network fault: the clients, one server, or all others.

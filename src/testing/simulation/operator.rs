@@ -191,7 +191,7 @@ impl Operator<'_> {
         let dir = pick(self.rng, &Vec::from_iter(self.hosts.all[self.at].other_dirs()));
         self.shut_down().await;
         let files = self.host().copy_files(dir);
-        self.host().node().remove_path(dir);
+        self.host().remove_directory(dir);
         self.run_with_mistake(ExitReason::DataDirectory).await;
         self.host().replace_mount(dir, &files);
     }

@@ -18,6 +18,7 @@ use crate::mover;
 use crate::nemesis::Nemesis;
 use crate::operator;
 use crate::producer::Producer;
+use crate::racks;
 use crate::replicas;
 use crate::scenario::{Bias, Fault, Scenario};
 use crate::side_clients::SideClients;
@@ -89,7 +90,7 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
     let has_event_times = SimRng::new(seed ^ OF_EVENT_TIMES).one_in(EVENT_TIMES_ONE_IN);
     let outwaits_jobs = choice.outwaits_jobs || seed.is_multiple_of(OUTWAITS_ONE_IN);
     let scenario = features::choose(seed, Scenario { outwaits_jobs, has_event_times, ..scenario }, choice.features);
-    let scenario = operator::choose(seed, scenario, choice.operator);
+    let scenario = operator::choose(seed, racks::choose(seed, scenario), choice.operator);
     let scenario = Scenario { finale: Finale::choose(seed, &scenario, choice.finale), ..scenario };
     balancer::choose(seed, scenario, choice.balancer)
 }
@@ -140,6 +141,7 @@ fn choice() -> Choice {
             "queue" => choice.features.queue = true,
             "mirrors" => choice.features.mirrors = true,
             "streams" => choice.features.streams = true,
+            "racks" => (choice.clusters, choice.replicas, choice.features.racks) = (true, true, true),
             "trash" => choice.features.trash = true,
             "users" => (choice.clusters, choice.features.users) = (true, true),
             "operator" => choice.operator = true,
@@ -149,7 +151,7 @@ fn choice() -> Choice {
             _ => match Finale::named(name) {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
-                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; bucket; queue; \
+                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas, racks or balancer; jbod; bucket; queue; \
                      mirrors; streams; trash; users; operator; jobs; or a finale, such as kills; or one of each"
                 ),
             },

@@ -43,6 +43,10 @@ pub(crate) enum Fault {
     ClockJump,
     /// All servers crash at the same moment.
     CrashOfAll { power: bool },
+    /// All servers of a rack crash at the same moment.
+    RackCrash,
+    /// The servers of a rack reach only each other, and sometimes the clients.
+    RackCutOff,
     /// The network between a server and the clients, another server, or all others is slow.
     SlowNetwork,
     /// A process stands still, and its connections stay open.

@@ -2,7 +2,7 @@
 
 use crate::second_cluster::SecondCluster;
 use crate::world::World;
-use crate::{acls, admin, archive, bucket, deleted_keys, queue, side_topic, trash, unclean_topic};
+use crate::{acls, admin, archive, bucket, deleted_keys, queue, racks, side_topic, trash, unclean_topic};
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -57,6 +57,9 @@ impl SideClients {
         }
         if features.trash {
             self.start_writer(trash::TOPIC, trash::run(Rc::clone(world)));
+        }
+        if features.promises_racks {
+            self.start_writer(racks::TOPIC, racks::run(Rc::clone(world)));
         }
         if features.unclean {
             self.start_writer(unclean_topic::TOPIC, unclean_topic::run(Rc::clone(world)));

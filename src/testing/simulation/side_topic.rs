@@ -13,7 +13,7 @@ use crate::small_cluster::{ALL as ACKS_ALL, lost};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
 use crate::{
-    archive, deleted_keys, older_controller, second_cluster, share_consumer, small_cluster, trash, unclean_topic,
+    archive, deleted_keys, older_controller, racks, second_cluster, share_consumer, small_cluster, trash, unclean_topic,
 };
 use coreline::error_code::ErrorCode;
 use coreline::ids::{LeaderEpoch, Offset};
@@ -27,10 +27,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The names of all such topics.
-pub(crate) const ALL: [&str; 8] = [
+pub(crate) const ALL: [&str; 9] = [
     archive::TOPIC,
     deleted_keys::TOPIC,
     older_controller::TOPIC,
+    racks::TOPIC,
     second_cluster::INCOMING,
     share_consumer::DEAD_LETTERS,
     small_cluster::TOPIC,

@@ -76,6 +76,8 @@ pub(crate) struct World {
     pub(crate) settled: Cell<bool>,
     /// The server that was restored from an older copy, and has started with the metadata of that copy.
     pub(crate) runs_on_snapshot: Cell<Option<ServerNumber>>,
+    /// One entry for each time that files of a server were taken away.
+    pub(crate) files_removed: RefCell<Vec<ServerNumber>>,
     /// The number of faults that cut servers off or hold them up, and when the last one that is over has ended.
     cut_off: Cell<(u32, Option<Monotonic>)>,
     /// Reads fail only for this partition; the oracle had made this many checks when that began.
@@ -111,6 +113,7 @@ impl World {
             finishing: Cell::new(false),
             settled: Cell::new(false),
             runs_on_snapshot: Cell::default(),
+            files_removed: RefCell::default(),
             cut_off: Cell::default(),
             only_unreadable: Cell::default(),
             clock_ahead: Cell::default(),
