@@ -210,9 +210,9 @@ families! {
     UnderReplicated Gauge "kafka_server_replicamanager_underreplicatedpartitions" []
         "Under-replicated partitions led by this node: at least one replica is not in the ISR.";
     UnderMinIsr Gauge "kafka_server_replicamanager_underminisrpartitioncount" []
-        "Partitions led by this node whose ISR is smaller than min.insync.replicas. They reject writes with acks=all.";
+        "Partitions led by this node whose ISR is below min.insync.replicas or min.insync.racks. They reject writes with acks=all.";
     AtMinIsr Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
-        "Partitions led by this node whose ISR size equals min.insync.replicas.";
+        "Partitions led by this node that one replica fewer could bring below min.insync.replicas or min.insync.racks.";
     IsrShrinks Counter "kafka_server_replicamanager_isrshrinks" []
         "ISR shrinks of partitions led by this node.";
     IsrExpands Counter "kafka_server_replicamanager_isrexpands" []
@@ -426,9 +426,9 @@ families! {
     PartitionUnderReplicated Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
         "1 if the partition is under-replicated.";
     PartitionUnderMinIsr Gauge "kafka_cluster_partition_underminisr" ["topic" "partition"]
-        "1 if the partition has fewer in-sync replicas than min.insync.replicas.";
+        "1 if the ISR of the partition is below min.insync.replicas or min.insync.racks.";
     PartitionAtMinIsr Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"]
-        "1 if the ISR size of the partition equals min.insync.replicas.";
+        "1 if one replica fewer could bring the ISR below min.insync.replicas or min.insync.racks.";
     PartitionLag Gauge "kafka_server_fetcherlagmetrics_consumerlag" ["topic" "partition"]
         "Lag in records of the slowest follower of a partition led by this node.";
     LogSize Gauge "kafka_log_log_size" ["topic" "partition"]

@@ -99,7 +99,7 @@ def every_key():
     [(error, _, _, configs)] = describe("log-keys")
     say("keys", error)
     for name, value, read_only, source, sensitive, synonyms, kind in sorted(configs):
-        if name.startswith("coreline."):
+        if name.startswith("coreline.") or name == "min.insync.racks":
             continue
         # A new Kafka cluster writes min.insync.replicas=1 as a setting of all brokers.
         synonyms = [s for s in synonyms if s != ("min.insync.replicas", "1", 3)]
