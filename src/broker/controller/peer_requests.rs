@@ -85,10 +85,10 @@ impl<R: Runtime> Controller<R> {
                 NodeResponse::Described(self.quorum.quorum_state())
             }
             NodeRequest::Describe { .. } => NodeResponse::NotLeader(self.node.view()),
-            NodeRequest::Stalls { node, report, .. } => {
-                self.brokers.take_report(node, report);
-                NodeResponse::Done
-            }
+            NodeRequest::Stalls { node, report, .. } => match self.brokers.take_report(node, report) {
+                Some(usual_write) => NodeResponse::Compared { usual_write },
+                None => NodeResponse::Done,
+            },
             NodeRequest::Join { node } => self.answer_join(node).await,
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };

@@ -17,7 +17,7 @@ use coreline_cluster::controller::raft_wire::decode_message;
 use coreline_cluster::controller::voters::Voter;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{Blocking, Runtime};
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -53,6 +53,10 @@ impl<R: Runtime> Quorum<R> {
     /// Gives all voters time to speak up, because this node has become the active controller.
     pub(super) fn begin_term(&self, now: Duration) {
         self.followers.borrow_mut().begin(now);
+    }
+
+    pub(super) fn followers(&self) -> Ref<'_, Followers> {
+        self.followers.borrow()
     }
 
     /// Gives messages to Raft. It can do without one that only newer versions know: what matters is sent again.

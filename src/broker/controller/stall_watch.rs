@@ -10,7 +10,7 @@ use super::published_images::Publisher;
 use super::registration::OwnBroker;
 use crate::cores::messages::{Reply, Request};
 use crate::fatal::ExitReason;
-use coreline_cluster::controller::node_messages::NodeRequest;
+use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
@@ -26,6 +26,8 @@ use std::time::Duration;
 
 /// How long the active controller may take to accept a report.
 const ACCEPTED_WITHIN: Duration = Duration::from_secs(1);
+/// For how long the controller's comparison holds. A node with a slow disk gets a new one after each check.
+const COMPARISON_HOLDS_FOR: Duration = Duration::from_secs(10);
 
 /// The checks that cores have not responded to yet. A core gets no further one meanwhile.
 #[derive(Default)]
@@ -68,6 +70,8 @@ pub(super) struct StallWatch<R: Runtime> {
     symptom: Cell<Option<Symptom>>,
     /// The newest report, until it is sent.
     unsent: RefCell<Option<Report>>,
+    /// How long a slow write takes on the other nodes, and when the active controller said so.
+    usual_write: Cell<(Duration, Duration)>,
     /// Notified after each check.
     checked: Notify,
 }
@@ -90,6 +94,7 @@ impl<R: Runtime> StallWatch<R> {
             broker: Rc::clone(broker),
             symptom: Cell::new(None),
             unsent: RefCell::default(),
+            usual_write: Cell::default(),
             checked: Notify::default(),
         })
     }
@@ -104,6 +109,7 @@ impl<R: Runtime> StallWatch<R> {
         let (replica, thresholds) = (Rc::clone(self.node.replica()), self.node.thresholds());
         let (mut check, mut open) = (SelfCheck::new(thresholds), OpenChecks::default());
         let session = Duration::from_millis(self.node.config.integer("broker.session.timeout.ms").unsigned_abs());
+        let mut had_findings = false;
         loop {
             let next = self.node.runtime.now().plus(thresholds.check_interval());
             // While one core is stopped, the others get no new metadata.
@@ -121,7 +127,9 @@ impl<R: Runtime> StallWatch<R> {
             self.note_symptom(report.symptom, |core| open.explain(&check, core));
             // A node that is starting up relies on its own copy of the metadata being as new as that of its shards.
             replica.publish_before_stored(check.is_waiting_for_disk() && !cores.is_empty());
-            if report != Report::default() {
+            // One empty report withdraws the last finding, which would otherwise count until it expires.
+            let has_findings = report != Report::default();
+            if std::mem::replace(&mut had_findings, has_findings) || has_findings {
                 *self.unsent.borrow_mut() = Some(report);
             }
             self.checked.notify_all();
@@ -138,10 +146,12 @@ impl<R: Runtime> StallWatch<R> {
         until: Monotonic,
     ) -> Vec<Option<CoreSample>> {
         let Some(mesh) = self.publisher.mesh() else { return Vec::new() };
+        let (usual_write, told) = self.usual_write.get();
+        let usual_write = if self.node.now() < told + COMPARISON_HOLDS_FOR { usual_write } else { Duration::ZERO };
         for core in ShardId::all(mesh.count()).filter(|core| open.cores.insert(*core)) {
             let (mesh, symptom) = (mesh.clone(), self.symptom.get());
             open.responses.push(Box::pin(async move {
-                match mesh.probe(core, Request::Check { lease, symptom }).await {
+                match mesh.probe(core, Request::Check { lease, symptom, usual_write }).await {
                     Ok(Reply::Checked(sample, activity)) => (core, sample, activity),
                     Ok(other) => unreachable!("expected the sample of a core, got {other:?}"),
                     // The node is shutting down.
@@ -186,7 +196,7 @@ impl<R: Runtime> StallWatch<R> {
                 self.checked.notified().await;
                 continue;
             };
-            match self.contacts.leader() {
+            let usual_write = match self.contacts.leader() {
                 Leader::Here => self.brokers.take_report(self.node.node_id(), report),
                 Leader::At(address) => {
                     let request = NodeRequest::Stalls {
@@ -194,9 +204,15 @@ impl<R: Runtime> StallWatch<R> {
                         node: self.node.node_id(),
                         report,
                     };
-                    drop(self.contacts.ask(&address, &request, &[], ACCEPTED_WITHIN).await);
+                    match self.contacts.ask(&address, &request, &[], ACCEPTED_WITHIN).await {
+                        Ok((NodeResponse::Compared { usual_write }, _)) => Some(usual_write),
+                        Ok(_) | Err(_) => None,
+                    }
                 }
-                Leader::Unknown => {}
+                Leader::Unknown => None,
+            };
+            if let Some(usual_write) = usual_write {
+                self.usual_write.set((usual_write, self.node.now()));
             }
         }
     }

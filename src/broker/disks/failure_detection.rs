@@ -1,15 +1,21 @@
 //! Watches the disks of a shard. Each shard measures its own writes, and one shard probes each disk for the whole node.
+//!
+//! A slow disk is always reported. But it counts as hung, or loses its leaderships, only if the disks of the other nodes are
+//! much faster: otherwise clients would repeat their writes, and gain nothing.
 
-use super::log_dir::Trouble;
+use super::log_dir::{LogDir, Trouble};
 use super::node_disks::Disks;
 use super::shard_disks::ShardDisks;
 use super::space::{accepts_data, disk_space};
 use super::startup_directory_checks::PROPERTIES;
 use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::self_check::{SelfCheck, Symptom};
+use coreline_cluster::stalls::verdicts::compare_disk;
+use coreline_cluster::stalls::write_times::WriteSample;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup};
 use coreline_store::StoreOptions;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,6 +25,15 @@ use std::time::Duration;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A report holds for this many check intervals.
 const REPORT_CHECKS: u32 = 2;
+
+/// What a shard and the node's check for stalls tell each other about the speed of disks.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// The slowest writes of this shard since the last check.
+    own: Cell<WriteSample>,
+    /// How long a slow write takes on the other nodes; zero if that is unknown.
+    usual: Cell<Duration>,
+}
 
 /// Opens the stores of a shard, and starts its tasks. `homes` are the home disks of all shards, and `partitions` those that
 /// this one owns.
@@ -38,6 +53,36 @@ pub(crate) async fn start<R: Runtime>(
 }
 
 impl<R: Runtime> ShardDisks<R> {
+    /// Takes how long a slow write takes on the other nodes, and returns the slowest writes since the last call.
+    pub fn compare_writes(&self, usual: Duration) -> WriteSample {
+        self.comparison.usual.set(usual);
+        self.comparison.own.take()
+    }
+
+    /// Reports a disk as slow or hung until a time, if its writes show that.
+    fn judge(
+        &self,
+        dir: &LogDir,
+        check: &mut SelfCheck,
+        writes: WriteSample,
+        thresholds: Thresholds,
+        until: Monotonic,
+    ) {
+        let Comparison { own, usual } = &self.comparison;
+        // Such a disk holds up the requests for the other disks of the node, and must not excuse those of other nodes.
+        let is_lost = writes.unfinished >= thresholds.dead();
+        if !is_lost {
+            own.set(own.get().max(writes));
+        }
+        let report = check.check(writes, &[], self.rt.now().since_start());
+        let Some(symptom) = report.symptom else { return };
+        let confirmed = if is_lost { Some(symptom) } else { compare_disk(symptom, report.slowest_write, usual.get()) };
+        if confirmed.is_some() {
+            dir.report_slower(until);
+        }
+        dir.report(if confirmed == Some(Symptom::HungDisk) { Trouble::Hung } else { Trouble::Slow }, until);
+    }
+
     /// Never waits for a disk. Also starts the work that is due.
     async fn check(self: Rc<Self>, thresholds: Thresholds) {
         let mut checks = vec![(SelfCheck::new(thresholds), 0); self.slots.len()];
@@ -47,11 +92,7 @@ impl<R: Runtime> ShardDisks<R> {
             let until = now.plus(thresholds.check_interval() * REPORT_CHECKS);
             for (disk, store) in self.stores() {
                 let (dir, (check, counted)) = (self.disks.dir(disk), &mut checks[usize::from(disk)]);
-                match check.check(store.write_times().sample(now.since_start()), &[], now.since_start()).symptom {
-                    Some(Symptom::HungDisk) => dir.report(Trouble::Hung, until),
-                    Some(Symptom::SlowDisk) => dir.report(Trouble::Slow, until),
-                    Some(Symptom::StoppedCore(_)) | None => {}
-                }
+                self.judge(dir, check, store.write_times().sample(now.since_start()), thresholds, until);
                 if store.disk_is_full() {
                     dir.report(Trouble::Full, until);
                 }

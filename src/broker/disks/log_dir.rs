@@ -36,6 +36,8 @@ pub struct LogDir {
     pub(super) failure: OnceLock<String>,
     /// Until when each of hung, full and slow holds, unless a shard reports it again; in nanoseconds.
     until: [AtomicU64; 3],
+    /// Until when it counts as much slower than the disks of the other nodes, in nanoseconds.
+    slower_until: AtomicU64,
     /// A test has found space, although a store has refused its last write.
     pub(super) has_room: AtomicBool,
     free_bytes: AtomicU64,
@@ -65,6 +67,7 @@ impl LogDir {
             late_deletions: LateDeletions::default(),
             failure,
             until: Default::default(),
+            slower_until: AtomicU64::default(),
             has_room: AtomicBool::default(),
             free_bytes: AtomicU64::default(),
             size_bytes: AtomicU64::default(),
@@ -120,6 +123,17 @@ impl LogDir {
     /// Notes a passing trouble.
     pub(super) fn report(&self, trouble: Trouble, until: Monotonic) {
         self.until[trouble as usize - 1].fetch_max(until.nanos, Relaxed);
+    }
+
+    /// Notes that the disks of the other nodes are much faster.
+    pub(super) fn report_slower(&self, until: Monotonic) {
+        self.slower_until.fetch_max(until.nanos, Relaxed);
+    }
+
+    /// Returns true if other nodes would serve its partitions much faster.
+    #[must_use]
+    pub fn is_slower_than_peers(&self, now: Monotonic) -> bool {
+        now.nanos < self.slower_until.load(Relaxed)
     }
 
     pub(super) fn is_reported(&self, trouble: Trouble, now: Monotonic) -> bool {

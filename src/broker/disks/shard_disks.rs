@@ -3,6 +3,7 @@
 //! A partition is *routed* to a store, or *parked*: it has no disk yet, or its disk was offline at startup, or the shard has
 //! not opened a store on that disk yet. One whose disk fails later stays routed to the dead store.
 
+use super::failure_detection::Comparison;
 use super::move_progress::MoveProgress;
 use super::node_disks::{Disks, Name};
 use crate::fatal::ExitReason;
@@ -86,6 +87,7 @@ pub struct ShardDisks<R: Runtime> {
     /// Unset until all shards have dropped what their journals had of partitions of other stores. Nothing moves before that.
     pub(super) moves: OnceCell<MoveProgress>,
     pub(super) is_closed: Cell<bool>,
+    pub(super) comparison: Comparison,
     /// Partitions that have got a store, or another one, since [`Self::take_rerouted`].
     rerouted: RefCell<BTreeSet<PartitionId>>,
     /// Notified when there is a new one of these, when a switch ends, and when the trouble of a disk changes.
@@ -127,6 +129,7 @@ impl<R: Runtime> ShardDisks<R> {
             switch: Cell::new(None),
             moves: OnceCell::new(),
             is_closed: Cell::new(false),
+            comparison: Comparison::default(),
             rerouted: RefCell::default(),
             changed: Rc::default(),
         });

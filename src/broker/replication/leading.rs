@@ -265,7 +265,7 @@ impl<R: Runtime> Leader<R> {
         self.move_high_watermark(id);
         self.move_low_watermark(id);
         // During a probation, the regular check is enough.
-        if may_join && self.follower_watch.standings.borrow().of(session.follower, now) == Standing::Healthy {
+        if may_join && self.follower_watch.standings.borrow().may_return(session.follower, now) {
             self.check_isr_now(id);
         }
         true
@@ -314,7 +314,7 @@ impl<R: Runtime> Leader<R> {
             }
             let changes = self.due_changes(lag_max, &of).await;
             if !changes.is_empty() {
-                self.log_evictions(&changes);
+                self.note_evictions(&changes);
                 self.change_isr(changes).await;
                 continue;
             }
@@ -370,11 +370,17 @@ impl<R: Runtime> Leader<R> {
         };
         let ends = self.shard.store.log(id).local_end_offsets()?;
         led.leading.leads_from(ends.log_start.0);
+        // A new leader cannot time its stalled predecessor, which never fetches. The controller removes that one once
+        // another replica is in sync.
+        let is_held_up = || led.leading.has_missed_a_follower(now.saturating_sub(self.thresholds.slow()));
+        let returns = |id: &BrokerId| self.follower_watch.standings.borrow().has_served(*id, now) || is_held_up();
+        let returning: Vec<BrokerId> = led.leading.candidates(ends.high_watermark.0).filter(returns).collect();
         let standing_of = |follower: BrokerId| {
             let newest =
                 led.sessions.iter().rev().find(|session| session.follower.0 == follower && session.fetches(id));
             match (rules.standing_of)(follower) {
                 Standing::Healthy => Standing::Healthy,
+                Standing::OnProbation if returning.contains(&follower) => Standing::Healthy,
                 _ if newest.is_some_and(|session| self.follower_watch.spares(follower, session.disk)) => {
                     Standing::Healthy
                 }

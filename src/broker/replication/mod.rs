@@ -165,7 +165,8 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Takes over the node's lease, if it has one yet, and returns what this shard has measured since the last check for stalls.
-    pub fn check(&self, lease: Option<Monotonic>) -> CoreSample {
+    /// `usual_write` is how long a slow write takes on the other nodes.
+    pub fn check(&self, lease: Option<Monotonic>, usual_write: Duration) -> CoreSample {
         let (shard, now) = (&self.shard, self.shard.runtime.now());
         lease.into_iter().for_each(|until| shard.lease.renew(until));
         if !shard.lease.holds(now) {
@@ -173,7 +174,9 @@ impl<R: Runtime> Replication<R> {
         }
         let writes = shard.store.write_times().map(|times| times.sample(now.since_start())).unwrap_or_default();
         self.leader.writes_took(writes.finished, now.since_start());
-        CoreSample { writes, silent_leaders: self.follower.silent_leaders(now) }
+        let writes_to_several =
+            shard.store.several().map(|disks| disks.compare_writes(usual_write)).unwrap_or_default();
+        CoreSample { writes, writes_to_several, silent_leaders: self.follower.silent_leaders(now) }
     }
 
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).

@@ -2,7 +2,7 @@
 //!
 //! | disk | reaction |
 //! | --- | --- |
-//! | full or slow | other in-sync replicas take over the leaderships; the leaders remove followers that hold them up |
+//! | full, or much slower than those of other nodes | other in-sync replicas take over the leaderships; the leaders remove followers that hold them up |
 //! | hung | the same, but its replicas leave the ISR themselves: a new leader cannot time a follower that never fetches |
 //! | offline | its replicas also leave the ISR and the ELR, unless no other replica has all records |
 //! | removed, replaced | the same; then they begin empty on other disks |
@@ -91,6 +91,9 @@ impl<R: Runtime> SickDisks<R> {
         let troubled: Vec<_> =
             disks.troubles().filter_map(|(disk, trouble)| Some((disk, trouble.filter(is_alive)?))).collect();
         for (disk, trouble) in troubled {
+            if trouble == Trouble::Slow && !disks.disks.dir(disk).is_slower_than_peers(self.shard.runtime.now()) {
+                continue;
+            }
             let last = hand_overs.get(&disk).copied().filter(|(at, pause, _)| now < *at + *pause + PAUSE_MAX);
             if last.is_some_and(|(at, pause, _)| now < at + pause) {
                 continue;

@@ -172,9 +172,9 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
             (Request::StuckJobs, Some(handlers)) => {
                 reply.send(Reply::StuckJobs(Box::new(handlers.shard().jobs.report())));
             }
-            (Request::Check { lease, symptom }, Some(handlers)) => {
+            (Request::Check { lease, symptom, usual_write }, Some(handlers)) => {
                 handlers.shard().symptom.set(symptom);
-                reply.send(Reply::Checked(handlers.replication().check(lease), Activity::own()));
+                reply.send(Reply::Checked(handlers.replication().check(lease, usual_write), Activity::own()));
             }
             (Request::Report, Some(handlers)) => {
                 let handlers = handlers.clone();

@@ -23,6 +23,7 @@ use coreline_formats::ids::BrokerId;
 use raft::eraftpb::Message;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// A message to a node. All but `Join` name the cluster of the sender: see [`NodeRequest::cluster_id`].
@@ -159,8 +160,13 @@ impl Observer {
 pub enum NodeResponse {
     /// To `Find`.
     Found(QuorumView),
-    /// To `Raft` and `Stalls`.
+    /// To `Raft`; to `Stalls` if the receiver has nothing to compare.
     Done,
+    /// To `Stalls`. Older versions do not read that response.
+    Compared {
+        /// How long a slow write takes on the sender's peers.
+        usual_write: Duration,
+    },
     /// To `Fetch`: one of Raft's messages is attached, or nothing if there was nothing new.
     Fetched,
     /// To `Submit`.

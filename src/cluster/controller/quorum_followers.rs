@@ -4,6 +4,7 @@
 use super::features::SupportedLevels;
 use super::node_messages::{Follower, Observer};
 use super::voters::Voter;
+use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -101,6 +102,22 @@ impl Followers {
     pub fn is_active(&self, voter: u64, now: Duration) -> bool {
         let heard = self.voters.get(&voter).map_or(self.since, |seen| seen.heard.monotonic);
         now.saturating_sub(heard) < VOTER_GONE
+    }
+
+    /// Returns when each of `nodes` was last heard, as one of `voters` or as an observer; at the earliest, when this node
+    /// became the leader.
+    #[must_use]
+    pub fn last_contacts<'a>(
+        &self,
+        nodes: impl Iterator<Item = BrokerId>,
+        voters: impl Iterator<Item = &'a Voter>,
+    ) -> BTreeMap<BrokerId, Duration> {
+        let mut contacts: BTreeMap<BrokerId, Duration> = nodes.map(|node| (node, self.since)).collect();
+        let voters = voters.filter_map(|voter| Some((voter.node, self.voters.get(&voter.id)?.heard)));
+        for (node, heard) in voters.chain(self.observers.values().map(|seen| (seen.observer.node, seen.heard))) {
+            contacts.entry(node).and_modify(|last| *last = heard.monotonic.max(*last));
+        }
+        contacts
     }
 
     /// Returns true if a node without a vote follows, and had everything a moment ago.

@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn a_stalled_follower_stays_out_only_while_enough_others_are_in_sync() {
         use Standing::{Healthy, OnProbation, Stalled};
-        let cases: [Stall; 9] = [
+        let cases: [Stall; 11] = [
             (&[1, 2, 3], 2, [(Healthy, 9), (Stalled, 5)], Some(&[1, 2])),
             (&[1, 2, 3], 2, [(Healthy, 9), (Stalled, 9)], None),
             (&[1, 2, 3], 2, [(Healthy, 9), (OnProbation, 5)], None),
@@ -271,6 +271,8 @@ mod tests {
             (&[1, 3], 1, [(Healthy, 1), (Stalled, 5)], None),
             (&[1, 3], 2, [(Healthy, 9), (Stalled, 5)], Some(&[1, 2])),
             (&[1, 2], 2, [(Healthy, 9), (OnProbation, 9)], None),
+            (&[1, 2], 2, [(Stalled, 5), (OnProbation, 9)], Some(&[1, 3])),
+            (&[1, 2], 2, [(Stalled, 5), (OnProbation, 1)], None),
             (&[1], 1, [(Healthy, 1), (OnProbation, 9)], Some(&[1, 3])),
         ];
         for (isr, min_in_sync, followers, expected) in cases {

@@ -10,9 +10,12 @@
 //! 1 ms             150 ms       260 ms               not before 450 ms
 //! 1 ms             2 s          2 s                  neither: they are slow alike
 //! ```
+//!
+//! The stall of one follower is no excuse for the next: what it has needed counts only for a follower that has also stalled
+//! lately. Then both are slow alike.
 
 use super::probation::Probation;
-use super::slowest::Slowest;
+use super::slowest::{COUNTS_FOR_MAX, Slowest};
 use super::{Standing, Thresholds, lower_median};
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
@@ -64,6 +67,8 @@ impl Acknowledgements {
 struct Record {
     epoch: i64,
     is_stalled: bool,
+    /// When it was last found stalled.
+    stalled_at: Option<Duration>,
     probation: Probation,
 }
 
@@ -101,12 +106,21 @@ impl FollowerStandings {
         if of.waited(now) < self.thresholds.slow() {
             return false;
         }
-        let mut others = BTreeMap::<BrokerId, Duration>::new();
+        let (mut others, is_relapse) = (BTreeMap::<BrokerId, Duration>::new(), self.has_just_recovered(follower, now));
         for (other, connection) in all.filter(|(other, _)| *other != follower) {
             let slowest = others.entry(other).or_default();
-            *slowest = connection.waited(now).max(connection.slowest.get(now)).max(*slowest);
+            *slowest = connection.waited(now).max(*slowest);
+            if is_relapse || !self.has_just_recovered(other, now) {
+                *slowest = connection.slowest.get(now).max(*slowest);
+            }
         }
         of.waited(now) > lower_median(others.into_values().collect()).max(self.own.get(now)) * FACTOR
+    }
+
+    /// Returns true if a follower is no longer stalled, but its last stall is still among its measurements.
+    fn has_just_recovered(&self, follower: BrokerId, now: Duration) -> bool {
+        let stalled_at = self.records.get(&follower).filter(|record| !record.is_stalled).and_then(|it| it.stalled_at);
+        stalled_at.is_some_and(|at| now < at + COUNTS_FOR_MAX)
     }
 
     /// Replaces the set of stalled followers. Returns those that were not stalled before.
@@ -116,14 +130,37 @@ impl FollowerStandings {
         new.dedup();
         self.records.values_mut().for_each(|record| record.is_stalled = false);
         for process in stalled {
-            self.begin_probation(*process, now).is_stalled = true;
+            let record = self.begin_probation(*process, now);
+            (record.is_stalled, record.stalled_at) = (true, Some(now));
         }
         new
     }
 
     /// Notes that the active controller keeps a follower out of the ISR.
     pub fn refused_by_controller(&mut self, process: Process, now: Duration) {
-        self.begin_probation(process, now);
+        self.begin_probation(process, now).probation.removed(now);
+    }
+
+    /// Notes that a stalled follower is being removed from an ISR.
+    pub fn removed(&mut self, follower: BrokerId, now: Duration) {
+        self.records.entry(follower).and_modify(|record| record.probation.removed(now));
+    }
+
+    /// Returns true if a follower on probation has been out for as long as it may be. It then joins wherever it has all
+    /// records. Producers still do not wait for it to get them, because it may be slow for good.
+    #[must_use]
+    pub fn has_served(&self, follower: BrokerId, now: Duration) -> bool {
+        self.records.get(&follower).is_some_and(|record| record.probation.is_served(now))
+    }
+
+    /// Returns true if nothing keeps a follower that has all records out of the ISR.
+    #[must_use]
+    pub fn may_return(&self, process: Process, now: Duration) -> bool {
+        match self.of(process, now) {
+            Standing::Healthy => true,
+            Standing::OnProbation => self.has_served(process.0, now),
+            Standing::Slow | Standing::Stalled => false,
+        }
     }
 
     fn begin_probation(&mut self, (id, epoch): Process, now: Duration) -> &mut Record {
@@ -187,6 +224,17 @@ mod tests {
             let judged = (BrokerId(1), owing(owed));
             let all = (2..).map(BrokerId).zip(others.iter().copied()).chain([judged]);
             assert_eq!(standings.is_overdue(judged, all, NOW), expected, "{own} ms, {others:?}, {owed} ms");
+        }
+    }
+
+    #[test]
+    fn the_stall_of_one_follower_excuses_the_other_only_if_both_have_stalled() {
+        let (judged, other) = ((BrokerId(1), owing(300)), (BrokerId(2), answered_after(3000)));
+        for (stalled, expected) in [(&[][..], false), (&[2], true), (&[1, 2], false)] {
+            let mut standings = FollowerStandings::new(DEFAULT);
+            standings.set_stalled(&stalled.iter().map(|id| (BrokerId(*id), 7)).collect::<Vec<_>>(), ms(3000));
+            standings.set_stalled(&[], ms(3050));
+            assert_eq!(standings.is_overdue(judged, [judged, other].into_iter(), NOW), expected, "{stalled:?}");
         }
     }
 

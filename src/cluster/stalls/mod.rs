@@ -16,12 +16,16 @@
 //! | `followers` | a leader compares its followers |
 //! | `self_check` | a node turns the measurements of its cores into a report |
 //! | `verdicts` | the active controller compares the reports |
-//! | `probation` | how long a node stays out after a stall |
+//! | `probation` | how long a follower stays out of the ISR after a stall |
+//! | `leadership_probation` | how long a demoted broker gets no leadership back |
+//! | `recurring_delays` | the delays that a node suffers again and again |
 //! | `slowest` | the longest duration of the last seconds |
 //! | `thresholds` | the durations from which a delay counts as a stall |
 
 pub mod followers;
+mod leadership_probation;
 mod probation;
+mod recurring_delays;
 pub mod self_check;
 mod slowest;
 mod thresholds;
@@ -38,7 +42,8 @@ pub enum Standing {
     /// Nothing.
     #[default]
     Healthy,
-    /// It was slow or stalled a short time ago. It joins an ISR only where too few replicas are in sync without it.
+    /// It was slow or stalled a short time ago. A leader adds it only to an ISR that needs it, and the active controller
+    /// prefers other leaders.
     OnProbation,
     /// Other replicas should lead its partitions.
     Slow,

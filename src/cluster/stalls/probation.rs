@@ -1,39 +1,50 @@
-//! How long a broker stays out after a stall. Without a probation, a disk that stalls once a second would rejoin the ISR
-//! in between and stall producers each time.
+//! How long a follower stays out of the ISR after a stall. Without a probation, a disk that stalls once a second would
+//! rejoin in between and stall producers each time. But the partition has one usable copy less meanwhile, so there is a limit.
 //!
 //! ```text
-//! stalls at      0 s  1 s  2 s        20 s            40 s          1,000 s
-//! stays out to             7 s        30 s            60 s          1,005 s
-//!                extended             doubled         doubled       forgotten
+//! stalls                  returns
+//! at 0 s                  at 5 s
+//! at 0, 1 and 2 s         at 7 s
+//! every second            at 30 s, if it has all records then; its next removal begins the next 30 s
 //! ```
 
 use std::time::Duration;
 
-const FIRST: Duration = Duration::from_secs(5);
-const LONGEST: Duration = Duration::from_secs(320);
-/// After this time without a stall since the end of a probation, the next one is as short as the first.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+/// A probation ends after this time without a stall.
+const QUIET: Duration = Duration::from_secs(5);
+/// After this time, a follower that has all records returns although it still stalls.
+const OUT_MAX: Duration = Duration::from_secs(30);
 
 /// See the [module](self).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Probation {
-    /// Zero before the first stall.
-    length: Duration,
+    since: Duration,
     until: Duration,
 }
 
 impl Probation {
-    /// Notes that the broker is stalled at `now`.
+    /// Notes that the follower is stalled at `now`.
     pub(super) fn stalled(&mut self, now: Duration) {
         if !self.lasts(now) {
-            let is_forgotten = now >= self.until + FORGOTTEN_AFTER;
-            self.length = if is_forgotten { FIRST } else { (self.length * 2).clamp(FIRST, LONGEST) };
+            self.since = now;
         }
-        self.until = now + self.length;
+        self.until = now + QUIET;
+    }
+
+    /// Notes that the follower is removed from an ISR. A removal from a further partition does not prolong its absence.
+    pub(super) fn removed(&mut self, now: Duration) {
+        if self.is_served(now) {
+            self.since = now;
+        }
     }
 
     pub(super) fn lasts(self, now: Duration) -> bool {
         now < self.until
+    }
+
+    /// Returns true if the follower has been out for as long as it may be.
+    pub(super) fn is_served(self, now: Duration) -> bool {
+        now >= self.since + OUT_MAX
     }
 }
 
@@ -41,15 +52,31 @@ impl Probation {
 mod tests {
     use super::*;
 
+    const fn second(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
     #[test]
-    fn it_is_extended_by_further_stalls_and_doubles_after_each_relapse() {
+    fn it_ends_5_seconds_after_the_last_stall_however_many_came_before() {
         let mut probation = Probation::default();
-        let mut until = |now: u64| {
-            probation.stalled(Duration::from_secs(now));
+        let until = |now| {
+            probation.stalled(second(now));
             probation.until.as_secs()
         };
-        assert_eq!([0, 1, 2, 20, 40, 1000].map(&mut until), [5, 6, 7, 30, 60, 1005]);
-        let lengths = (1..=8).map(|relapse| 1000 + relapse * 400).map(|now| until(now) - now);
-        assert_eq!(lengths.collect::<Vec<_>>(), [10, 20, 40, 80, 160, 320, 320, 320]);
+        assert_eq!([0, 1, 2, 12, 24, 36].map(until), [5, 6, 7, 17, 29, 41]);
+        assert!(!probation.is_served(second(40)));
+    }
+
+    #[test]
+    fn it_is_served_after_30_seconds_until_the_next_removal() {
+        let mut probation = Probation::default();
+        let is_served = |now: &u64| {
+            probation.stalled(second(*now));
+            if [100, 110, 133].contains(now) {
+                probation.removed(second(*now));
+            }
+            probation.is_served(second(*now))
+        };
+        assert_eq!((100..165).filter(is_served).collect::<Vec<_>>(), [130, 131, 132, 163, 164]);
     }
 }

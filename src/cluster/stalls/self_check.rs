@@ -4,6 +4,7 @@
 //! only as far as successive checks have seen it.
 
 use super::Thresholds;
+use super::recurring_delays::RecurringDelays;
 use super::slowest::Slowest;
 use super::write_times::WriteSample;
 use coreline_formats::ids::BrokerId;
@@ -21,8 +22,10 @@ pub type LeaderCore = (BrokerId, u16);
 /// What one core has measured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoreSample {
-    /// Its writes.
+    /// Its writes, if the node has one disk.
     pub writes: WriteSample,
+    /// Its writes, if the node has several disks. Other nodes are compared with them, but they are no symptom of the whole node.
+    pub writes_to_several: WriteSample,
     /// The leaders that do not respond to its fetches.
     pub silent_leaders: Vec<LeaderCore>,
 }
@@ -45,6 +48,9 @@ pub struct Report {
     pub symptom: Option<Symptom>,
     /// Its slowest write of the last seconds, finished or not; zero if that is too fast to matter in any comparison.
     pub slowest_write: Duration,
+    /// The longest delay of a write, a core or the process that it has had twice in the last minute.
+    #[serde(default)]
+    pub recurring_delay: Duration,
     /// The leaders that do not respond to it.
     pub silent_leaders: BTreeSet<LeaderCore>,
 }
@@ -76,6 +82,9 @@ pub struct SelfCheck {
     /// The age of the oldest unfinished write, as far as checks have seen it.
     unfinished: Duration,
     slowest: Slowest,
+    delays: RecurringDelays,
+    /// The time of the last check at which the shards were running.
+    checked: Option<Duration>,
     /// When the last slow writes finished.
     episodes: VecDeque<Duration>,
     /// The leaders that were silent at the last check.
@@ -87,30 +96,45 @@ impl SelfCheck {
     #[must_use]
     pub fn new(thresholds: Thresholds) -> Self {
         let (silences, episodes, silent) = (Vec::new(), VecDeque::new(), BTreeSet::new());
-        Self { thresholds, silences, unfinished: Duration::ZERO, slowest: Slowest::default(), episodes, silent }
+        let (unfinished, slowest, delays) = Default::default();
+        Self { thresholds, silences, unfinished, slowest, delays, checked: None, episodes, silent }
     }
 
     /// Evaluates one check: the writes of the metadata log, and the sample of each core, or `None` if it has not responded.
     pub fn check(&mut self, metadata: WriteSample, cores: &[Option<CoreSample>], now: Duration) -> Report {
         self.silences.resize(cores.len(), Silence::default());
+        let writes = cores.iter().flatten().map(|core| core.writes).fold(metadata, WriteSample::max);
+        let all_writes = cores.iter().flatten().map(|core| core.writes_to_several).fold(writes, WriteSample::max);
+        self.slowest.record(all_writes.slowest(), now);
+        self.note_delays(all_writes.finished, cores, now);
         for (silence, sample) in self.silences.iter_mut().zip(cores) {
             let missed = silence.missed.saturating_add(1);
             *silence = if sample.is_some() { Silence::default() } else { Silence { missed, ..*silence } };
         }
-        self.note_writes(cores.iter().flatten().map(|core| core.writes).fold(metadata, WriteSample::max), now);
+        self.note_writes(writes, now);
         let silent = cores.iter().flatten().flat_map(|core| &core.silent_leaders).copied().collect();
         let silent_before = std::mem::replace(&mut self.silent, silent);
         let slowest = self.slowest.get(now);
         Report {
             symptom: self.symptom(),
             slowest_write: if slowest < self.thresholds.slow() / 4 { Duration::ZERO } else { slowest },
+            recurring_delay: self.delays.get(),
             silent_leaders: &silent_before & &self.silent,
         }
     }
 
+    /// Notes the longest delay that has ended: that of a write, of this check, or of a core that responds again.
+    fn note_delays(&mut self, write: Duration, cores: &[Option<CoreSample>], now: Duration) {
+        // Startup is slow on all nodes, and says nothing about the time after it.
+        let Some(last) = std::mem::replace(&mut self.checked, (!cores.is_empty()).then_some(now)) else { return };
+        let late = now.saturating_sub(last + self.thresholds.check_interval());
+        let responding = self.silences.iter().zip(cores).filter(|(_, sample)| sample.is_some());
+        let missed = responding.map(|(silence, _)| silence.missed).max().unwrap_or(0);
+        self.delays.record(write.max(late).max(self.lasted(missed)), self.thresholds, now);
+    }
+
     fn note_writes(&mut self, writes: WriteSample, now: Duration) {
         self.unfinished = writes.unfinished.min(self.unfinished + self.thresholds.check_interval() * 2);
-        self.slowest.record(writes.slowest(), now);
         self.episodes.retain(|at| now.saturating_sub(*at) < EPISODES_WITHIN);
         // One stall of the disk may end on two cores in two successive checks.
         let is_separate = self.episodes.back().is_none_or(|last| now.saturating_sub(*last) > self.thresholds.slow());
@@ -221,6 +245,31 @@ mod tests {
             assert_eq!((was_busy, dead), (expected.0, Some((1, ms(expected.1)))));
             assert_eq!(check.is_busy(1), runs_for == u64::MAX);
         }
+    }
+
+    #[test]
+    fn pauses_of_the_process_and_of_a_core_and_writes_to_one_of_several_disks_recur_without_a_symptom() {
+        let writes_to_several = WriteSample { unfinished: ms(0), finished: ms(800) };
+        let slow_disk = Some(CoreSample { writes_to_several, ..CoreSample::default() });
+        // What the checks see for 800 ms of every 2 s; `None` if they do not take place.
+        for meanwhile in [None, Some(None), Some(slow_disk)] {
+            let (mut check, mut last) = (SelfCheck::new(DEFAULT), Report::default());
+            for now in (0..8200).step_by(200) {
+                let Some(core) = (if now % 2000 < 1200 { Some(writes(0, 1)) } else { meanwhile.clone() }) else {
+                    continue;
+                };
+                last = check.check(WriteSample::default(), &[core], ms(now));
+                assert_eq!(last.symptom, None, "{meanwhile:?}");
+            }
+            assert_eq!(last.recurring_delay, ms(800), "{meanwhile:?}");
+        }
+    }
+
+    #[test]
+    fn the_report_of_an_older_version_has_no_recurring_delay() {
+        let older = r#"{"symptom":"SlowDisk","slowest_write":{"secs":1,"nanos":0},"silent_leaders":[]}"#;
+        let expected = Report { symptom: Some(Symptom::SlowDisk), slowest_write: ms(1000), ..Report::default() };
+        assert_eq!(serde_json::from_str::<Report>(older).expect("a report"), expected);
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The length of each of the two windows, in seconds.
 const WINDOW_SECONDS: u64 = 5;
+/// No measurement counts for longer.
+pub(super) const COUNTS_FOR_MAX: Duration = Duration::from_secs(2 * WINDOW_SECONDS);
 
 /// See the [module](self).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

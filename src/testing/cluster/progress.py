@@ -15,7 +15,7 @@ from admin import told
 from checker import BEHIND, NO_LEADER
 from faults import NODES
 
-# How long the cluster may take to become whole after a fault. A node that stalled several times may be on probation for 320 s.
+# How long the cluster may take to become whole after a fault.
 SETTLE_S = 360
 
 

@@ -3,6 +3,7 @@
 
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
+use crate::disks::{DISK_A, DISK_B};
 use crate::groups::text;
 use crate::links::{Coordinates, find_coordinator};
 use crate::nemesis::{hang, ms};
@@ -17,9 +18,10 @@ use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng, run_seeds};
 use coreline_shards::activity::Activity;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
+use kafka_protocol::messages::{DescribeQuorumRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -252,15 +254,89 @@ fn a_stalled_follower_stays_in_sync_where_min_insync_replicas_needs_it() {
     });
 }
 
+/// Writes for a time. Returns how often the leader has changed.
+async fn leader_changes(cluster: &mut Cluster, time: Duration) -> usize {
+    let (until, mut leaders) = (cluster.world.handle.now().plus(time), Vec::new());
+    while cluster.world.handle.now() < until {
+        let leader = partition_at(cluster, 0).await.leader.expect("no broker is fenced");
+        leaders.push(leader);
+        cluster.try_write(leader, ALL).await;
+        cluster.hosts.pass(ms(300)).await;
+    }
+    leaders.dedup();
+    leaders.len() - 1
+}
+
 #[test]
-fn the_probation_grows_when_a_follower_stalls_again() {
+fn leadership_stays_when_the_disks_of_all_nodes_are_slow_at_random() {
+    for log_dirs in [scenario().log_dirs, &[DISK_A, DISK_B]] {
+        let cluster = Some(ClusterPlan::of_three(&SimRng::new(1)).with_default_timeouts());
+        with_cluster_of(Scenario { cluster, log_dirs, ..scenario() }, &[], async |cluster| {
+            for server in 0..3 {
+                let (machine, handle) = (cluster.machine(server).clone(), cluster.world.handle.clone());
+                let rng = SimRng::new(server as u64);
+                drop(cluster.world.handle.spawn("shared storage", async move {
+                    loop {
+                        machine.disk_faults(DiskFaults::clear);
+                        if rng.one_in(2) {
+                            machine.disk_faults(|f| f.slow(DiskOp::Sync, "", ms(rng.below(1500))));
+                        }
+                        handle.sleep(ms(100)).await;
+                    }
+                }));
+            }
+            let at_first = leader_changes(cluster, ms(10_000)).await;
+            let later = leader_changes(cluster, ms(30_000)).await;
+            assert!(at_first <= 1 && later == 0, "{log_dirs:?}: {at_first} changes, and then {later}");
+        });
+    }
+}
+
+#[test]
+fn one_slow_disk_of_several_loses_its_leaderships() {
+    let cluster = Some(ClusterPlan::of_three(&SimRng::new(1)).with_default_timeouts());
+    with_cluster_of(Scenario { cluster, log_dirs: &[DISK_A, DISK_B], ..scenario() }, &[], async |cluster| {
+        let leader = cluster.leader().await;
+        cluster.machine(leader).disk_faults(|f| f.slow(DiskOp::Sync, "/mnt/", ms(400)));
+        assert_eq!(leader_changes(cluster, ms(4000)).await, 1);
+    });
+}
+
+#[test]
+fn leadership_stays_when_all_nodes_lack_processor_time() {
+    for plan in [ClusterPlan::of_three, ClusterPlan::of_three_with_a_controller] {
+        run(plan, &[], async |cluster| {
+            for server in 0..cluster.world.servers.len() {
+                let (machine, handle) = (cluster.machine(server).clone(), cluster.world.handle.clone());
+                let (rng, cores) = (SimRng::new(server as u64), if server == CONTROLLER { 1 } else { 2 });
+                drop(cluster.world.handle.spawn("overload", async move {
+                    loop {
+                        if rng.one_in(2) {
+                            machine.pause();
+                        } else {
+                            machine.stop_processor(rng.index(cores));
+                        }
+                        handle.sleep(ms(300 + rng.below(1500))).await;
+                        machine.resume();
+                        handle.sleep(ms(300 + rng.below(2000))).await;
+                    }
+                }));
+            }
+            let at_first = leader_changes(cluster, ms(10_000)).await;
+            let later = leader_changes(cluster, ms(30_000)).await;
+            assert!(at_first <= 2 && later == 0, "{at_first} changes, and then {later}");
+        });
+    }
+}
+
+#[test]
+fn a_follower_with_brief_hiccups_returns_5_seconds_after_each() {
     with_brokers(async |cluster| {
         let leader = cluster.leader().await;
-        for probation in [ms(5000), ms(10_000), ms(20_000)] {
+        for _ in 0..3 {
             let end = Stall::Pause.begin(cluster, others(leader)[0]);
             timed_write(cluster, leader).await;
-            // The core that responds to the observer may get the new ISR a moment after the core of the partition.
-            cluster.hosts.pass(ms(5)).await;
+            cluster.hosts.pass(ms(300)).await;
             assert_eq!(partition_at(cluster, leader).await.in_sync.len(), 2);
             end();
             let ended = cluster.world.handle.now();
@@ -268,8 +344,116 @@ fn the_probation_grows_when_a_follower_stalls_again() {
                 cluster.hosts.pass(ms(200)).await;
             }
             let out = cluster.world.handle.now().since(ended);
-            assert!(out.abs_diff(probation) < ms(1000), "out for {out:?}, expected {probation:?}");
+            assert!(out.abs_diff(ms(5000)) < ms(1000), "out for {out:?}");
+            cluster.hosts.pass(ms(1000)).await;
         }
+    });
+}
+
+#[test]
+fn a_follower_that_stalls_every_second_returns_after_30_seconds_and_delays_producers_only_then() {
+    with_brokers(async |cluster| {
+        let leader = cluster.leader().await;
+        let (end, begun) = (Stall::StutteringDisk.begin(cluster, others(leader)[0]), cluster.world.handle.now());
+        // The seconds at which it has delayed a write, and those at which it was in sync.
+        let (mut delays, mut in_sync) = (Vec::new(), Vec::new());
+        while let at = cluster.world.handle.now().since(begun).as_secs()
+            && at < 36
+        {
+            let took = timed_write(cluster, leader).await;
+            assert!(took <= ms(500), "the write at {at} s took {took:?}");
+            delays.extend((took > SETTLED_MAX).then_some(at));
+            cluster.hosts.pass(ms(100)).await;
+            in_sync.extend((partition_at(cluster, leader).await.in_sync.len() == 3).then_some(at));
+        }
+        assert!(in_sync.iter().any(|at| (30..32).contains(at)), "in sync at {in_sync:?}");
+        assert!(delays.len() <= 3 && !delays.iter().any(|at| (1..30).contains(at)), "delays at {delays:?}");
+        end();
+    });
+}
+
+#[test]
+fn a_second_stall_during_the_probation_of_the_first_has_the_same_bounds() {
+    for (stall, leads) in [(Stall::Pause, false), (Stall::Pause, true), (Stall::HungDisk, true)] {
+        with_brokers(async |cluster| {
+            let leader = cluster.leader().await;
+            let [second, first] = others(leader);
+            let end = Stall::Pause.begin(cluster, first);
+            timed_write(cluster, leader).await;
+            cluster.hosts.pass(ms(2700)).await;
+            end();
+            cluster.hosts.pass(ms(500)).await;
+            assert_eq!(partition_at(cluster, leader).await.in_sync.len(), 2);
+            // A new leader must first find out that the old one does not follow it.
+            let (server, allowance) = if leads { (leader, ms(500)) } else { (second, Duration::ZERO) };
+            write_through(cluster, stall, server, allowance).await;
+        });
+    }
+}
+
+#[test]
+fn a_paused_leader_with_one_follower_is_replaced_within_2_seconds_and_stays_in_the_isr() {
+    with_brokers(async |cluster| {
+        let old = cluster.leader().await;
+        let [follower, killed] = others(old);
+        cluster.kill(&[killed]);
+        cluster.write(1).await;
+        let end = Stall::Pause.begin(cluster, old);
+        cluster.hosts.pass(ms(2000)).await;
+        let partition = partition_at(cluster, follower).await;
+        assert_eq!((partition.leader, partition.in_sync.len()), (Some(follower), 2));
+        assert!(!cluster.try_write(follower, ALL).await, "acknowledged by a single disk");
+        end();
+        cluster.write(1).await;
+        cluster.check(follower).await;
+    });
+}
+
+async fn active_controller(cluster: &mut Cluster) -> ServerNumber {
+    let log = TopicData::default().with_topic_name(TopicName(text("__cluster_metadata")));
+    let log = log.with_partitions(vec![PartitionData::default()]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![log]);
+    let ask = async |world: &World| {
+        let connection = Connection::open(world, "observer").await.map_err(lost)?;
+        let response = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        let log = response.topics.first().and_then(|topic| topic.partitions.first()).filter(|log| log.error_code == 0);
+        log.map(|log| world.server_with_id(log.leader_id.0, None)).ok_or_else(|| format!("{response:?}"))
+    };
+    cluster.until("find the active controller", ask).await
+}
+
+/// The leader cannot have that follower removed, because the request would go to it.
+#[test]
+fn a_leader_that_is_cut_off_from_a_follower_which_is_the_active_controller_is_replaced() {
+    run(ClusterPlan::of_three, &[], async |cluster| {
+        while let leader = cluster.leader().await
+            && leader == active_controller(cluster).await
+        {
+            cluster.hosts.all[leader].stop().await;
+            cluster.start(&[leader]);
+            cluster.hosts.wait_until_ready().await;
+            cluster.all_in_sync().await;
+        }
+        let (old, controller) = (cluster.leader().await, active_controller(cluster).await);
+        cluster.cut(old, controller);
+        let took = timed_write(cluster, controller).await;
+        assert!(took <= Stall::Pause.bound(true), "{took:?}");
+        cluster.heal(old, controller);
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn one_follower_that_cannot_reach_its_leader_does_not_depose_it() {
+    with_brokers(async |cluster| {
+        let leader = cluster.leader().await;
+        let [witness, killed] = others(leader);
+        // Now the witness stays in sync, and is the majority of the followers.
+        cluster.kill(&[killed]);
+        cluster.write(1).await;
+        cluster.cut(leader, witness);
+        cluster.hosts.pass(ms(5000)).await;
+        assert_eq!(partition_at(cluster, witness).await.leader, Some(leader));
     });
 }
 

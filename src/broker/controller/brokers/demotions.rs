@@ -1,7 +1,7 @@
 //! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_cluster::stalls::verdicts`] decides.
 
 use super::Brokers;
-use coreline_cluster::controller::broker_sessions::Sessions;
+use crate::controller::node::FETCH_WAIT;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_cluster::stalls::Standing;
@@ -9,17 +9,16 @@ use coreline_cluster::stalls::self_check::{LeaderCore, Report};
 use coreline_cluster::stalls::verdicts::Cluster;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The cluster as the active controller sees it.
-struct View<'a> {
-    sessions: &'a RefCell<Sessions>,
+struct View<'a, R: Runtime> {
+    brokers: &'a Brokers<R>,
     image: &'a ClusterImage,
 }
 
-impl Cluster for View<'_> {
+impl<R: Runtime> Cluster for View<'_, R> {
     fn peers_of(&self, node: BrokerId) -> Vec<BrokerId> {
         // A controller without the broker role has other work, and often other hardware.
         let mut peers: Vec<BrokerId> = if self.image.brokers.contains_key(&node) {
@@ -42,17 +41,29 @@ impl Cluster for View<'_> {
     }
 
     fn last_heartbeat(&self, broker: BrokerId) -> Option<Duration> {
-        self.sessions.borrow().last_heard(broker).filter(|_| self.image.is_active(broker))
+        self.brokers.sessions().last_heard(broker).filter(|_| self.image.is_active(broker))
+    }
+
+    fn last_contacts(&self) -> BTreeMap<BrokerId, Duration> {
+        let (image, me) = (self.image, self.brokers.node.node_id());
+        let nodes = image.brokers.keys().copied().chain(image.voters.values().map(|voter| voter.node));
+        let counts = |id: &BrokerId| *id != me && (image.is_active(*id) || !image.brokers.contains_key(id));
+        self.brokers.quorum.followers().last_contacts(nodes.filter(counts), image.voters.values())
+    }
+
+    fn contact_interval(&self) -> Duration {
+        // An observer asks again after each response, and a voter responds to the heartbeats of Raft.
+        FETCH_WAIT.max(self.brokers.node.config.quorum.election_timeout / 2)
     }
 }
 
 impl<R: Runtime> Brokers<R> {
-    /// Takes the report of a node, if this one is the active controller.
-    pub(crate) fn take_report(&self, node: BrokerId, report: Report) {
+    /// Takes the report of a node, if this one is the active controller. Returns how long a slow write takes on its peers.
+    pub(crate) fn take_report(&self, node: BrokerId, report: Report) -> Option<Duration> {
         let image = self.node.image();
         let is_known = image.brokers.contains_key(&node) || image.voters.values().any(|voter| voter.node == node);
         if !is_known || !self.node.replica().raft(RaftNode::may_decide) {
-            return;
+            return None;
         }
         self.begin_term();
         let is_urgent = report.symptom.is_some() && self.standing_of(node) < Standing::Stalled;
@@ -60,6 +71,7 @@ impl<R: Runtime> Brokers<R> {
         if is_urgent {
             self.judge_stalls();
         }
+        self.verdicts.borrow().usual_write(node, &View { brokers: self, image: &image }, self.node.now())
     }
 
     /// Judges all nodes, if this one is the active controller.
@@ -68,10 +80,7 @@ impl<R: Runtime> Brokers<R> {
             return;
         }
         self.begin_term();
-        let new = self
-            .verdicts
-            .borrow_mut()
-            .judge(&View { sessions: &self.sessions, image: &self.node.image() }, self.node.now());
+        let new = self.verdicts.borrow_mut().judge(&View { brokers: self, image: &self.node.image() }, self.node.now());
         for (node, cause) in new {
             tracing::warn!(target: "coreline_broker::controller::demotions", "demoting node {node}: {cause}");
         }

@@ -124,6 +124,8 @@ pub enum Request {
         lease: Option<Monotonic>,
         /// The result of the last check.
         symptom: Option<Symptom>,
+        /// How long a slow write takes on the other nodes; zero if that is unknown.
+        usual_write: Duration,
     },
     /// A request about partitions that the receiver owns, and the quota for its time.
     Partitions(PartitionRequest, TimeQuota),

@@ -105,14 +105,16 @@ impl<R: Runtime> Leader<R> {
         self.isr_due.notify_all();
     }
 
-    /// Logs the stalled followers that these changes remove from an ISR.
-    pub(super) fn log_evictions(&self, changes: &[IsrChange]) {
-        for follower in self.follower_watch.standings.borrow().stalled() {
+    /// Notes and logs the stalled followers that these changes remove from an ISR.
+    pub(super) fn note_evictions(&self, changes: &[IsrChange]) {
+        let mut standings = self.follower_watch.standings.borrow_mut();
+        for follower in standings.stalled().collect::<Vec<_>>() {
             let removes = |change: &&IsrChange| {
                 is_in_sync(&self.shard, change.partition, follower) && change.isr.iter().all(|(id, _)| *id != follower)
             };
             let partitions = changes.iter().filter(removes).count();
             if partitions > 0 {
+                standings.removed(follower, self.now());
                 tracing::warn!(
                     target: "coreline_broker::replication::stalled_followers",
                     partitions,

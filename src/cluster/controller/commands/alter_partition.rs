@@ -57,10 +57,7 @@ fn alter_one(
     let is_unchanged =
         |isr: &[BrokerId]| isr.len() == partition.isr.len() && isr.iter().all(|id| partition.isr.contains(id));
     if keep_out(partition, &mut isr, &rule, context) && is_unchanged(&isr) {
-        return refuse(
-            ErrorCode::ReplicaNotAvailable,
-            "the joining replicas are on probation after a stall".to_owned(),
-        );
+        return refuse(ErrorCode::ReplicaNotAvailable, "the joining replicas are stalled".to_owned());
     }
     let rules = context.election_rules(image, topic, &is_active);
     // The leader waits for metadata with another epoch, also if it has asked for what is there.

@@ -99,15 +99,15 @@ fn demote_in(
     rules.settle(partition, isr)
 }
 
-/// Removes the brokers that are demoted or on probation from those that a leader wants to add to the ISR, unless the
-/// partition needs them. Returns true if it has removed one.
+/// Removes the stalled brokers from those that a leader wants to add to the ISR, unless the partition needs them. Returns
+/// true if it has removed one. Probations are left to the leader, which knows whether its writes are held up.
 pub(super) fn keep_out(
     partition: &PartitionImage,
     isr: &mut Vec<BrokerId>,
     rule: &InSyncRule,
     context: &Context<'_>,
 ) -> bool {
-    let may_join = |id: &BrokerId| partition.isr.contains(id) || (context.standing_of)(*id) == Standing::Healthy;
+    let may_join = |id: &BrokerId| partition.isr.contains(id) || (context.standing_of)(*id) < Standing::Stalled;
     let left: Vec<BrokerId> = isr.iter().copied().filter(may_join).collect();
     let keeps_out = left.len() < isr.len() && rule.may_evict(isr, &left);
     if keeps_out {

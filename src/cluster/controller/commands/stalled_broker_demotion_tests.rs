@@ -36,12 +36,12 @@ fn a_demotion_leaves_a_leader_and_enough_replicas_in_sync() {
 }
 
 #[test]
-fn a_broker_on_probation_joins_only_an_isr_that_needs_it() {
-    let mut cluster = cluster(&[1, 2, 3, 4], 1, &[(3, OnProbation)]);
+fn a_stalled_broker_joins_only_an_isr_that_needs_it() {
+    let mut cluster = cluster(&[1, 2, 3, 4], 1, &[(3, Stalled), (4, Slow)]);
     cluster.alter_isr(&ids(&[1, 2]));
     assert_eq!(cluster.alter(cluster.change(&ids(&[1, 2, 3]))), Err(ErrorCode::ReplicaNotAvailable));
     cluster.alter_isr(&ids(&[1, 2, 3, 4]));
-    assert_eq!(cluster.state(), "1 | 1 2 4 | ", "a healthy replica does not wait for it");
+    assert_eq!(cluster.state(), "1 | 1 2 4 | ", "a replica that is only slow does not wait for it");
     cluster.alter_isr(&ids(&[1, 3]));
     assert_eq!(cluster.state(), "1 | 1 3 | ");
 }

@@ -4,7 +4,8 @@
 //! that may have been acknowledged, and those that were there when a replica last left. The controller makes the change.
 //!
 //! A [stalled](crate::stalls::followers) follower leaves as soon as it lacks a record, and does not join during its
-//! probation. Neither applies where the partition [needs it](crate::controller::InSyncRule::may_evict).
+//! probation. Neither applies where the partition [needs it](crate::controller::InSyncRule::may_evict). If it needs
+//! only one of two such followers, the one on probation takes the place of the stalled one.
 
 use super::{Follower, Leading, UNKNOWN};
 use crate::controller::commands::IsrChange;
@@ -38,9 +39,20 @@ impl Leading {
     /// Returns true if a follower that is not in sync could be. Cheap, for each new position.
     #[must_use]
     pub fn has_candidate(&self, high_watermark: i64) -> bool {
+        self.asked.is_none() && self.candidates(high_watermark).next().is_some()
+    }
+
+    /// Returns the followers that are not in sync, but have the records for it.
+    pub fn candidates(&self, high_watermark: i64) -> impl Iterator<Item = BrokerId> {
         let may_join =
-            |follower: &Follower| !self.isr.contains(&follower.id) && self.has_enough(follower, high_watermark);
-        self.asked.is_none() && self.followers.iter().any(may_join)
+            move |follower: &&Follower| !self.isr.contains(&follower.id) && self.has_enough(follower, high_watermark);
+        self.followers.iter().filter(may_join).map(|follower| follower.id)
+    }
+
+    /// Returns true if an in-sync follower has never told its position, although this leader has waited since this time.
+    #[must_use]
+    pub fn has_missed_a_follower(&self, since: Duration) -> bool {
+        self.in_sync().any(|follower| follower.end == UNKNOWN && follower.seen.1 <= since)
     }
 
     /// Returns true if a follower has all records that may have been acknowledged: those below the high watermark, and
@@ -98,12 +110,16 @@ impl Leading {
             return false;
         }
         let all: Vec<BrokerId> = belonging.iter().map(|follower| follower.id).chain([self.me]).collect();
-        let welcome = belonging.iter().copied().filter(is_welcome).map(|follower| follower.id);
-        let keeps_out = self.may_do_without(&all, &welcome.chain([self.me]).collect::<Vec<_>>());
-        if keeps_out {
-            belonging.retain(is_welcome);
+        let works = |follower: &&Follower| is_welcome(follower) || (rules.standing_of)(follower.id) < Standing::Stalled;
+        let choices: [&dyn Fn(&&Follower) -> bool; 2] = [&is_welcome, &works];
+        let is_enough = |stays: &&dyn Fn(&&Follower) -> bool| {
+            let chosen = belonging.iter().copied().filter(stays).map(|follower| follower.id);
+            self.may_do_without(&all, &chosen.chain([self.me]).collect::<Vec<_>>())
+        };
+        if let Some(stays) = choices.into_iter().find(is_enough) {
+            belonging.retain(stays);
         }
-        keeps_out
+        belonging.len() + 1 < all.len()
     }
 
     /// Returns true if the leader may ask the controller now.
