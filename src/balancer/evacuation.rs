@@ -1,21 +1,41 @@
-//! Moves that are necessary: off brokers that are being decommissioned or are gone, and off disks that are filling up.
+//! Moves that are necessary: off brokers that are being decommissioned, are gone or keep restarting, and off disks that are
+//! offline or filling up.
 
-use super::DiskMove;
 use super::model::{Mobility, Role};
 use super::move_constraints::Placement;
+use super::{DiskMove, Goal, Loads};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
+use coreline_cluster::controller::balancing::move_rules::check_racks;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::protocol::replica_loads::ReplicaRow;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Moves all replicas off the brokers that leave. Returns why some cannot move.
-pub(super) fn empty_brokers(placement: &mut Placement, image: &ClusterImage) -> Vec<String> {
+/// Moves all replicas off the brokers that leave, and off dead disks. Returns why some cannot move.
+pub(super) fn replace_replicas(
+    placement: &mut Placement,
+    image: &ClusterImage,
+    loads: &Loads,
+    goal: &Goal,
+) -> Vec<String> {
     let model = &placement.model;
+    // A broker reports only the replicas that it can read.
+    let of_broker = |id: &BrokerId| Some((*id, loads.get(id)?.replicas.iter().map(ReplicaRow::partition).collect()));
+    let readable: BTreeMap<BrokerId, BTreeSet<PartitionId>> =
+        goal.with_dead_disks.iter().filter_map(of_broker).collect();
+    let is_on_dead_disk = |broker: BrokerId, id: PartitionId| {
+        readable.get(&broker).is_some_and(|readable| !readable.contains(&id))
+            && image.partition(id).is_some_and(|known| !known.isr.contains(&broker))
+    };
     let mut leaving = Vec::new();
     for (at, partition) in model.partitions.iter().enumerate() {
         for from in &partition.replicas {
-            if let Role::Leaving(reason) = model.brokers[*from].role {
+            let broker = &model.brokers[*from];
+            if let Role::Leaving(reason) = broker.role {
                 leaving.push((at, *from, reason));
+            } else if is_on_dead_disk(broker.id, partition.id) {
+                leaving.push((at, *from, Reason::OfflineDisk(broker.id)));
             }
         }
     }
@@ -24,7 +44,13 @@ pub(super) fn empty_brokers(placement: &mut Placement, image: &ClusterImage) -> 
     // By broker and cause: the first partition, and their number.
     let mut stuck: BTreeMap<(usize, &str), (usize, usize)> = BTreeMap::new();
     for (at, from, reason) in leaving {
-        match replacement(placement, at, from) {
+        let found = match reason {
+            Reason::OfflineDisk(_) if !image.features.has_recorded_decisions() => {
+                Err("that requires coreline.format.version 1; see `coreline feature upgrade`")
+            }
+            _ => replacement(placement, at, from),
+        };
+        match found.and_then(|to| keeps_promised_racks(placement, image, goal, at, (from, to)).map(|()| to)) {
             Ok(to) => placement.shift(at, from, to, reason),
             Err(why) => stuck.entry((from, why)).or_insert((at, 0)).1 += 1,
         }
@@ -33,9 +59,35 @@ pub(super) fn empty_brokers(placement: &mut Placement, image: &ClusterImage) -> 
         let (broker, name) =
             (placement.model.brokers[from].id, image.partition_name(placement.model.partitions[first].id));
         let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-        format!("{name}{more} cannot move off broker {broker}: {why}")
+        if let Role::Leaving(_) = placement.model.brokers[from].role {
+            return format!("{name}{more} cannot move off broker {broker}: {why}");
+        }
+        format!(
+            "{name}{more} cannot move off the offline disk of broker {broker}: {why}. The broker copies them to its other \
+             disks if you remove that one from log.dirs and restart it"
+        )
     };
     stuck.into_iter().map(describe).collect()
+}
+
+/// Checks a move against `min.insync.racks`. The replica in a lost rack stays, because writes go on as soon as it returns.
+fn keeps_promised_racks(
+    placement: &Placement,
+    image: &ClusterImage,
+    goal: &Goal,
+    at: usize,
+    (from, to): (usize, usize),
+) -> Result<(), &'static str> {
+    let (brokers, partition) = (&placement.model.brokers, &placement.model.partitions[at]);
+    if brokers[from].rack == brokers[to].rack {
+        return Ok(());
+    }
+    let topic = image.topic_by_id(partition.id.topic).expect("the model is made from this image");
+    let known = topic.partition(partition.id.index.0).expect("the model is made from this image");
+    let target: Vec<BrokerId> =
+        partition.replicas.iter().map(|b| brokers[if *b == from { to } else { *b }].id).collect();
+    check_racks(image, goal.elections.of_topic(image, topic), known, &target)
+        .map_err(|_| "fewer racks than min.insync.racks would be left; add a broker to its rack")
 }
 
 /// Returns the broker that takes a replica in place of one that leaves.

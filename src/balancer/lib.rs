@@ -12,13 +12,14 @@
 //! | `broker_fair_shares` | the fair share of each broker, as far as racks allow it |
 //! | `imbalance_penalty` | how far each broker is from its share, and whether a move helps |
 //! | `move_constraints` | the tallies of all replicas, and the rules that every move obeys |
-//! | `evacuation` | moves that are necessary: off brokers that leave, and off disks that are filling up |
+//! | `evacuation` | moves that are necessary: off brokers that leave, and off disks that are offline or filling up |
 //! | `replica_balancing` | moves that even out racks, writes, bytes and replica counts |
 //! | `leader_balancing` | preferred leaders |
 //! | `disk_balancing` | moves between the disks of a broker |
 //! | `concurrent_move_limits` | which planned moves start now |
 //! | `move_rate_controller` | how fast they are copied |
 //! | `broker_move_throttle` | keeps the copies of one broker to that rate |
+//! | `crash_loops` | which brokers keep restarting |
 //! | `plan_history` | what the balancer remembers between plans |
 //! | `rates` | the loads of a broker's replicas, from two samples |
 //! | `report` | the response to DescribeBalance |
@@ -28,6 +29,7 @@
 mod broker_fair_shares;
 pub mod broker_move_throttle;
 mod concurrent_move_limits;
+mod crash_loops;
 mod disk_balancing;
 pub mod driver;
 mod evacuation;

@@ -64,7 +64,7 @@ impl Broker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mobility {
     Free,
-    /// Only necessary ones: it has moved lately, or the balancer is moving it.
+    /// Only necessary ones: it has moved lately, the balancer is moving it, or its topic is excluded.
     Held,
     /// None: an operator is reassigning it.
     Reassigning,
@@ -128,6 +128,7 @@ impl Model {
         let mut firsts = BTreeMap::new();
         for (number, topic) in image.topics().enumerate() {
             firsts.insert(topic.id, self.partitions.len());
+            let is_excluded = goal.excludes(topic);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let id = topic.partition_id(index);
                 let replicas: Vec<usize> = partition.target().filter_map(|id| self.number_of(id)).collect();
@@ -135,7 +136,7 @@ impl Model {
                     Mobility::Offline
                 } else if partition.is_reassigning() && !image.balancing.moves.contains_key(&id) {
                     Mobility::Reassigning
-                } else if partition.is_reassigning() || goal.held.contains(&id) {
+                } else if partition.is_reassigning() || is_excluded || goal.held.contains(&id) {
                     Mobility::Held
                 } else {
                     Mobility::Free
@@ -221,7 +222,7 @@ impl Model {
         };
         let mut moves: Vec<Move> = self.partitions.iter().filter_map(of_partition).collect();
         // Lost redundancy first.
-        moves.sort_by_key(|planned| (!matches!(planned.reason, Reason::Repair(_)), planned.reason.is_optional()));
+        moves.sort_by_key(|planned| (!planned.reason.is_repair(), planned.reason.is_optional()));
         moves
     }
 
@@ -238,6 +239,8 @@ fn role(image: &ClusterImage, id: BrokerId, load: Option<&ReplicaLoadsResponse>,
     let has_disk = load.is_some_and(|load| load.disks.iter().any(|disk| disk.accepts_replicas));
     if image.balancing.is_leaving(id) || goal.decommission == Some(id) {
         Role::Leaving(Reason::Decommission(id))
+    } else if image.balancing.is_unstable(id) {
+        Role::Leaving(Reason::Restarts(id))
     } else if goal.gone.contains(&id) && !image.is_active(id) {
         Role::Leaving(Reason::Repair(id))
     } else if image.is_active(id) && !image.balancing.is_in_maintenance(id) && has_disk {

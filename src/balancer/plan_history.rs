@@ -1,9 +1,10 @@
 //! What the balancer remembers between plans. Nothing of this is stored: a broker that takes the balancer over waits longer
 //! before a repair, and may move a partition sooner again.
 
-use super::{Goal, Tolerance};
+use super::{Goal, Loads, Tolerance};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Mode;
+use coreline_cluster::controller::commands::Move;
 use coreline_config::BalanceSettings;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::balance::Scope;
@@ -25,22 +26,42 @@ pub struct Situation {
     modes: BTreeMap<BrokerId, Mode>,
     is_running: bool,
     settings: BalanceSettings,
+    excluded: Vec<String>,
 }
 
 impl Situation {
     /// Returns the present situation.
     #[must_use]
     pub fn of(image: &ClusterImage, settings: BalanceSettings) -> Self {
-        let brokers = image.brokers.iter().map(|(id, broker)| (*id, broker.fenced)).collect();
-        Self { brokers, modes: image.balancing.modes.clone(), is_running: image.balancing.is_running, settings }
+        // If each restart of an unstable broker outdated the plan, its repair would never begin.
+        let is_away = |id: BrokerId| !image.is_active(id) || image.balancing.is_unstable(id);
+        let (brokers, state) = (image.brokers.keys().map(|id| (*id, is_away(*id))).collect(), &image.balancing);
+        Self { brokers, modes: state.modes.clone(), is_running: state.is_running, settings, excluded: Vec::new() }
     }
+
+    /// Adds the [excluded](Goal::excluded) topics.
+    #[must_use]
+    pub fn excluding(self, excluded: Vec<String>) -> Self {
+        Self { excluded, ..self }
+    }
+}
+
+/// The disks of one broker that were offline at its last report.
+#[derive(Clone, Copy, Debug)]
+struct OfflineDisks {
+    count: usize,
+    /// When the last of them was first reported.
+    since: Duration,
+    /// The time of the last report, and the epoch of the broker then.
+    reported: (Duration, Option<i64>),
 }
 
 /// See the comment at the top of this file. Times are those of the broker's monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// The fenced brokers: the epoch of the registration, and since when.
-    away: BTreeMap<BrokerId, (i64, Duration)>,
+    /// The fenced brokers, and since when. One that registers, and crashes before it serves, has been away all the time.
+    away: BTreeMap<BrokerId, Duration>,
+    offline_disks: BTreeMap<BrokerId, OfflineDisks>,
     /// The partitions that stay, and until when.
     held: BTreeMap<PartitionId, Duration>,
     brokers: Vec<BrokerId>,
@@ -56,10 +77,11 @@ impl Memory {
     pub fn observe(&mut self, image: &ClusterImage, now: Duration) {
         // The time of a repair begins when maintenance ends.
         let is_away = |id: &BrokerId| !image.is_active(*id) && !image.balancing.is_in_maintenance(*id);
-        self.away.retain(|id, (epoch, _)| is_away(id) && image.brokers.get(id).is_some_and(|b| b.epoch == *epoch));
-        for (id, broker) in image.brokers.iter().filter(|(id, _)| is_away(id)) {
-            self.away.entry(*id).or_insert((broker.epoch, now));
+        self.away.retain(|id, _| is_away(id) && image.brokers.contains_key(id));
+        for id in image.brokers.keys().filter(|id| is_away(id)) {
+            self.away.entry(*id).or_insert(now);
         }
+        self.offline_disks.retain(|id, _| image.brokers.contains_key(id) && !image.balancing.is_in_maintenance(*id));
         // An operator who asks for a run gets the plan that the dry run has shown.
         let is_requested = image.balancing.is_running && !self.is_running && self.imbalances < CONFIRMATIONS;
         // The partitions that a repair has moved are the ones that its broker gets back.
@@ -71,6 +93,41 @@ impl Memory {
         self.is_running = image.balancing.is_running;
         if self.is_running {
             self.imbalances = 0;
+        }
+    }
+
+    /// Takes note of the disks that brokers report as offline.
+    pub fn observe_disks(&mut self, image: &ClusterImage, loads: &Loads, settings: BalanceSettings, now: Duration) {
+        for (id, load) in loads {
+            let count = load.disks.iter().filter(|disk| disk.size_bytes == 0 && !disk.accepts_replicas).count();
+            let epoch = image.last_epoch_of(*id);
+            // Only a restart brings a disk back. After a long time without reports, it may have failed a second time.
+            let lasts = |known: &OfflineDisks| {
+                let (then, epoch_then) = known.reported;
+                count <= known.count && (epoch == epoch_then || now.saturating_sub(then) < settings.repair_after)
+            };
+            let since = self.offline_disks.remove(id).filter(lasts).map_or(now, |known| known.since);
+            if count > 0 && !image.balancing.is_in_maintenance(*id) {
+                self.offline_disks.insert(*id, OfflineDisks { count, since, reported: (now, epoch) });
+            }
+        }
+    }
+
+    /// Returns true if a broker has last reported a disk as offline.
+    #[must_use]
+    pub fn has_offline_disks(&self) -> bool {
+        !self.offline_disks.is_empty()
+    }
+
+    /// Takes note of moves that start. A repair takes any broker that it can get, so its partition is not held: it returns
+    /// to a better rack or broker as soon as there is one.
+    pub fn note_moves(&mut self, moves: &[Move], now: Duration) {
+        for next in moves {
+            if next.reason.is_repair() {
+                self.held.remove(&next.partition);
+            } else {
+                self.hold([next.partition], now);
+            }
         }
     }
 
@@ -86,7 +143,7 @@ impl Memory {
     }
 
     fn has_been_away(&self, broker: BrokerId, time: Duration, now: Duration) -> bool {
-        self.away.get(&broker).is_some_and(|(_, since)| now.saturating_sub(*since) >= time)
+        self.away.get(&broker).is_some_and(|since| now.saturating_sub(*since) >= time)
     }
 
     /// Returns the moves of the balancer that wait for a new broker which is away.
@@ -121,13 +178,16 @@ impl Memory {
         let is_decommissioning = image.balancing.modes.values().any(|mode| *mode == Mode::Decommissioning);
         let replaces_removed = is_automatic || is_decommissioning || scope == Scope::Decommission;
         let holds = is_running || scope != Scope::Balance;
+        let is_dead = |disks: &OfflineDisks| is_automatic && now.saturating_sub(disks.since) >= settings.repair_after;
         Goal {
+            with_dead_disks: self.offline_disks.iter().filter(|(_, disks)| is_dead(disks)).map(|(id, _)| *id).collect(),
             decommission: (scope == Scope::Decommission).then_some(broker),
             gone: expired.into_iter().chain(image.removed_brokers().filter(|_| replaces_removed)).collect(),
             relieves_disks: is_automatic || tolerance.is_some(),
             disk_percent: settings.disk_percent,
             tolerance,
             held: self.held.keys().copied().filter(|_| holds).collect(),
+            ..Goal::default()
         }
     }
 }

@@ -6,9 +6,9 @@ use coreline_cluster::controller::broker_sessions::DiskState;
 use coreline_cluster::controller::elections::displaced;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_formats::protocol::balance::{BrokerRow, DescribeBalanceResponse, MoveRow, Moves};
+use coreline_formats::protocol::balance::{Appended, BrokerRow, DescribeBalanceResponse, MoveRow, Moves};
 use coreline_formats::protocol::replica_loads::ReplicaRow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the brokers, the moves in progress and a plan. Like [`plan`](super::plan), this must not run on a shard.
 #[must_use]
@@ -22,19 +22,37 @@ pub fn report(image: &ClusterImage, loads: &Loads, plan: Plan, is_automatic: boo
         let here = &[next.broker][..];
         planned.add(MoveRow { bytes: next.bytes, ..row(image, next.partition, (here, here), next.reason) });
     }
+    let (moving, waits) = moving(image, loads, &plan);
+    let blocked = blocked(image, &plan);
     DescribeBalanceResponse {
         error_code: 0,
         error_message: None,
         is_automatic,
         is_running: image.balancing.is_running,
         brokers: brokers(image, loads),
-        moving: moving(image, loads),
+        moving,
         planned,
         displaced_leaders: displaced(image, &|_| DiskState::HasRoom, usize::MAX).len() as i64,
         paused: plan.paused,
-        obstacles: plan.obstacles,
+        obstacles: [plan.obstacles, blocked].concat(),
         decisions: image.balancing.decisions.iter().map(|decision| (decision.at_ms, decision.text.clone())).collect(),
+        waits: Appended(waits),
     }
+}
+
+/// Returns a sentence for each thing that reassignments wait for, other than their own copying.
+fn blocked(image: &ClusterImage, plan: &Plan) -> Vec<String> {
+    // By cause: the first partition, and their number.
+    let mut causes: BTreeMap<String, (PartitionId, usize)> = BTreeMap::new();
+    for (id, wait) in plan.waits.iter().filter(|(_, wait)| !wait.is_routine(image)) {
+        causes.entry(wait.describe(image)).or_insert((*id, 0)).1 += 1;
+    }
+    let describe = |(cause, (first, count)): (String, (PartitionId, usize))| match (image.partition_name(first), count)
+    {
+        (name, 1) => format!("the move of {name} waits for {cause}"),
+        (name, _) => format!("the moves of {name} and {} more wait for {cause}", count - 1),
+    };
+    causes.into_iter().map(describe).collect()
 }
 
 fn row(image: &ClusterImage, id: PartitionId, (from, to): (&[BrokerId], &[BrokerId]), why: impl ToString) -> MoveRow {
@@ -55,7 +73,8 @@ fn brokers(image: &ClusterImage, loads: &Loads) -> Vec<BrokerRow> {
         let mode = match image.balancing.mode(id) {
             Some(Mode::Maintenance) => Some("maintenance"),
             Some(Mode::Decommissioning) => Some("decommissioning"),
-            Some(Mode::Decommissioned) | None => None,
+            Some(Mode::Unstable) => Some("unstable"),
+            Some(Mode::Decommissioned | Mode::Retired) | None => None,
         };
         BrokerRow {
             id: id.0,
@@ -72,20 +91,19 @@ fn brokers(image: &ClusterImage, loads: &Loads) -> Vec<BrokerRow> {
             bytes_out: sum(|replica| replica.bytes_out),
         }
     };
-    let ids = image.brokers.keys().copied().chain(image.removed_brokers().filter(is_listed));
-    let mut rows: Vec<BrokerRow> = ids.map(describe).collect();
-    rows.sort_by_key(|row| row.id);
-    rows
+    let others = image.removed_brokers().chain(image.balancing.modes.keys().copied()).filter(is_listed);
+    image.brokers.keys().copied().chain(others).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
 }
 
-fn moving(image: &ClusterImage, loads: &Loads) -> Moves {
+/// Returns the moves in progress, and what the listed reassignments among them wait for.
+fn moving(image: &ClusterImage, loads: &Loads, plan: &Plan) -> (Moves, Vec<String>) {
     let all =
         image.topics().flat_map(|topic| topic.partitions.iter().enumerate().map(|(at, p)| (topic.partition_id(at), p)));
     let reassigning: BTreeMap<PartitionId, &PartitionImage> = all.filter(|(_, p)| p.is_reassigning()).collect();
     let replicas = || loads.iter().flat_map(|(broker, load)| load.replicas.iter().map(move |row| (*broker, row)));
     let of_reassigning = replicas().filter(|(_, row)| reassigning.contains_key(&row.partition()));
     let rows: BTreeMap<_, _> = of_reassigning.map(|(broker, row)| ((row.partition(), broker), *row)).collect();
-    let mut moves = Moves::default();
+    let (mut moves, mut waits) = (Moves::default(), Vec::new());
     for (id, partition) in reassigning {
         let from: Vec<BrokerId> =
             partition.replicas.iter().copied().filter(|b| !partition.adding.contains(b)).collect();
@@ -99,10 +117,13 @@ fn moving(image: &ClusterImage, loads: &Loads) -> Moves {
             described.rate += (copy.growth - on(partition.leader).growth).max(0);
         }
         moves.add(described);
+        if waits.len() < moves.listed.len() {
+            waits.push(plan.waits.get(&id).map_or_else(|| "the controller".to_owned(), |wait| wait.describe(image)));
+        }
     }
     for (broker, replica) in replicas().filter(|(_, row)| row.future_disk >= 0) {
         let (here, why) = (&[broker][..], "it is moving to another disk");
         moves.add(MoveRow { bytes: replica.bytes, ..row(image, replica.partition(), (here, here), why) });
     }
-    moves
+    (moves, waits)
 }

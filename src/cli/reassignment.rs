@@ -9,12 +9,14 @@ use super::kafka::reassign_partitions::{directories, propose, replicas_of_topics
 use super::table::{joined, lines, table};
 use super::text_input::read_file;
 use super::units::size;
+use coreline_client::balance::Balancer;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, not_found, not_hosted};
 use coreline_client::reassignments::{Reassignments, reassign, reassignments};
 use coreline_cluster::controller::replica_placement::Candidate;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::balance::Scope;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,6 +24,8 @@ use std::time::Duration;
 
 /// Longer than the controller may take for a change.
 const TIMEOUT: Duration = Duration::from_secs(65);
+/// Longer than the balancer waits for a broker that does not respond.
+const WAITS_WITHIN: Duration = Duration::from_secs(20);
 /// How long a broker may take to get a replica that is to be in a certain directory.
 const REPLICA_WITHIN: Duration = Duration::from_secs(10);
 
@@ -38,7 +42,7 @@ pub(crate) struct ReassignmentArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List the reassignments in progress.
+    /// List the reassignments in progress, and what each waits for.
     List,
     /// Print a file for `start --file` that spreads topics over brokers and their racks. It is always JSON.
     Plan {
@@ -108,7 +112,10 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
     let client = &mut Client::connect(&args.common.bootstrap_server, &options)?;
     let (brokers, mut going_on) = (Brokers::ask(client, options)?, reassignments(client)?);
     match &args.action {
-        Action::List => Ok(listed(&going_on, "", as_json)),
+        Action::List => {
+            let waits = if going_on.is_empty() { None } else { waits(&args.common) };
+            Ok(listed(&going_on, &waits.unwrap_or_default(), "", as_json))
+        }
         Action::Plan { topics, brokers: ids } => {
             check_running(&brokers, ids.iter())?;
             let chosen = brokers.racks().filter(|(id, _)| ids.is_empty() || ids.contains(id));
@@ -125,7 +132,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
             }
             dry_run.or_else(|| send(client, &going_on.keys().map(|at| (at.clone(), None)).collect()))?;
             let next = if as_json { "" } else { "A throttle stays until you run 'coreline reassignment finish'.\n" };
-            Ok(listed(&going_on, dry_run.words("Cancelled:\n", "Would cancel:\n"), as_json) + next)
+            Ok(listed(&going_on, &BTreeMap::new(), dry_run.words("Cancelled:\n", "Would cancel:\n"), as_json) + next)
         }
         Action::Finish { topics, dry_run } => {
             let replicas = replicas_of(client, topics)?;
@@ -223,17 +230,32 @@ fn start(
     ))
 }
 
-fn listed(all: &Reassignments, title: &str, as_json: bool) -> String {
+/// Returns what reassignments wait for. `None` for Kafka, which does not tell that.
+fn waits(common: &CommonArgs) -> Option<BTreeMap<TopicPartition, String>> {
+    let mut balancer = Balancer::connect(&common.access(WAITS_WITHIN).ok()?).ok()?;
+    let state = balancer.describe(Scope::Current, -1, Duration::ZERO).ok()?;
+    Some(state.moving.listed.into_iter().map(|row| (row.topic, row.partition)).zip(state.waits.0).collect())
+}
+
+fn listed(all: &Reassignments, waits: &BTreeMap<TopicPartition, String>, title: &str, as_json: bool) -> String {
     if as_json {
-        let objects = all.iter().map(|((topic, index), one)| {
-            json!({ "topic": topic, "partition": index, "replicas": one.replicas, "adding": one.adding, "removing": one.removing })
+        let objects = all.iter().map(|(at, one)| {
+            json!({
+                "topic": at.0, "partition": at.1, "replicas": one.replicas, "adding": one.adding, "removing": one.removing,
+                "waits_for": waits.get(at),
+            })
         });
         return format!("{}\n", objects.collect::<Value>());
     }
+    let headings =
+        &["Partition", "Replicas", "Adding", "Removing", "Waits for"][..if waits.is_empty() { 4 } else { 5 }];
     let rows = all.iter().map(|(at, one)| {
-        vec![in_words(at), joined(&one.replicas, ","), joined(&one.adding, ","), joined(&one.removing, ",")]
+        let wait = waits.get(at).map_or("-", String::as_str).to_owned();
+        let cells =
+            [in_words(at), joined(&one.replicas, ","), joined(&one.adding, ","), joined(&one.removing, ","), wait];
+        cells[..headings.len()].to_vec()
     });
-    format!("{title}{}", table(&["Partition", "Replicas", "Adding", "Removing"], 0..0, &rows.collect::<Vec<_>>()))
+    format!("{title}{}", table(headings, 0..0, &rows.collect::<Vec<_>>()))
 }
 
 #[cfg(test)]

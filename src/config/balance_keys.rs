@@ -11,7 +11,7 @@ const AUTOMATIC: Definition = key(
     Kind::String,
     "off",
     ON_OFF,
-    "Whether replicas and leaders are moved between brokers automatically: to even out the load, to relieve a disk that is filling up, and to replace the replicas of a broker that is gone. Use the same value on all nodes. See balancing.md.",
+    "Whether replicas and leaders are moved between brokers automatically: to even out the load, to relieve a disk that is filling up, and to replace the replicas of a failed broker or disk. Use the same value on all nodes. See balancing.md.",
 );
 const INTERVAL: Definition = key(
     "coreline.cluster.balance.interval.ms",
@@ -25,7 +25,7 @@ const REPAIR: Definition = key(
     Kind::Long,
     "900000",
     Rule::AtLeast(1000),
-    "With coreline.cluster.balance=on, how long a broker may be fenced before its replicas are re-created on other brokers. It does not apply to brokers in maintenance.",
+    "With coreline.cluster.balance=on, how long a broker may be fenced, keep restarting or have an offline disk before the affected replicas are re-created on other brokers. It does not apply to brokers in maintenance.",
 );
 const DISK: Definition = key(
     "coreline.cluster.balance.disk.percent",
@@ -41,9 +41,16 @@ const LATENCY: Definition = key(
     Rule::Between(110, 100_000),
     "The p99 latency of producers that balancing and decommissioning may cause, as a percentage of their p99 without moves. Copies are slowed down to keep it. Repairs and the relief of a disk are not slowed down.",
 );
+const EXCLUDED: Definition = key(
+    "coreline.cluster.balance.exclude.topics",
+    Kind::List,
+    "",
+    Rule::Any,
+    "Topics that the balancer does not move to even out the cluster. A name that ends in * stands for all names with that prefix. Repairs, decommissioning and the relief of a disk still move them.",
+);
 
 /// The keys.
-pub(super) const BALANCE_KEYS: &[Definition] = &[AUTOMATIC, INTERVAL, REPAIR, DISK, LATENCY];
+pub(super) const BALANCE_KEYS: &[Definition] = &[AUTOMATIC, INTERVAL, REPAIR, DISK, LATENCY, EXCLUDED];
 
 const fn key(name: &'static str, kind: Kind, default: &'static str, rule: Rule, doc: &'static str) -> Definition {
     Definition { name, kind, default: Some(default), rule, dynamic: true, doc }
@@ -79,5 +86,12 @@ impl BrokerConfig {
             disk_percent: number(DISK),
             latency_percent: number(LATENCY) as u32,
         }
+    }
+
+    /// Returns the entries of `coreline.cluster.balance.exclude.topics`.
+    #[must_use]
+    pub fn topics_excluded_from_balancing(&self, dynamic: DynamicValues<'_>) -> Vec<String> {
+        let entries = self.newest(dynamic, EXCLUDED.name).unwrap_or_default().split(',').map(str::trim);
+        entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
     }
 }

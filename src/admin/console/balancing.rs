@@ -91,8 +91,8 @@ fn broker(row: &BrokerRow, offer: Offer<'_>) -> Markup {
     let id = row.id.to_string();
     let actions = match row.mode.as_deref() {
         Some(DECOMMISSIONING) => vec![&CANCEL_DECOMMISSION],
-        Some(_) => vec![&END_MAINTENANCE, &DECOMMISSION],
-        None => vec![&BEGIN_MAINTENANCE, &DECOMMISSION],
+        Some(MAINTENANCE) => vec![&END_MAINTENANCE, &DECOMMISSION],
+        _ => vec![&BEGIN_MAINTENANCE, &DECOMMISSION],
     };
     html! {
         tr {

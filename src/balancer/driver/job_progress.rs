@@ -13,8 +13,10 @@ use std::time::Duration;
 pub(super) enum Task {
     Decommission(Vec<BrokerId>),
     Balance,
-    /// Nobody has asked for anything, and a broker is away: its replicas are re-created after some time.
+    /// Nobody has asked for anything, and a broker is away or keeps restarting: its replicas are re-created after some time.
     Repair,
+    /// The same for a disk that is offline.
+    DiskRepair,
     /// Nobody has asked for anything. Disks that fill up are relieved.
     Watch,
 }
@@ -24,13 +26,15 @@ pub(super) fn decommissioning(image: &ClusterImage) -> impl Iterator<Item = Brok
 }
 
 impl Task {
-    pub(super) fn of(image: &ClusterImage) -> Self {
+    pub(super) fn of(image: &ClusterImage, has_offline_disks: bool) -> Self {
         let leaving: Vec<BrokerId> = decommissioning(image).collect();
         let mut known = image.brokers.keys().copied().chain(image.removed_brokers());
+        let has_failed = |id| !image.is_active(id) || image.balancing.is_unstable(id);
         match () {
             () if !leaving.is_empty() => Self::Decommission(leaving),
             () if image.balancing.is_running => Self::Balance,
-            () if known.any(|id| !image.is_active(id) && image.replica_count(id) > 0) => Self::Repair,
+            () if known.any(|id| has_failed(id) && image.replica_count(id) > 0) => Self::Repair,
+            () if has_offline_disks => Self::DiskRepair,
             () => Self::Watch,
         }
     }
@@ -47,6 +51,9 @@ impl Task {
             }
             Self::Balance => "remove the cause, or end the run with `coreline cluster balance --cancel`",
             Self::Repair => "start the missing brokers, or add brokers that can take their replicas",
+            Self::DiskRepair => {
+                "replace the disk or remove it from log.dirs, and restart its broker; or add brokers that can take the replicas"
+            }
             Self::Watch => "see `coreline broker list` for the state and the disks of the brokers",
         }
     }
@@ -73,6 +80,9 @@ impl TaskProgress {
             Task::Balance => jobs.track(Kind::Move, "balancing"),
             // Only the next round finds out that an obstacle has passed.
             Task::Repair => jobs.track(Kind::Repair, "replicas of missing brokers").with_patience(PATIENCE + interval),
+            Task::DiskRepair => {
+                jobs.track(Kind::Repair, "replicas of offline disks").with_patience(PATIENCE + interval)
+            }
             Task::Watch => jobs.track(Kind::Move, "automatic balancing").with_patience(PATIENCE + interval),
         };
         if task.has_end() {

@@ -4,26 +4,32 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `crash_watch` | records which brokers keep restarting |
 //! | `loads` | measures the replicas of this broker, and collects the loads of all brokers |
 //! | `messages` | requests between the shards |
+//! | `metrics` | the figures for the metrics page |
 //! | `pacer` | adapts the rate of moves to the latency of producers |
 //! | `planner` | computes plans |
 //! | `runner` | carries plans out |
 //! | `job_progress` | reports whether the task advances |
 
+mod crash_watch;
 mod job_progress;
 mod loads;
 mod messages;
+mod metrics;
 mod pacer;
 mod planner;
 mod runner;
 
 pub(crate) use loads::measure;
 pub use messages::{BalancerCall, BalancerReply};
+pub use metrics::Figures;
 
 use crate::host::BalancerHost;
+use coreline_cluster::controller::commands::check_balancing_level;
 use coreline_io::{TaskGroup, Tasks};
-use futures_util::future::{join, select};
+use futures_util::future::{join3, select};
 use planner::Planner;
 use std::pin::pin;
 use std::rc::Rc;
@@ -55,9 +61,18 @@ impl<H: BalancerHost> Balancer<H> {
         }
         let (host, planner) = (Rc::clone(&self.host), Rc::clone(&self.planner));
         self.host.runtime().spawn(TaskGroup::Background, "balancer", async move {
-            let balancing = join(pacer::run(&*host), runner::run(Rc::clone(&host), planner));
+            let balancing = join3(crash_watch::run(&*host), pacer::run(&*host), runner::run(Rc::clone(&host), planner));
             select(pin!(balancing), pin!(host.shutdown().requested())).await;
         });
+    }
+
+    /// Returns the state of the balancer in numbers, if this shard is the one that runs it.
+    #[must_use]
+    pub fn figures(&self) -> Option<Figures> {
+        let (host, image) = (self.host(), self.host.image());
+        let runs_it = host.id() == host.last_shard() && crate::runner(&image) == Some(host.node_id());
+        (runs_it && check_balancing_level(&image).is_ok())
+            .then(|| Figures::new(&image, self.planner.figures.get(), self.planner.started.get()))
     }
 
     /// Handles a request of this shard or of another.

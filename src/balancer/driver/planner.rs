@@ -1,8 +1,10 @@
 //! Computes plans: for the runner, and for clients that ask what the balancer is doing or would do.
 
 use super::loads::collect;
+use super::metrics::PlanFigures;
 use crate::host::BalancerHost;
-use crate::{Loads, Memory, Plan, plan, report};
+use crate::{Goal, Loads, Memory, Plan, plan, report};
+use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::BalanceSettings;
@@ -11,7 +13,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use coreline_io::Clock;
 use coreline_io::sync::Semaphore;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +25,10 @@ const DESCRIPTIONS_MAX: usize = 4;
 #[derive(Debug)]
 pub(super) struct Planner {
     pub(super) memory: RefCell<Memory>,
+    /// Those of the runner's last plan, while it has a task.
+    pub(super) figures: Cell<PlanFigures>,
+    /// The number of reassignments that the runner has started.
+    pub(super) started: Cell<u64>,
     descriptions: Rc<Semaphore>,
     /// Plans take one helper thread at most: TLS handshakes need the others.
     planning: Rc<Semaphore>,
@@ -30,12 +36,22 @@ pub(super) struct Planner {
 
 impl Default for Planner {
     fn default() -> Self {
-        Self { memory: RefCell::default(), descriptions: Semaphore::new(DESCRIPTIONS_MAX), planning: Semaphore::new(1) }
+        Self {
+            memory: RefCell::default(),
+            figures: Cell::default(),
+            started: Cell::new(0),
+            descriptions: Semaphore::new(DESCRIPTIONS_MAX),
+            planning: Semaphore::new(1),
+        }
     }
 }
 
 pub(super) fn settings<H: BalancerHost>(host: &H, image: &ClusterImage) -> BalanceSettings {
     host.config().balance_settings(dynamic_values(image, host.node_id()))
+}
+
+pub(super) fn excluded_topics<H: BalancerHost>(host: &H, image: &ClusterImage) -> Vec<String> {
+    host.config().topics_excluded_from_balancing(dynamic_values(image, host.node_id()))
 }
 
 impl Planner {
@@ -49,7 +65,13 @@ impl Planner {
     ) -> Result<T, CommandError> {
         let _turn = self.planning.acquire(1).await;
         let (image, now) = (host.image(), host.runtime().now().since_start());
-        let goal = self.memory.borrow_mut().goal(&image, settings(host, &image), (scope, broker), now);
+        let settings = settings(host, &image);
+        self.memory.borrow_mut().observe_disks(&image, &loads, settings, now);
+        let goal = Goal {
+            excluded: excluded_topics(host, &image),
+            elections: ElectionSettings::of_node(host.config()),
+            ..self.memory.borrow_mut().goal(&image, settings, (scope, broker), now)
+        };
         let planned = host.helpers().run(move || finish(&image, &loads, plan(&image, &loads, &goal))).await;
         planned.map_err(|error| CommandError::new(ErrorCode::UnknownServerError, format!("planning failed: {error}")))
     }

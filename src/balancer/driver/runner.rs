@@ -3,7 +3,8 @@
 
 use super::job_progress::{Task, TaskProgress, decommissioning};
 use super::loads::{call, collect};
-use super::planner::{Planner, settings};
+use super::metrics::PlanFigures;
+use super::planner::{Planner, excluded_topics, settings};
 use crate::host::BalancerHost;
 use crate::{DiskMove, Loads, Plan, Schedule, Situation, runner};
 use coreline_cluster::controller::balancing::DECISIONS_MAX;
@@ -43,7 +44,8 @@ pub(super) async fn run<H: BalancerHost>(host: Rc<H>, planner: Rc<Planner>) {
     loop {
         let image = runner.observe();
         if runner.has_task(&image) {
-            let (situation, task) = (runner.situation(&image), Task::of(&image));
+            let has_offline_disks = runner.planner.memory.borrow().has_offline_disks();
+            let (situation, task) = (runner.situation(&image), Task::of(&image, has_offline_disks));
             let interval = settings(&*runner.host, &image).interval;
             progress.take_if(|progress| progress.task != task);
             let progress = progress.get_or_insert_with(|| TaskProgress::new(runner.host.jobs(), task, interval));
@@ -53,6 +55,7 @@ pub(super) async fn run<H: BalancerHost>(host: Rc<H>, planner: Rc<Planner>) {
         } else {
             drop(image);
             (runner.waiting, progress) = (None, None);
+            runner.planner.figures.take();
             runner.host.image_changed().await;
         }
     }
@@ -61,6 +64,15 @@ pub(super) async fn run<H: BalancerHost>(host: Rc<H>, planner: Rc<Planner>) {
 /// Returns true if something is in progress, or somebody waits for it.
 fn is_busy(image: &ClusterImage) -> bool {
     image.balancing.is_running || !image.balancing.moves.is_empty() || decommissioning(image).next().is_some()
+}
+
+/// Has the controller carry out a command. Returns the number of its decisions.
+pub(super) async fn submit<H: BalancerHost>(host: &H, command: BalanceCommand) -> Result<usize, CommandError> {
+    let command = Command::Balance { command, at_ms: host.runtime().wall_ms(), validate_only: false };
+    match host.submit(command, None).await? {
+        Outcome::Decisions(decided) => decided.map(|decisions| decisions.len()),
+        other => unreachable!("expected decisions, got {other:?}"),
+    }
 }
 
 impl<H: BalancerHost> Runner<H> {
@@ -76,7 +88,7 @@ impl<H: BalancerHost> Runner<H> {
     }
 
     fn situation(&self, image: &ClusterImage) -> Situation {
-        Situation::of(image, settings(&*self.host, image))
+        Situation::of(image, settings(&*self.host, image)).excluding(excluded_topics(&*self.host, image))
     }
 
     fn has_task(&mut self, image: &ClusterImage) -> bool {
@@ -103,13 +115,8 @@ impl<H: BalancerHost> Runner<H> {
         self.warnings = warnings.into_iter().collect();
     }
 
-    /// Has the controller carry out a command. Returns true if it has decided anything.
-    async fn submit(&self, command: BalanceCommand) -> Result<bool, CommandError> {
-        let command = Command::Balance { command, at_ms: self.host.runtime().wall_ms(), validate_only: false };
-        match self.host.submit(command, None).await? {
-            Outcome::Decisions(decided) => decided.map(|decisions| !decisions.is_empty()),
-            other => unreachable!("expected decisions, got {other:?}"),
-        }
+    async fn submit(&self, command: BalanceCommand) -> Result<usize, CommandError> {
+        submit(&*self.host, command).await
     }
 
     async fn round(&mut self, situation: &Situation, progress: &TaskProgress) {
@@ -190,7 +197,12 @@ impl<H: BalancerHost> Runner<H> {
     }
 
     async fn plan(&self, scope: Scope, loads: &Arc<Loads>) -> Result<Plan, CommandError> {
-        let plan = self.planner.plan(&*self.host, (scope, BrokerId(-1)), Arc::clone(loads), |_, _, plan| plan).await?;
+        let with_figures = |image: &ClusterImage, _: &Loads, plan: Plan| (PlanFigures::of(image, &plan), plan);
+        let (figures, plan) =
+            self.planner.plan(&*self.host, (scope, BrokerId(-1)), Arc::clone(loads), with_figures).await?;
+        if scope == Scope::Current {
+            self.planner.figures.set(figures);
+        }
         self.planner.memory.borrow_mut().hold(plan.of_operators.iter().copied(), self.now());
         Ok(plan)
     }
@@ -227,8 +239,10 @@ impl<H: BalancerHost> Runner<H> {
             has_worked = true;
             let mut has_started = false;
             if !moves.is_empty() {
-                self.planner.memory.borrow_mut().hold(moves.iter().map(|next| next.partition), self.now());
-                has_started = self.submit(BalanceCommand::Move(moves)).await?;
+                self.planner.memory.borrow_mut().note_moves(&moves, self.now());
+                let started = self.submit(BalanceCommand::Move(moves)).await?;
+                self.planner.started.set(self.planner.started.get() + started as u64);
+                has_started = started > 0;
             }
             if has_started || is_moving {
                 progress.advanced();

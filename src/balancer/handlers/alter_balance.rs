@@ -34,6 +34,7 @@ async fn alter<H: BalancerHost>(
         Some(Action::Balance) => BalanceCommand::Start(None),
         Some(Action::CancelBalance) => BalanceCommand::Cancel,
         Some(Action::Decommission) => BalanceCommand::Decommission(broker),
+        Some(Action::DecommissionUnknown) => BalanceCommand::DecommissionUnknown(broker),
         Some(Action::CancelDecommission) => BalanceCommand::CancelDecommission(broker),
         Some(Action::BeginMaintenance) => BalanceCommand::Maintenance(broker, true),
         Some(Action::EndMaintenance) => BalanceCommand::Maintenance(broker, false),

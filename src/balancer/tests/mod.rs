@@ -1,15 +1,18 @@
 //! Plans are carried out by the controller's own commands, in a cluster whose replicas catch up at once.
 
 mod commands;
+mod departures;
 mod plans;
 mod properties;
+mod repairs;
 
 use super::{Goal, Loads, Plan, Schedule, Tolerance, plan};
 use coreline_cluster::controller::balancing::BALANCING_LEVEL;
 use coreline_cluster::controller::broker_sessions::DiskState;
 use coreline_cluster::controller::commands::{BalanceCommand, Election, IsrChange, Move, NewTopic};
 use coreline_cluster::controller::elections::{ElectionSettings, displaced};
-use coreline_cluster::controller::features::REPLICATION_VERSION;
+use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
+use coreline_cluster::controller::records::{ConfigResource, MetadataRecord};
 use coreline_cluster::controller::{ClusterImage, Command, Context, Member, Outcome, PartitionImage, evaluate};
 use coreline_cluster::stalls::Standing;
 use coreline_formats::ids::{BrokerId, PartitionId, mix};
@@ -50,6 +53,30 @@ impl Cluster {
         cluster.image.features.set(REPLICATION_VERSION, BALANCING_LEVEL);
         cluster.add_brokers(racks);
         cluster
+    }
+
+    /// Creates a cluster with the newest feature level, and with 12 partitions of 3 replicas.
+    fn newest(racks: &str) -> Self {
+        let mut cluster = Self::new(racks);
+        cluster.image.features.set(FORMAT_VERSION, 1);
+        cluster.create(12, 3, |_| (GIB, 0));
+        cluster
+    }
+
+    /// Registers another process of a broker, which has its old directory.
+    fn register(&mut self, broker: i32) -> Outcome {
+        let id = BrokerId(broker);
+        let rack = self.image.brokers.get(&id).and_then(|known| known.rack.clone());
+        let (host, served, member) = ("host".to_owned(), self.image.last_epoch_of(id), Some(Member::default()));
+        self.run(&Command::RegisterBroker { id, host, port: 1, rack, served, member })
+    }
+
+    /// Gives all topics a setting.
+    fn configure(&mut self, name: &str, value: &str) {
+        for id in self.image.topics().map(|topic| topic.id).collect::<Vec<_>>() {
+            let (resource, name, value) = (ConfigResource::Topic(id), name.to_owned(), Some(value.to_owned()));
+            self.image.apply(&MetadataRecord::ConfigChanged { resource, name, value });
+        }
     }
 
     fn add_brokers(&mut self, racks: &str) {

@@ -104,9 +104,9 @@ fn repair_goes_on_until_a_majority_is_away() {
     worse.set_active(3, false);
     let plan = worse.plan(&gone(&[5]));
     assert!(plan.moves.is_empty() && plan.obstacles[0].contains("3 of 5 brokers are fenced"), "{plan:?}");
-    // Moves that keep a replica on broker 4 wait for it, and get another target when it is gone, too.
+    // Moves that keep a replica on broker 4 do not wait for it.
     cluster.reach(&gone(&[5]));
-    assert!(!cluster.image.balancing.moves.is_empty());
+    assert_eq!((cluster.image.balancing.moves.len(), cluster.image.replica_count(BrokerId(5))), (0, 0));
     cluster.reach(&gone(&[4, 5]));
     assert!(cluster.partitions().all(|(_, partition)| partition.isr.len() == 3 && partition.replicas.len() == 3));
     assert_eq!(cluster.image.balancing.moves.len(), 0);

@@ -3,7 +3,6 @@
 
 use super::settings::{dynamic_values, topic_config};
 use crate::disks::Stores;
-use coreline_cluster::controller::balancing::Mode;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::{BrokerConfig, resolve_cleaner};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
@@ -100,7 +99,7 @@ pub async fn apply_image<R: Runtime>(
 pub fn is_for_same_process(old: &ClusterImage, new: &ClusterImage, node: BrokerId) -> bool {
     let process = |image: &ClusterImage| Some(image.brokers.get(&node)?.member.as_ref()?.incarnation);
     // A decommissioned broker has no replicas. It goes on telling clients where the others are.
-    process(old) == process(new) || new.balancing.mode(node) == Some(Mode::Decommissioned)
+    process(old) == process(new) || new.balancing.has_left(node)
 }
 
 /// Gives the log of a shard new settings from the node's file, which topics inherit.

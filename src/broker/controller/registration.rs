@@ -11,7 +11,6 @@ use super::published_images::Publisher;
 use super::snapshot_schedule::Snapshots;
 use super::submit::Submitter;
 use crate::fatal::ExitReason;
-use coreline_cluster::controller::balancing::Mode;
 use coreline_cluster::controller::broker_sessions::{DiskState, Sessions};
 use coreline_cluster::controller::features::SupportedLevels;
 use coreline_cluster::controller::meta_properties::MetaProperties;
@@ -37,11 +36,12 @@ const PROVED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Returns true for the errors of a cluster that may accept this broker in a moment: an earlier process seems to be
 /// alive; or the active controller is missing, stops, has a full disk and hands over to another one, or expects that other
-/// brokers serve soon.
+/// brokers serve soon; or this broker was decommissioned, and an operator may let it join again.
 const fn is_passing(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::DuplicateBrokerRegistration
+            | ErrorCode::PolicyViolation
             | ErrorCode::LeaderNotAvailable
             | ErrorCode::RequestTimedOut
             | ErrorCode::NotController
@@ -209,7 +209,7 @@ impl<R: Runtime> OwnBroker<R> {
     /// One that is decommissioned before that never becomes active, and only tells clients where the others are.
     pub(crate) async fn served(&self) {
         let id = self.node.node_id();
-        while !self.node.image().is_active(id) && self.node.image().balancing.mode(id) != Some(Mode::Decommissioned) {
+        while !self.node.image().is_active(id) && !self.node.image().balancing.has_left(id) {
             self.node.replica().changed().await;
         }
         self.publisher.published(self.node.image().index).await;

@@ -7,7 +7,8 @@
 use super::leading::Leader;
 use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::balancing::Reason;
+use coreline_cluster::controller::balancing::move_rules::Wait;
+use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::replication::leading::Leading;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
@@ -30,7 +31,7 @@ type Waiting = BTreeMap<(Kind, BrokerId), Lacking>;
 struct Watch(BTreeMap<(Kind, BrokerId), (Job, Lacking)>);
 
 impl Watch {
-    fn update(&mut self, jobs: &Jobs, image: &ClusterImage, waiting: Waiting) {
+    fn update(&mut self, jobs: &Jobs, image: &ClusterImage, settings: ElectionSettings, waiting: Waiting) {
         self.0.retain(|key, _| waiting.contains_key(key));
         for ((kind, broker), now) in waiting {
             let track = || (jobs.track(kind, format!("reassignments to broker {broker}")), Lacking::new());
@@ -38,15 +39,21 @@ impl Watch {
             if before.iter().any(|(id, was)| now.get(id).is_none_or(|lacks| (1..*was).contains(lacks))) {
                 job.advanced();
             }
-            let (cause, next_step) = explain(image, broker, &now);
+            let (cause, next_step) = explain(image, settings, broker, &now);
             job.waits_for(cause, next_step);
             *before = now;
         }
     }
 }
 
+/// Returns what the reassignment of a partition waits for. `settings` are those of this node.
+fn wait_of(image: &ClusterImage, settings: ElectionSettings, id: PartitionId) -> Option<Wait> {
+    let topic = image.topic_by_id(id.topic)?;
+    Wait::of(image, settings.of_topic(image, topic), topic.partition(id.index.0)?, |broker| image.is_active(broker))
+}
+
 /// Returns what reassignments wait for, and the next step.
-fn explain(image: &ClusterImage, broker: BrokerId, lacking: &Lacking) -> (String, String) {
+fn explain(image: &ClusterImage, settings: ElectionSettings, broker: BrokerId, lacking: &Lacking) -> (String, String) {
     let first = *lacking.keys().next().expect("a job has a partition");
     let more = if lacking.len() > 1 { format!(" and {} more", lacking.len() - 1) } else { String::new() };
     let own_move = image.balancing.moves.get(&first);
@@ -60,7 +67,15 @@ fn explain(image: &ClusterImage, broker: BrokerId, lacking: &Lacking) -> (String
             format!("raise the replication throttles if they are set, {check}"),
         ),
     };
-    let cause = format!("broker {broker} {state}; it is needed for {}{more}{reason}", image.partition_name(first));
+    let name = format!("{}{more}{reason}", image.partition_name(first));
+    let (cause, step) = match wait_of(image, settings, first) {
+        None | Some(Wait::Copy(_)) => (format!("broker {broker} {state}; it is needed for {name}"), step),
+        Some(wait) => {
+            let step =
+                if wait.broker().is_some() { step } else { "reassign the partition to other brokers".to_owned() };
+            (format!("the move of {name} waits for {}", wait.describe(image)), step)
+        }
+    };
     (cause, format!("{step}, or cancel the move with `kafka-reassign-partitions --cancel`"))
 }
 
@@ -89,12 +104,12 @@ impl<R: Runtime> Reassignments<R> {
                 }
                 shard.runtime.yield_if_due().await;
             }
-            let mut waiting = Waiting::new();
+            let (mut waiting, settings) = (Waiting::new(), ElectionSettings::of_node(&shard.config));
             for id in std::mem::take(&mut led) {
-                led.extend(self.note_waiting(&image, id, &mut waiting).then_some(id));
+                led.extend(self.note_waiting(&image, settings, id, &mut waiting).then_some(id));
                 shard.runtime.yield_if_due().await;
             }
-            watch.update(&shard.jobs, &image, waiting);
+            watch.update(&shard.jobs, &image, settings, waiting);
             seen = image;
             if led.is_empty() && seen.index == shard.image().index {
                 shard.controller.changed().await;
@@ -103,7 +118,13 @@ impl<R: Runtime> Reassignments<R> {
     }
 
     /// Adds the brokers that a partition waits for. Returns false if this shard does not lead a reassignment of it any more.
-    fn note_waiting(&self, image: &ClusterImage, id: PartitionId, waiting: &mut Waiting) -> bool {
+    fn note_waiting(
+        &self,
+        image: &ClusterImage,
+        settings: ElectionSettings,
+        id: PartitionId,
+        waiting: &mut Waiting,
+    ) -> bool {
         let me = self.shard.node_id();
         let Some(partition) = image.partition(id).filter(|partition| {
             let is_here = partition.leader == me && partition.core_on(me, image.shards_of(me)) == self.shard.id.0;
@@ -111,9 +132,15 @@ impl<R: Runtime> Reassignments<R> {
         }) else {
             return false;
         };
-        let is_repair = image.balancing.moves.get(&id).is_some_and(|own| matches!(own.reason, Reason::Repair(_)));
+        let is_repair = image.balancing.moves.get(&id).is_some_and(|own| own.reason.is_repair());
         let ends = self.shard.store.log(id).end_offsets();
-        for broker in partition.target().filter(|id| !(partition.isr.contains(id) && image.is_active(*id))) {
+        let brokers: Vec<BrokerId> = match wait_of(image, settings, id) {
+            Some(Wait::Copy(_)) => {
+                partition.target().filter(|id| partition.adding.contains(id) && !partition.isr.contains(id)).collect()
+            }
+            wait => wait.and_then(Wait::broker).or_else(|| partition.target().next()).into_iter().collect(),
+        };
+        for broker in brokers {
             let lag = ends.and_then(|ends| {
                 let of_broker = |leading: &Leading| {
                     leading
@@ -148,11 +175,11 @@ mod tests {
         let cause = (0..60).find_map(|look| {
             let ids = (0..).map(|index| PartitionId { index: PartitionIndex(index), ..PartitionId::default() });
             let waiting = Waiting::from([((Kind::Move, BrokerId(broker)), ids.zip(lacking(look)).collect())]);
-            watch.update(&jobs, &image, waiting);
+            watch.update(&jobs, &image, ElectionSettings::default(), waiting);
             now.set(now.get().plus(LOOK));
             jobs.stuck().pop().map(|stuck| stuck.cause)
         });
-        watch.update(&jobs, &image, Waiting::new());
+        watch.update(&jobs, &image, ElectionSettings::default(), Waiting::new());
         assert_eq!(jobs.stuck(), []);
         cause
     }

@@ -4,9 +4,12 @@ use super::follow::{follow, follow_leaders};
 use super::output::{Report, Status};
 use super::{TaskArgs, WINDOW, connect};
 use crate::CommonArgs;
+use crate::dry_run::DryRun;
 use crate::table::joined;
+use coreline_client::Trouble;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::{counted, not_found};
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
 use std::time::Duration;
 
@@ -38,10 +41,25 @@ enum Command {
         /// Keep the broker, and cancel the moves in progress. Completed moves are not undone.
         #[arg(long, conflicts_with = "no_wait")]
         cancel: bool,
+        /// Also accept a node id with which no broker has ever registered: remove its vote, if it has one, and keep it from
+        /// joining.
+        #[arg(long, conflicts_with = "cancel")]
+        allow_unknown: bool,
+    },
+    /// Let a decommissioned broker join the cluster again, or cancel a decommissioning in progress.
+    ///
+    /// The command also succeeds if nothing keeps the broker out, so scripts may run it before they start any broker.
+    Recommission {
+        /// The node id of the broker.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Move leadership off a broker, so that it can be rebooted, or give it back.
     ///
-    /// The command is refused if a partition would have fewer than min.insync.replicas without the broker.
+    /// The command is refused if a partition would have too few in-sync replicas without the broker, or the
+    /// controller quorum no majority.
     Maintenance {
         /// The node id of the broker.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
@@ -72,7 +90,7 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
             summary: String::new(),
             state: balancer.describe(Scope::Current, -1, WINDOW)?,
         },
-        Command::Decommission { node, cancel: true, task } if task.dry_run.is_on => {
+        Command::Decommission { node, cancel: true, task, .. } if task.dry_run.is_on => {
             alter(balancer, Action::CancelDecommission, *node, true)?;
             let state = current(balancer)?;
             let is_leaving =
@@ -85,11 +103,16 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
         }
         Command::Decommission { node, cancel: true, .. } => {
             let has_changed = alter(balancer, Action::CancelDecommission, *node, false)?;
-            let summary =
-                format!("broker {node} is {} being decommissioned", if has_changed { "no longer" } else { "not" });
-            Report { status: Status::Cancelled, summary, state: current(balancer)? }
+            let state = current(balancer)?;
+            let summary = match (has_changed, find(&state, *node)) {
+                (true, None) => may_join(*node),
+                (true, Some(_)) => format!("broker {node} is no longer being decommissioned"),
+                (false, _) => format!("broker {node} is not being decommissioned"),
+            };
+            Report { status: Status::Cancelled, summary, state }
         }
-        Command::Decommission { node, task, .. } => decommission(balancer, *node, task)?,
+        Command::Decommission { node, task, allow_unknown, .. } => decommission(balancer, *node, task, *allow_unknown)?,
+        Command::Recommission { node, dry_run } => recommission(balancer, *node, dry_run.is_on)?,
         Command::Maintenance { node, switch: Switch::On, task } => begin_maintenance(balancer, *node, task)?,
         Command::Maintenance { node, switch: Switch::Off, task } => end_maintenance(balancer, *node, task)?,
     };
@@ -99,7 +122,7 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
 /// Gives the balancer a task for a broker. Returns true if that has changed something.
 fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool) -> Result<bool, String> {
     balancer.alter(action, node, validate_only).map_err(|why| match current(balancer) {
-        Ok(state) if find(&state, node).is_none() => {
+        Ok(state) if is_refusal(&why, ErrorCode::BrokerIdNotRegistered) => {
             format!(
                 "{}: the cluster has {}",
                 not_found("broker", node),
@@ -108,6 +131,33 @@ fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool
         }
         _ => why.into(),
     })
+}
+
+fn is_refusal(trouble: &Trouble, code: ErrorCode) -> bool {
+    matches!(trouble, Trouble::Refused(found, _) if *found == code.code())
+}
+
+fn may_join(node: i32) -> String {
+    format!(
+        "broker {node} may join the cluster. Start it, or restart it if it has been running since it was decommissioned"
+    )
+}
+
+fn recommission(balancer: &mut Balancer, node: i32, is_dry_run: bool) -> Result<Report, String> {
+    // The id is unknown, or may join already, or the cluster is too old to decommission anything.
+    let is_free = [ErrorCode::BrokerIdNotRegistered, ErrorCode::InvalidRequest, ErrorCode::UnsupportedVersion];
+    let has_changed = match balancer.alter(Action::CancelDecommission, node, is_dry_run) {
+        Err(why) if is_free.into_iter().any(|code| is_refusal(&why, code)) => false,
+        other => other?,
+    };
+    let state = current(balancer)?;
+    let (status, summary) = match find(&state, node).filter(|broker| broker.state != "unregistered") {
+        _ if is_dry_run => (Status::DryRun, format!("broker {node} would be allowed in the cluster")),
+        None => (Status::Complete, may_join(node)),
+        Some(_) if has_changed => (Status::Complete, format!("broker {node} is no longer decommissioned")),
+        Some(_) => (Status::Complete, format!("broker {node} is already in the cluster")),
+    };
+    Ok(Report { status, summary, state })
 }
 
 fn current(balancer: &mut Balancer) -> Result<DescribeBalanceResponse, String> {
@@ -122,9 +172,23 @@ fn leaders(state: &DescribeBalanceResponse, node: i32) -> i64 {
     find(state, node).map_or(0, |broker| broker.leaders)
 }
 
-fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    alter(balancer, Action::Decommission, node, task.dry_run.is_on)?;
+fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs, allow_unknown: bool) -> Result<Report, String> {
+    // Only then the newer action, which older brokers refuse.
+    let is_unknown = allow_unknown
+        && balancer
+            .alter(Action::Decommission, node, true)
+            .is_err_and(|why| is_refusal(&why, ErrorCode::BrokerIdNotRegistered));
+    alter(
+        balancer,
+        if is_unknown { Action::DecommissionUnknown } else { Action::Decommission },
+        node,
+        task.dry_run.is_on,
+    )?;
     let before = balancer.describe(Scope::Decommission, node, Duration::ZERO)?;
+    if is_unknown && task.dry_run.is_on {
+        let summary = format!("broker {node} has never registered, so decommissioning it would move nothing");
+        return Ok(Report { status: Status::DryRun, summary, state: before });
+    }
     let plan = moves_in_words(&before.planned);
     let is_voter = find(&before, node).is_some_and(|broker| broker.is_voter);
     if find(&before, node).is_some() {
@@ -145,9 +209,15 @@ fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<R
             "broker {node} is still in the cluster: the task was cancelled, or the broker was restarted"
         ));
     }
-    let mut summary = format!(
-        "broker {node} is decommissioned. Stop and disable it: if it is restarted, it joins as an empty broker"
-    );
+    // There is something to cancel only in a cluster that keeps the broker out.
+    let mut summary = if balancer.alter(Action::CancelDecommission, node, true).is_ok() {
+        format!(
+            "broker {node} is decommissioned. Stop and disable it: it can join again only after `coreline broker \
+             recommission {node}`"
+        )
+    } else {
+        format!("broker {node} is decommissioned. Stop and disable it: if it is restarted, it joins as an empty broker")
+    };
     if is_voter {
         summary += ". Remove it from controller.quorum.voters, if the other nodes list it there, and check `coreline quorum describe`";
     }

@@ -50,9 +50,9 @@ impl Report {
         let sections = match self.status {
             Status::Listed => {
                 let progress = progress_in_words(state).map(|text| text + "\n").unwrap_or_default();
-                vec![brokers(&state.brokers), moves(&state.moving) + &progress]
+                vec![brokers(&state.brokers), moves(&state.moving, &state.waits.0) + &progress]
             }
-            Status::DryRun => vec![moves(&state.planned)],
+            Status::DryRun => vec![moves(&state.planned, &[])],
             Status::Complete => vec![brokers(&state.brokers)],
             Status::Started | Status::Cancelled => Vec::new(),
         };
@@ -76,12 +76,21 @@ fn brokers(rows: &[BrokerRow]) -> String {
     table(&headings, 3.., &rows.iter().map(cells).collect::<Vec<_>>())
 }
 
-fn moves(moves: &Moves) -> String {
+/// `waits` are what the first moves wait for.
+fn moves(moves: &Moves, waits: &[String]) -> String {
     if moves.count == 0 {
         return String::new();
     }
-    let rows: Vec<Vec<String>> = moves.listed.iter().take(LISTED_MAX).map(|row| move_in_words(row).into()).collect();
-    let mut out = table(&["partition", "from", "to", "to copy", "time left", "reason"], 3..5, &rows);
+    let mut rows: Vec<Vec<String>> =
+        moves.listed.iter().take(LISTED_MAX).map(|row| move_in_words(row).into()).collect();
+    let mut headings = vec!["partition", "from", "to", "to copy", "time left", "reason"];
+    if !waits.is_empty() {
+        headings.push("waits for");
+        for (at, row) in rows.iter_mut().enumerate() {
+            row.push(waits.get(at).map_or("-", String::as_str).to_owned());
+        }
+    }
+    let mut out = table(&headings, 3..5, &rows);
     if moves.count > rows.len() as i64 {
         let _ = writeln!(out, "({} more)", moves.count - rows.len() as i64);
     }
@@ -92,8 +101,12 @@ fn moves(moves: &Moves) -> String {
 pub(crate) fn status_lines(state: &DescribeBalanceResponse) -> Vec<String> {
     let is_decommissioning = |broker: &BrokerRow| broker.mode.as_deref() == Some("decommissioning");
     let modes = state.brokers.iter().filter_map(|broker| {
-        let mode = if is_decommissioning(broker) { "being decommissioned" } else { "in maintenance" };
-        broker.mode.as_ref().map(|_| format!("broker {} is {mode}", broker.id))
+        let mode = match broker.mode.as_deref()? {
+            "decommissioning" => "is being decommissioned",
+            "unstable" => "keeps restarting, so its replicas are re-created elsewhere",
+            _ => "is in maintenance",
+        };
+        Some(format!("broker {} {mode}", broker.id))
     });
     let is_working = state.is_automatic || state.is_running || state.brokers.iter().any(is_decommissioning);
     let work = match state.planned.listed.first() {
@@ -127,13 +140,17 @@ pub(crate) fn to_json(state: &DescribeBalanceResponse) -> Value {
         })
     };
     let list = |moves: &Moves| json!({ "count": moves.count, "bytes": moves.bytes, "moves": moves.listed.iter().map(one).collect::<Value>() });
+    let mut moving = list(&state.moving);
+    for at in 0..state.moving.listed.len() {
+        moving["moves"][at]["waits_for"] = json!(state.waits.0.get(at));
+    }
     json!({
         "automatic": state.is_automatic,
         "balancing": state.is_running,
         "paused": state.paused,
         "obstacles": state.obstacles,
         "brokers": state.brokers.iter().map(broker).collect::<Value>(),
-        "moving": list(&state.moving),
+        "moving": moving,
         "planned": list(&state.planned),
         "seconds_left": seconds(state.moving.bytes + state.planned.bytes, state.moving.rate),
         "decisions": state.decisions.iter().map(|(at_ms, text)| json!({ "time_ms": at_ms, "text": text })).collect::<Value>(),

@@ -53,6 +53,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "cluster balance --dry-run",
     "broker list",
     "broker decommission 4 --dry-run",
+    "broker recommission 4",
     "broker maintenance 2 on",
     "setting list log.retention.ms",
     "setting set log.retention.ms=3d",

@@ -15,9 +15,9 @@ const READ_ONLY: &str = "acl list, backup list, backup verify, bench page, bench
 /// Servers, and commands that only write their result to files.
 const WITHOUT_PREVIEW: [&str; 5] = ["start", "demo", "registry", "debug-bundle", "manual"];
 /// The commands whose dry runs the brokers validate in full.
-const VALIDATED: &str = "broker decommission, broker maintenance, cluster balance, feature downgrade, feature upgrade, \
-    log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, setting set, topic create, \
-    topic purge, topic undelete";
+const VALIDATED: &str = "broker decommission, broker maintenance, broker recommission, cluster balance, feature downgrade, \
+    feature upgrade, log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, \
+    setting set, topic create, topic purge, topic undelete";
 
 /// Returns all commands that do something, each with the words that name it.
 fn commands() -> Vec<(String, Command)> {

@@ -1,6 +1,8 @@
 //! What the metadata holds for the balancer: what operators have asked for, which reassignments are the
 //! balancer's own, and its last decisions. A plan is not stored, because any broker can compute it again from these.
 
+pub mod move_rules;
+
 use super::broker_list::BrokerList;
 use super::encoding::{DecodeError, Decoder, put_ints, put_string};
 use super::image::PartitionImage;
@@ -15,7 +17,8 @@ pub const BALANCING_LEVEL: i16 = 3;
 /// The number of decisions that are kept.
 pub const DECISIONS_MAX: usize = 100;
 
-/// What an operator has decided about a broker.
+/// What an operator or the balancer has decided about a broker. The last two need
+/// [recorded decisions](super::features::FeatureLevels::has_recorded_decisions).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
     /// It keeps its replicas, and leads only partitions that no other broker can lead.
@@ -24,7 +27,21 @@ pub enum Mode {
     Decommissioning,
     /// It has no replicas and is unregistered. This lasts until the node id registers again.
     Decommissioned,
+    /// It is decommissioned, and may not register. An operator who lets it join again makes it [`Self::Decommissioned`].
+    Retired,
+    /// It keeps restarting. It gets no replicas from the balancer, and those that it has are re-created elsewhere.
+    Unstable,
 }
+
+/// The modes by their numbers in a record.
+const MODES: [Option<Mode>; 6] = [
+    None,
+    Some(Mode::Maintenance),
+    Some(Mode::Decommissioning),
+    Some(Mode::Decommissioned),
+    Some(Mode::Retired),
+    Some(Mode::Unstable),
+];
 
 /// Why the balancer moves a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,19 +62,29 @@ pub enum Reason {
     Replicas,
     /// Brokers lead different numbers of partitions, or partitions with different traffic.
     Leaders,
+    /// The replica of this broker is on a disk that has been offline for too long. Needs recorded decisions.
+    OfflineDisk(BrokerId),
+    /// This broker is [unstable](Mode::Unstable).
+    Restarts(BrokerId),
 }
 
 impl Reason {
     /// Returns true if the move only improves the balance. Such moves wait while the cluster is unhealthy.
     #[must_use]
     pub const fn is_optional(self) -> bool {
-        !matches!(self, Self::Decommission(_) | Self::Repair(_) | Self::DiskUsage(_))
+        self.is_paced() && !matches!(self, Self::Decommission(_))
+    }
+
+    /// Returns true if the move replaces a replica that has failed.
+    #[must_use]
+    pub const fn is_repair(self) -> bool {
+        matches!(self, Self::Repair(_) | Self::OfflineDisk(_) | Self::Restarts(_))
     }
 
     /// Returns true if the move is slowed down for producers. One that protects records is not.
     #[must_use]
     pub const fn is_paced(self) -> bool {
-        !matches!(self, Self::Repair(_) | Self::DiskUsage(_))
+        !self.is_repair() && !matches!(self, Self::DiskUsage(_))
     }
 
     fn encode(self, b: &mut BytesMut) {
@@ -70,6 +97,8 @@ impl Reason {
             Self::Bytes => (5, -1),
             Self::Replicas => (6, -1),
             Self::Leaders => (7, -1),
+            Self::OfflineDisk(broker) => (8, broker.0),
+            Self::Restarts(broker) => (9, broker.0),
         };
         b.put_u8(number);
         b.put_i32(broker);
@@ -85,6 +114,8 @@ impl Reason {
             (5, _) => Self::Bytes,
             (6, _) => Self::Replicas,
             (7, _) => Self::Leaders,
+            (8, broker) => Self::OfflineDisk(broker),
+            (9, broker) => Self::Restarts(broker),
             _ => return d.fail_newer("a known reason for a move; the log was written by a newer Coreline"),
         })
     }
@@ -101,6 +132,8 @@ impl fmt::Display for Reason {
             Self::Bytes => f.write_str("the stored bytes are uneven"),
             Self::Replicas => f.write_str("the replica counts are uneven"),
             Self::Leaders => f.write_str("leadership is uneven"),
+            Self::OfflineDisk(broker) => write!(f, "a disk of broker {broker} is offline"),
+            Self::Restarts(broker) => write!(f, "broker {broker} keeps restarting"),
         }
     }
 }
@@ -155,12 +188,7 @@ impl BalancingChange {
         match self {
             Self::Mode(broker, mode) => {
                 b.put_i32(broker.0);
-                b.put_u8(match mode {
-                    None => 0,
-                    Some(Mode::Maintenance) => 1,
-                    Some(Mode::Decommissioning) => 2,
-                    Some(Mode::Decommissioned) => 3,
-                });
+                b.put_u8(MODES.iter().position(|known| known == mode).expect("every mode has a number") as u8);
             }
             Self::Running(is_running) => b.put_u8(u8::from(*is_running)),
             Self::Moving(partition, OwnMove { target, reason, bytes }) => {
@@ -182,8 +210,7 @@ impl BalancingChange {
         Ok(match kind {
             22 => {
                 let broker = BrokerId(d.i32()?);
-                let modes = [None, Some(Mode::Maintenance), Some(Mode::Decommissioning), Some(Mode::Decommissioned)];
-                match modes.get(usize::from(d.u8()?)) {
+                match MODES.get(usize::from(d.u8()?)) {
                     Some(mode) => Self::Mode(broker, *mode),
                     None => return d.fail_newer("a known mode of a broker; the log was written by a newer Coreline"),
                 }
@@ -238,7 +265,19 @@ impl BalancingImage {
     /// Returns true if a broker is being decommissioned, or was.
     #[must_use]
     pub fn is_leaving(&self, broker: BrokerId) -> bool {
-        matches!(self.mode(broker), Some(Mode::Decommissioning | Mode::Decommissioned))
+        self.mode(broker) == Some(Mode::Decommissioning) || self.has_left(broker)
+    }
+
+    /// Returns true if a broker was decommissioned, and has not registered since.
+    #[must_use]
+    pub fn has_left(&self, broker: BrokerId) -> bool {
+        matches!(self.mode(broker), Some(Mode::Decommissioned | Mode::Retired))
+    }
+
+    /// Returns true if a broker keeps restarting.
+    #[must_use]
+    pub fn is_unstable(&self, broker: BrokerId) -> bool {
+        self.mode(broker) == Some(Mode::Unstable)
     }
 
     pub(super) fn apply(&mut self, change: &BalancingChange) {
@@ -279,10 +318,11 @@ pub(super) mod tests {
     use proptest::sample::select;
 
     pub(in super::super) fn change() -> impl Strategy<Value = BalancingChange> {
-        let modes = vec![None, Some(Mode::Maintenance), Some(Mode::Decommissioning), Some(Mode::Decommissioned)];
+        let modes = MODES.to_vec();
         let reason = any::<i32>().prop_map(BrokerId).prop_flat_map(|id| {
             use Reason::*;
-            select(vec![Decommission(id), Repair(id), DiskUsage(id), Racks, Writes, Bytes, Replicas, Leaders])
+            let of_broker = [Decommission(id), Repair(id), DiskUsage(id), OfflineDisk(id), Restarts(id)];
+            select([of_broker, [Racks, Writes, Bytes, Replicas, Leaders]].concat())
         });
         let target = prop::collection::vec(any::<i32>().prop_map(BrokerId), 0..5);
         prop_oneof![

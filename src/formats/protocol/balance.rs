@@ -3,6 +3,8 @@
 
 use super::own_api_codec::{encoded_as_fields, own_api};
 
+pub use super::own_api_codec::Appended;
+
 /// The most moves in each list of a response. The totals count all.
 pub const LISTED_MOVES_MAX: usize = 10_000;
 
@@ -63,6 +65,9 @@ pub struct DescribeBalanceResponse {
     pub obstacles: Vec<String>,
     /// The last decisions, the oldest first: milliseconds since the Unix epoch, and what was decided.
     pub decisions: Vec<(i64, String)>,
+    /// What the reassignments in `moving` wait for, in the same order, in words that follow "waits for". Moves between disks
+    /// come after them, and have no entry.
+    pub waits: Appended<Vec<String>>,
 }
 
 /// One broker.
@@ -74,7 +79,7 @@ pub struct BrokerRow {
     pub rack: Option<String>,
     /// `active`, `fenced` or `unregistered`.
     pub state: String,
-    /// `maintenance`, `decommissioning`, or none.
+    /// `maintenance`, `decommissioning`, `unstable`, or none.
     pub mode: Option<String>,
     /// True if it is a voter of the controller quorum.
     pub is_voter: bool,
@@ -147,12 +152,14 @@ pub enum Action {
     CancelBalance = 1,
     /// Decommission a broker.
     Decommission = 2,
-    /// Cancel that.
+    /// Cancel that, or let a decommissioned broker join again.
     CancelDecommission = 3,
     /// Begin the maintenance of a broker.
     BeginMaintenance = 4,
     /// End it.
     EndMaintenance = 5,
+    /// Decommission a node id, even if no broker has ever registered with it.
+    DecommissionUnknown = 6,
 }
 
 impl Action {
@@ -161,7 +168,7 @@ impl Action {
     pub fn from_wire(number: i8) -> Option<Self> {
         use Action::*;
         let all = [Balance, CancelBalance, Decommission, CancelDecommission, BeginMaintenance, EndMaintenance];
-        all.into_iter().find(|action| *action as i8 == number)
+        all.into_iter().chain([DecommissionUnknown]).find(|action| *action as i8 == number)
     }
 }
 
@@ -199,7 +206,8 @@ encoded_as_fields!(DescribeBalanceResponse {
     displaced_leaders,
     paused,
     obstacles,
-    decisions
+    decisions,
+    waits
 });
 encoded_as_fields!(BrokerRow {
     id,

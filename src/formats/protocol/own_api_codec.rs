@@ -205,6 +205,25 @@ impl<A: Field, B: Field> Field for (A, B) {
     }
 }
 
+/// The last field of a response, if an earlier release has the response without it. Its clients ignore the bytes after the
+/// fields that they know, and the response of its brokers is read as the default value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Appended<T>(pub T);
+
+impl<T: Field> Field for Appended<T> {
+    fn size(&self) -> usize {
+        self.0.size()
+    }
+
+    fn put<B: ByteBufMut>(&self, buf: &mut B) -> Result<()> {
+        self.0.put(buf)
+    }
+
+    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self> {
+        if buf.has_remaining() { T::get(buf).map(Self) } else { Ok(Self::default()) }
+    }
+}
+
 /// Encodes a structure as these fields, in this order.
 macro_rules! encoded_as_fields {
     ($name:ident { $($field:ident),* }) => {
@@ -319,6 +338,13 @@ pub(super) mod tests {
         let mut bytes = BytesMut::new();
         message.put(&mut bytes).expect("encodes");
         assert_eq!(bytes.len(), message.size());
+    }
+
+    #[test]
+    fn an_appended_field_may_be_missing_but_not_incomplete() {
+        use super::{Appended, Field};
+        let read = |bytes: &'static [u8]| Appended::<i16>::get(&mut Bytes::from_static(bytes)).ok();
+        assert_eq!([read(&[0, 7]), read(&[]), read(&[0])], [Some(Appended(7)), Some(Appended(0)), None]);
     }
 
     #[test]

@@ -231,6 +231,7 @@ class Tasks:
         self._deployment.do("broker", "decommission", BROKER_ONLY)
         self._nodes.stop(BROKER_ONLY)
         self._workload.await_progress()
+        self._deployment.do("broker", "recommission", BROKER_ONLY)
         self._bring_back(BROKER_ONLY)
 
     def add_partition(self) -> None:

@@ -4,13 +4,17 @@
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
 use crate::cluster::{ClusterPlan, node_id};
+use crate::disks::{DISK_A, DISK_B, Sickness};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_seeded_cluster};
+use crate::stuck_jobs::reports;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
 use coreline::controller::PartitionImage;
+use coreline::controller::balancing::Mode;
 use coreline::error_code::ErrorCode;
+use coreline::ids::BrokerId;
 use coreline::protocol::balance::{
     Action, AlterBalanceRequest, BrokerRow, DescribeBalanceRequest, DescribeBalanceResponse,
 };
@@ -69,12 +73,17 @@ pub(crate) async fn operates(world: Rc<World>) {
         world.doing(OPERATOR, "waiting");
         world.client.sleep(Duration::from_millis(rng.below(400))).await;
         let Ok(connection) = Connection::open(&world, OPERATOR).await else { continue };
-        let server = world.any_broker();
+        // The faults wait for all servers, and a decommissioned one cannot start.
+        let is_retired = |server: &ServerNumber| {
+            world.metadata.image().balancing.mode(BrokerId(node_id(*server))) == Some(Mode::Retired)
+        };
+        let retired = world.brokers().into_iter().find(is_retired).filter(|_| rng.one_in(2));
+        let server = retired.unwrap_or_else(|| world.any_broker());
         // The faults count on the voters that the cluster has begun with.
         let leave = if plan.servers[server].role.is_controller() { Balance } else { Decommission };
         let actions =
             [Balance, CancelBalance, leave, leave, leave, CancelDecommission, BeginMaintenance, EndMaintenance];
-        let action = actions[rng.index(actions.len())];
+        let action = if retired.is_some() { CancelDecommission } else { actions[rng.index(actions.len())] };
         let Ok(code) = alter(&connection, action, server).await else { continue };
         world.trace(|| format!("{action:?} of broker {}: {code:?}", server + 1));
         use ErrorCode as E;
@@ -83,7 +92,7 @@ pub(crate) async fn operates(world: Rc<World>) {
             fail(format!("{connection:?}: {action:?} of broker {}: {code:?}", server + 1));
         }
     }
-    // The last checks need all brokers. One that is already decommissioned returns with the last restart.
+    // The last checks need all brokers. One that is already decommissioned may join again, and does with the last restart.
     for (server, action) in world.brokers().into_iter().flat_map(|at| [(at, CancelDecommission), (at, EndMaintenance)])
     {
         world.doing(OPERATOR, format!("{action:?} of broker {}", server + 1));
@@ -175,6 +184,90 @@ fn a_lost_broker_is_replaced_and_takes_its_share_when_it_returns() {
         let decisions = until(cluster, "the balancing", is_even).await.decisions;
         cluster.hosts.pass(Duration::from_secs(3)).await;
         assert_eq!(until(cluster, "the state", is_even).await.decisions, decisions, "a balanced cluster is left alone");
+    });
+}
+
+/// Starts brokers with 2 disks each, and lets one disk of broker 3 fail while it runs.
+fn with_dead_disk(brokers: usize, test: impl AsyncFnOnce(&mut Cluster)) {
+    let cluster = Some(ClusterPlan { has_balancer: true, ..ClusterPlan::of_many(&SimRng::new(1), brokers, 1) });
+    with_seeded_cluster(1, Scenario { cluster, log_dirs: &[DISK_A, DISK_B], ..scenario() }, &[], async |cluster| {
+        cluster.create("many", 7, &[]).await;
+        cluster.write(3).await;
+        cluster.hosts.all[2].keeps_offline_disks = true;
+        cluster.machine(2).disk_faults(|faults| Sickness::Dead.cause(faults, DISK_B));
+        test(cluster).await;
+    });
+}
+
+fn has_decided(state: &DescribeBalanceResponse, end: &str) -> bool {
+    state.decisions.iter().any(|(_, text)| text.ends_with(end))
+}
+
+async fn all_replicas_are_in_sync(cluster: &mut Cluster) {
+    let check = async |world: &World| {
+        let image = world.metadata.image();
+        let late =
+            image.topics().flat_map(|topic| &topic.partitions).find(|p| p.isr.len() != 3 || p.replicas.len() != 3);
+        late.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
+    };
+    cluster.until("3 in-sync replicas of all partitions", check).await;
+}
+
+#[test]
+fn the_replicas_of_a_dead_disk_are_made_again() {
+    with_dead_disk(4, async |cluster| {
+        until(cluster, "the repair", |state| has_decided(state, "because a disk of broker 3 is offline")).await;
+        all_replicas_are_in_sync(cluster).await;
+        cluster.write(1).await;
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn a_dead_disk_without_a_spare_broker_is_reported() {
+    with_dead_disk(3, async |cluster| {
+        let why = "cannot move off the offline disk of broker 3";
+        until(cluster, "the obstacle", |state| state.obstacles.iter().any(|text| text.contains(why))).await;
+        cluster.hosts.pass(Duration::from_secs(30)).await;
+        reports(cluster, 0, Some(("repair", why))).await;
+    });
+}
+
+/// The broker that crashes is the one that runs the balancer whenever it is up.
+#[test]
+fn a_broker_that_keeps_crashing_is_replaced_until_it_has_recovered() {
+    with_five(1, async |cluster| {
+        let is_empty = |world: &World| world.metadata.image().replica_count(BrokerId(node_id(0))) == 0;
+        let mut crashes = 0;
+        while !is_empty(&cluster.world) {
+            crashes += 1;
+            assert!(crashes < 30, "{:#?}", describe(&cluster.world).await);
+            cluster.hosts.all[0].crash_for(false, Duration::from_millis(50));
+            cluster.hosts.wait_until_ready().await;
+            cluster.write(1).await;
+        }
+        until(cluster, "the reason", |state| has_decided(state, "because broker 1 keeps restarting")).await;
+        until(cluster, "its return", |state| is_even(state) && broker(state, 0).is_some_and(|b| b.mode.is_none()))
+            .await;
+        all_replicas_are_in_sync(cluster).await;
+    });
+}
+
+#[test]
+fn a_decommissioning_passes_a_broker_that_is_down_and_survives_a_restart() {
+    with_five(1, async |cluster| {
+        ask(cluster, Action::BeginMaintenance, 4).await;
+        cluster.kill(&[4]);
+        ask(cluster, Action::Decommission, 3).await;
+        until(cluster, "the decommissioning", |state| state.error_code == 0 && broker(state, 3).is_none()).await;
+        cluster.start(&[4]);
+        cluster.hosts.all[3].crash_for(false, Duration::ZERO);
+        cluster.hosts.pass(Duration::from_secs(3)).await;
+        assert!(!cluster.hosts.all[3].is_ready() && cluster.world.metadata.image().brokers.len() == 4);
+        ask(cluster, Action::CancelDecommission, 3).await;
+        cluster.hosts.wait_until_ready().await;
+        assert_eq!(cluster.world.servers[3].processes.get(), 2, "the process has waited");
+        all_replicas_are_in_sync(cluster).await;
     });
 }
 

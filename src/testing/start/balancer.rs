@@ -64,6 +64,10 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
         first.ok(&["broker", "decommission", "3"], "").contains("broker 3 is decommissioned"),
         "it may be repeated"
     );
+    assert!(first.fails(&["broker", "decommission", "7"], "").contains("the cluster has 1, 2"));
+    for id in ["3", "3", "7"] {
+        assert!(first.ok(&["broker", "recommission", id], "").contains(&format!("broker {id} may join the cluster")));
+    }
     assert!(first.fails(&["broker", "decommission", "2"], "").contains("but only 1 brokers would remain"));
     second.ok(&["topic", "undelete", "t"], "");
     assert_eq!(second.values("t"), expected(0..60));

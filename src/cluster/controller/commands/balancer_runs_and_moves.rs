@@ -1,7 +1,9 @@
 //! Commands of operators and of the balancer. All of them can be repeated: one that finds its result in
 //! place succeeds, and changes nothing.
 
-use super::decommission_and_maintenance::{cancel_decommission, decommission, finish_decommission, maintenance};
+use super::decommission_and_maintenance::{
+    cancel_decommission, decommission, finish_decommission, maintenance, set_unstable,
+};
 use super::reassignments::{ReassignmentRules, alter};
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::balancing::{BALANCING_LEVEL, BalancingChange, Decision, OwnMove, Reason};
@@ -41,6 +43,11 @@ impl Move {
         let is_wanted = match self.reason {
             Reason::Decommission(broker) => state.is_leaving(broker),
             Reason::Repair(broker) => !image.is_active(broker),
+            Reason::OfflineDisk(broker) => {
+                let is_waited_for = partition.isr.contains(&broker) || state.is_in_maintenance(broker);
+                !is_waited_for && image.features.has_recorded_decisions()
+            }
+            Reason::Restarts(broker) => state.is_unstable(broker),
             Reason::DiskUsage(_) => true,
             _ => state.is_running && !partition.is_reassigning() && partition.all_in_sync(),
         };
@@ -67,7 +74,7 @@ pub enum BalanceCommand {
     Maintenance(BrokerId, bool),
     /// Begin to move all replicas off a broker.
     Decommission(BrokerId),
-    /// Keep a broker that is being decommissioned, and cancel the moves in progress.
+    /// Keep a broker that is being decommissioned, and cancel the moves in progress; or let a decommissioned one join again.
     CancelDecommission(BrokerId),
     /// Unregister a broker that is being decommissioned, and has neither replicas nor a vote.
     FinishDecommission(BrokerId),
@@ -83,6 +90,10 @@ pub enum BalanceCommand {
     Abandon(Vec<PartitionId>),
     /// Record decisions that need no change of the metadata.
     Note(Vec<String>),
+    /// Decommission a node id, even if no broker has ever registered with it.
+    DecommissionUnknown(BrokerId),
+    /// Record that a broker keeps restarting, or no longer does.
+    Unstable(BrokerId, bool),
 }
 
 /// What a command changes.
@@ -150,7 +161,9 @@ fn changes(image: &ClusterImage, command: &BalanceCommand, context: &Context<'_>
     let running = |is_running, text: &str| Changes::of(BalancingChange::Running(is_running), text.to_owned());
     Ok(match command {
         BalanceCommand::Maintenance(broker, is_on) => maintenance(image, *broker, *is_on, context)?,
-        BalanceCommand::Decommission(broker) => decommission(image, *broker)?,
+        BalanceCommand::Decommission(broker) => decommission(image, *broker, false)?,
+        BalanceCommand::DecommissionUnknown(broker) => decommission(image, *broker, true)?,
+        BalanceCommand::Unstable(broker, is_unstable) => set_unstable(image, *broker, *is_unstable)?,
         BalanceCommand::CancelDecommission(broker) => cancel_decommission(image, *broker, context)?,
         BalanceCommand::FinishDecommission(broker) => finish_decommission(image, *broker)?,
         BalanceCommand::Start(_) if is_running => Changes::default(),

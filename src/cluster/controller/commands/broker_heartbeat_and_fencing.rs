@@ -3,7 +3,6 @@
 use super::partition_sweep::{BrokerChange, Sweep};
 use super::stepwise_evaluation::Decision;
 use super::{CommandError, Context, Evaluated, Outcome};
-use crate::controller::balancing::Mode;
 use crate::controller::image::ClusterImage;
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
@@ -20,8 +19,8 @@ pub(super) fn not_registered(id: BrokerId) -> Decision {
 /// Fences a broker that does not serve clients, and ends that when it does. Its partitions get other leaders, or have one
 /// again.
 pub(super) fn heartbeat(image: &ClusterImage, (id, epoch): (BrokerId, i64), serves: bool) -> Decision {
-    if image.balancing.mode(id) == Some(Mode::Decommissioned) {
-        // A refusal would end the process, and its supervisor would restart it as a new broker.
+    if image.balancing.has_left(id) {
+        // A refusal would end the process, and its supervisor would restart it.
         return (Vec::new(), Outcome::Broker(Ok(()))).into();
     }
     let Some(broker) = image.brokers.get(&id) else { return not_registered(id) };

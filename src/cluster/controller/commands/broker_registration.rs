@@ -2,6 +2,7 @@
 
 use super::partition_sweep::{BrokerChange, Sweep};
 use super::{CommandError, Context};
+use crate::controller::balancing::Mode;
 use crate::controller::features::{SupportedLevels, UnsupportedLevel};
 use crate::controller::image::{ClusterImage, Member};
 use coreline_formats::error_code::ErrorCode;
@@ -31,8 +32,8 @@ fn rival(image: &ClusterImage, id: BrokerId, new: &Member, context: &Context<'_>
     Some(format!("{}:{}, {what}", broker.host, broker.port))
 }
 
-/// Checks that no other machine has the id of a broker that registers, and that its program supports the levels of the
-/// cluster.
+/// Checks that a broker that registers was not decommissioned, that no other machine has its id, and that its program
+/// supports the levels of the cluster.
 pub(super) fn check_registration(
     image: &ClusterImage,
     id: BrokerId,
@@ -40,6 +41,13 @@ pub(super) fn check_registration(
     context: &Context<'_>,
 ) -> Result<(), CommandError> {
     let Some(new) = member else { return Ok(()) };
+    if image.balancing.mode(id) == Some(Mode::Retired) {
+        let message = format!(
+            "broker {id} was decommissioned. Stop and disable it, or run `coreline broker recommission {id}` to let it \
+             join again"
+        );
+        return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
     if let Some(rival) = rival(image, id, new, context) {
         let message = format!("Another broker is registered with that broker id: {rival}");
         return Err(CommandError::new(ErrorCode::DuplicateBrokerRegistration, message));

@@ -2,7 +2,6 @@
 
 use super::broker_heartbeat_and_fencing::refused;
 use super::{Evaluated, Outcome};
-use crate::controller::balancing::Mode;
 use crate::controller::core_placement::place_all_again;
 use crate::controller::image::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
@@ -18,7 +17,7 @@ pub(super) fn change_shards(
 ) -> Evaluated {
     let registered = broker.and_then(|id| image.brokers.get(&id)).map(|known| known.epoch);
     // One that is decommissioned while it starts must go on, too: see `heartbeat`.
-    let is_decommissioned = broker.is_some_and(|id| image.balancing.mode(id) == Some(Mode::Decommissioned));
+    let is_decommissioned = broker.is_some_and(|id| image.balancing.has_left(id));
     if epoch.is_some() && epoch != registered && !is_decommissioned {
         let message = match registered {
             Some(_) => "another process has the same node.id. Use a different node.id for one of them",

@@ -1,4 +1,5 @@
 //! Begins and ends the maintenance or decommissioning of a broker, after a check that the cluster can do without it.
+//! Also records that a broker keeps restarting.
 
 use super::balancer_runs_and_moves::{Changes, refuse};
 use super::{CommandError, Context};
@@ -6,6 +7,7 @@ use crate::controller::balancing::{BalancingChange, Mode, Reason};
 use crate::controller::elections::ElectionSettings;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::records::MetadataRecord;
+use crate::controller::{BrokerList, Shortfall};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeSet;
@@ -43,28 +45,55 @@ pub(super) fn check_maintenance(
         if !partition.isr.contains(&broker) {
             return None;
         }
-        let needed = partition.min_in_sync(settings.of_topic(image, topic).min_in_sync);
-        let left = partition.isr.iter().filter(|id| stays(**id) && image.is_active(**id)).count();
-        let next = if partition.replicas.len() > needed {
-            "Wait until its other replicas are in sync and out of maintenance"
-        } else {
-            "Increase its replication factor first"
+        let left: BrokerList = partition.isr.iter().copied().filter(|id| stays(*id) && image.is_active(*id)).collect();
+        let others: BrokerList = partition.replicas.iter().copied().filter(|id| *id != broker).collect();
+        let rule = settings.of_topic(image, topic).rule_for_writes(image, partition);
+        let (lack, remedy) = match rule.shortfall(&left)? {
+            Shortfall::Replicas { needed, in_sync } => (
+                format!("{in_sync} in-sync replicas, but min.insync.replicas is {needed}"),
+                "Increase its replication factor first",
+            ),
+            Shortfall::Racks { needed, in_sync } => (
+                format!("in-sync replicas in {in_sync} racks, but min.insync.racks is {needed}"),
+                "Add a replica in another rack first",
+            ),
+            Shortfall::Eligible => unreachable!("only the refusal of a write depends on eligible replicas"),
         };
-        (left < needed)
-            .then(|| format!("would be left with {left} in-sync replicas, but min.insync.replicas is {needed}. {next}"))
+        let wait = "Wait until its other replicas are in sync and out of maintenance";
+        Some(format!("would be left with {lack}. {}", if rule.is_enough(&others) { wait } else { remedy }))
     };
-    check_partitions(image, problem).map_err(|why| format!("broker {broker} cannot enter maintenance: {why}"))?;
-    // A quorum of 1 or 2 tolerates no failure, and must still be able to reboot.
-    let is_fenced = |id: BrokerId| image.brokers.get(&id).is_some_and(|known| known.fenced);
-    let (voters, left) =
-        (image.voters.len(), image.voters.values().filter(|v| stays(v.node) && !is_fenced(v.node)).count());
-    if image.is_voter(broker) && voters > 2 && 2 * left <= voters {
-        return Err(format!(
-            "broker {broker} cannot enter maintenance: only {left} of {voters} controllers would be left. Wait until the \
-             others are running and out of maintenance"
-        ));
+    check_partitions(image, problem)
+        .and_then(|()| check_quorum_without(image, broker))
+        .map_err(|why| format!("broker {broker} cannot enter maintenance: {why}"))
+}
+
+/// Returns the number of voters that `remain`, and how many of them stay `up`, unless these are a majority.
+fn lacks_majority(
+    image: &ClusterImage,
+    remain: impl Fn(BrokerId) -> bool,
+    up: impl Fn(BrokerId) -> bool,
+) -> Option<(usize, usize)> {
+    let voters = || image.voters.values().map(|voter| voter.node).filter(|node| remain(*node));
+    Some((voters().count(), voters().filter(|node| up(*node)).count())).filter(|(all, up)| 2 * up <= *all)
+}
+
+/// Checks that the quorum keeps its majority while a broker is down: now, and once the decommissioned voters have left it.
+fn check_quorum_without(image: &ClusterImage, broker: BrokerId) -> Result<(), String> {
+    if !image.is_voter(broker) {
+        return Ok(());
     }
-    Ok(())
+    // The metadata does not say whether a node runs that is only a controller.
+    let is_down = |id| image.last_epoch_of(id).is_some() && !image.is_active(id);
+    let up = |id| id != broker && !image.balancing.is_in_maintenance(id) && !is_down(id);
+    let later = || lacks_majority(image, |id| !image.balancing.is_leaving(id), up);
+    let Some((voters, left)) = lacks_majority(image, |_| true, up).or_else(later) else { return Ok(()) };
+    let next = if voters > 2 {
+        "Wait until the others are running and out of maintenance"
+    } else {
+        "Add voters with `coreline quorum add` until there are 3. A graceful shutdown also moves leadership, but topics \
+         and leaders cannot change until the node is back"
+    };
+    Err(format!("only {left} of {voters} controllers would be left, which stops the quorum. {next}"))
 }
 
 /// Checks that every partition can keep its replication factor and its number of racks without a broker.
@@ -79,6 +108,12 @@ pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Resu
     if image.is_voter(broker) && image.voters.values().all(|v| v.node == broker || image.balancing.is_leaving(v.node)) {
         return Err(refuse(
             "it is the last voter of the controller quorum. Add another one with `coreline quorum add`",
+        ));
+    }
+    let remains = |id| id != broker && !image.balancing.is_leaving(id);
+    if image.is_voter(broker) && lacks_majority(image, remains, |id| !image.balancing.is_in_maintenance(id)).is_some() {
+        return Err(refuse(
+            "the remaining controllers would have no majority without those in maintenance. End that first",
         ));
     }
     let problem = |_: &TopicImage, partition: &PartitionImage| {
@@ -125,24 +160,46 @@ pub(super) fn maintenance(
         _ if !image.brokers.contains_key(&broker) => unknown(image, broker),
         (Some(Mode::Maintenance), false) => change(None, "left maintenance at an operator's request"),
         (Some(Mode::Maintenance), true) | (_, false) => Ok(Changes::default()),
-        (Some(_), true) => refuse(format!("broker {broker} is being decommissioned: cancel that first")),
-        (None, true) => {
+        (Some(Mode::Decommissioning | Mode::Decommissioned | Mode::Retired), true) => {
+            refuse(format!("broker {broker} is being decommissioned: cancel that first"))
+        }
+        (None | Some(Mode::Unstable), true) => {
             check_maintenance(image, broker, context.elections).or_else(refuse)?;
             change(Some(Mode::Maintenance), "entered maintenance at an operator's request")
         }
     }
 }
 
-pub(super) fn decommission(image: &ClusterImage, broker: BrokerId) -> Result<Changes, CommandError> {
+/// Notes that a broker keeps restarting, or no longer does. What an operator has decided about it takes precedence.
+pub(super) fn set_unstable(image: &ClusterImage, broker: BrokerId, is_unstable: bool) -> Result<Changes, CommandError> {
+    image.features.require_recorded_decisions("The repair of a broker that keeps restarting")?;
+    let (mode, text) = match (image.balancing.mode(broker), is_unstable) {
+        (None, true) if image.brokers.contains_key(&broker) => {
+            (Some(Mode::Unstable), format!("replacing the replicas of broker {broker}, because it keeps restarting"))
+        }
+        (Some(Mode::Unstable), false) => (None, format!("broker {broker} no longer counts as unstable")),
+        _ => return Ok(Changes::default()),
+    };
+    Ok(Changes::of(BalancingChange::Mode(broker, mode), text))
+}
+
+pub(super) fn decommission(
+    image: &ClusterImage,
+    broker: BrokerId,
+    may_be_unknown: bool,
+) -> Result<Changes, CommandError> {
+    let text = format!("decommissioning broker {broker} at an operator's request");
+    if image.balancing.mode(broker) == Some(Mode::Decommissioned) && image.features.has_recorded_decisions() {
+        return Ok(Changes::of(BalancingChange::Mode(broker, Some(Mode::Retired)), text));
+    }
     if image.balancing.is_leaving(broker) {
         return Ok(Changes::default());
     }
     // A broker that was unregistered by hand may still be listed as a replica.
-    if image.last_epoch_of(broker).is_none() {
+    if image.last_epoch_of(broker).is_none() && !(may_be_unknown && broker.0 >= 0) {
         return unknown(image, broker);
     }
     check_decommission(image, broker).or_else(refuse)?;
-    let text = format!("decommissioning broker {broker} at an operator's request");
     Ok(Changes::of(BalancingChange::Mode(broker, Some(Mode::Decommissioning)), text))
 }
 
@@ -156,6 +213,10 @@ pub(super) fn cancel_decommission(
             let text = format!("cancelled the decommissioning of broker {broker} at an operator's request");
             let changes = Changes::of(BalancingChange::Mode(broker, None), text);
             Ok(changes.cancelling(image, context, |_, own| own.reason == Reason::Decommission(broker)))
+        }
+        Some(Mode::Retired) => {
+            let text = format!("broker {broker} may join again at an operator's request");
+            Ok(Changes::of(BalancingChange::Mode(broker, Some(Mode::Decommissioned)), text))
         }
         Some(Mode::Decommissioned) => {
             refuse(format!("broker {broker} is already decommissioned: restart it to add it again as an empty broker"))
@@ -173,7 +234,8 @@ pub(super) fn finish_decommission(image: &ClusterImage, broker: BrokerId) -> Res
         return refuse(format!("broker {broker} still has replicas or a vote"));
     }
     let text = format!("unregistered broker {broker}, because it has no replicas left");
-    let mut changes = Changes::of(BalancingChange::Mode(broker, Some(Mode::Decommissioned)), text);
+    let mode = if image.features.has_recorded_decisions() { Mode::Retired } else { Mode::Decommissioned };
+    let mut changes = Changes::of(BalancingChange::Mode(broker, Some(mode)), text);
     let registered = image.brokers.get(&broker);
     changes
         .records

@@ -3,7 +3,7 @@
 //! ```text
 //!                         replicas   adding   removing
 //! before                  1 2 3
-//! asked for 4 2           4 2 1 3    4        1 3        until 4 and 2 are in sync, and one of them serves
+//! asked for 4 2           4 2 1 3    4        1 3        until 4 and 2 are in sync (see `move_rules`)
 //!   then it is complete   4 2
 //!   or it was cancelled   2 1 3
 //! ```
@@ -14,8 +14,9 @@
 use super::new_replica_assignment::check_replicas;
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::BrokerList;
+use crate::controller::balancing::move_rules::{Wait, check_racks, loses_racks, without};
 use crate::controller::core_placement::slot_of_shared;
-use crate::controller::elections::NO_LEADER;
+use crate::controller::elections::{ElectionSettings, NO_LEADER};
 use crate::controller::image::{ClusterImage, PartitionImage, Registration, TopicImage};
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
@@ -60,7 +61,7 @@ pub(super) fn alter(
             // A request may name a partition twice.
             let before = changed.get(&topic.id).and_then(|partitions| partitions.get(&index)).unwrap_or(known);
             let mut after = match &reassignment.replicas {
-                Some(replicas) => change(image, before, replicas, rules)?,
+                Some(replicas) => change(image, before, replicas, rules, context.elections.of_topic(image, topic))?,
                 None => cancel(image, (topic, index), before, rules, context)?,
             };
             if after != *before {
@@ -100,6 +101,7 @@ fn change(
     partition: &PartitionImage,
     replicas: &[i32],
     rules: ReassignmentRules,
+    settings: ElectionSettings,
 ) -> Result<PartitionImage, CommandError> {
     check_replicas(image, replicas, |id| partition.target().any(|kept| kept == id))?;
     let factor = target_factor(partition);
@@ -108,6 +110,8 @@ fn change(
         return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message));
     }
     let target: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
+    check_racks(image, settings, partition, &target)
+        .map_err(|why| CommandError::new(ErrorCode::InvalidReplicaAssignment, why))?;
     Ok(reassigned(partition, &target))
 }
 
@@ -137,6 +141,15 @@ fn cancel(
     let own = topic.configs.get(UNCLEAN).map(|value| value.trim().eq_ignore_ascii_case("true"));
     let serves = |id| image.is_active(id) && !(context.may_have_ended)(id);
     let after = cancelled(partition, own.unwrap_or(rules.unclean), serves);
+    let settings = context.elections.of_topic(image, topic);
+    if after.as_ref().is_some_and(|after| loses_racks(image, settings, partition, after)) {
+        let message = format!(
+            "Unable to revert partition assignment for {}:{index} because its in-sync replicas would be in fewer racks \
+             than min.insync.racks.",
+            topic.name
+        );
+        return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
+    }
     after.map(|after| at_least_registered(image, after)).ok_or_else(|| {
         let message = format!(
             "Unable to revert partition assignment for {}:{index} because it would require an unclean leader election.",
@@ -172,34 +185,33 @@ fn cancelled(partition: &PartitionImage, unclean: bool, serves: impl Fn(BrokerId
     Some(with_epoch(partition, after))
 }
 
-/// Ends the reassignment of a partition if all its new replicas are in sync: the others leave. Returns the partition
+/// Ends the reassignment of a partition if it has nothing to [wait](Wait) for: the old replicas leave. Returns the partition
 /// afterwards, with another leader if the present one has left; `None` if the reassignment goes on, or there is none.
-///
-/// It goes on while none of the new replicas `serves`. Their brokers may never come back, and the records would be gone
-/// with those that leave.
-fn complete_reassignment(partition: &PartitionImage, serves: impl Fn(BrokerId) -> bool) -> Option<PartitionImage> {
-    if !is_reassigning(partition) {
+fn complete_reassignment(
+    image: &ClusterImage,
+    settings: ElectionSettings,
+    partition: &PartitionImage,
+    serves: impl Fn(BrokerId) -> bool,
+) -> Option<PartitionImage> {
+    if !is_reassigning(partition) || Wait::of(image, settings, partition, &serves).is_some() {
         return None;
     }
     let mut after = without(partition, &partition.removing);
-    if !after.replicas.iter().all(|id| after.isr.contains(id)) {
-        return None;
-    }
-    let next = after.replicas.iter().copied().find(|id| serves(*id))?;
     if !after.is_on(after.leader) {
-        after.leader = next;
+        after.leader = after.replicas.iter().copied().find(|id| after.isr.contains(id) && serves(*id))?;
     }
     Some(with_epoch(partition, after))
 }
 
 /// Ends the reassignment of a partition that does not change otherwise, if it has only waited for a broker that `serves`
-/// now.
+/// now, or for other settings.
 pub(super) fn complete_waiting(
     image: &ClusterImage,
+    settings: ElectionSettings,
     partition: &PartitionImage,
     serves: impl Fn(BrokerId) -> bool,
 ) -> Option<PartitionImage> {
-    let complete = complete_reassignment(partition, serves)?;
+    let complete = complete_reassignment(image, settings, partition, serves)?;
     let partition_epoch = partition.partition_epoch.wrapping_add(1);
     Some(at_least_registered(image, PartitionImage { partition_epoch, ..complete }))
 }
@@ -217,25 +229,15 @@ pub(super) fn complete_all(image: &ClusterImage, records: &mut [MetadataRecord],
         is_active && !(context.may_have_ended)(id)
     };
     for record in records {
-        let MetadataRecord::PartitionsChanged { partitions, .. } = record else { continue };
-        for (_, partition) in partitions {
-            if let Some(complete) = complete_reassignment(partition, serves) {
+        let MetadataRecord::PartitionsChanged { topic, partitions } = record else { continue };
+        let mut moving = partitions.iter_mut().filter(|(_, partition)| partition.is_reassigning()).peekable();
+        let Some(topic) = moving.peek().and_then(|_| image.topic_by_id(*topic)) else { continue };
+        let settings = context.elections.of_topic(image, topic);
+        for (_, partition) in moving {
+            if let Some(complete) = complete_reassignment(image, settings, partition, serves) {
                 *partition = at_least_registered(image, complete);
             }
         }
-    }
-}
-
-/// Returns a partition without some of its replicas, and without a reassignment.
-fn without(partition: &PartitionImage, gone: &[BrokerId]) -> PartitionImage {
-    let left = |ids: &[BrokerId]| ids.iter().copied().filter(|id| !gone.contains(id)).collect();
-    PartitionImage {
-        replicas: left(&partition.replicas),
-        isr: left(&partition.isr),
-        eligible: left(&partition.eligible),
-        adding: BrokerList::default(),
-        removing: BrokerList::default(),
-        ..partition.clone()
     }
 }
 
@@ -282,6 +284,11 @@ mod tests {
         }
     }
 
+    fn completed(partition: &PartitionImage, min_in_sync: usize) -> Option<PartitionImage> {
+        let settings = ElectionSettings { min_in_sync, ..ElectionSettings::default() };
+        complete_reassignment(&ClusterImage::default(), settings, partition, |_| true)
+    }
+
     /// Returns the replicas, those that are added, and those that are removed.
     fn shape(partition: &PartitionImage) -> [Vec<i32>; 3] {
         [&partition.replicas, &partition.adding, &partition.removing].map(|ids| numbers(ids))
@@ -315,7 +322,8 @@ mod tests {
 
     #[test]
     fn a_reassignment_is_complete_when_all_new_replicas_are_in_sync() {
-        let table: [Completed; 8] = [
+        let table: [Completed; 9] = [
+            (&[1, 2], &[1, 3], &[1, 2, 3], Some((&[1, 2, 3], 1, 5))),
             (&[1], &[1], &[2], None),
             (&[1], &[1, 2], &[2], Some((&[2], 2, 6))),
             (&[1], &[1, 2], &[1, 2, 3], None),
@@ -328,16 +336,30 @@ mod tests {
         ];
         for (replicas, isr, target, expected) in table {
             let moving = reassigned(&partition(replicas, isr), &ids(target));
-            let done = complete_reassignment(&moving, |_| true);
+            let done = completed(&moving, 2);
             let found = done.as_ref().map(|done| (numbers(&done.replicas), done.leader.0, done.leader_epoch.0));
             let expected = expected.map(|(replicas, leader, epoch)| (replicas.to_vec(), leader, epoch));
             assert_eq!(found, expected, "{replicas:?} in sync {isr:?} to {target:?}");
             if let Some(done) = done {
-                assert!(!is_reassigning(&done) && complete_reassignment(&done, |_| true).is_none());
+                assert!(!is_reassigning(&done) && completed(&done, 2).is_none());
                 assert!(done.isr.iter().all(|id| done.is_on(*id)), "{done:?}");
             }
         }
-        assert_eq!(complete_reassignment(&partition(&[1], &[1]), |_| true), None, "there is none");
+        assert_eq!(completed(&partition(&[1], &[1]), 2), None, "there is none");
+    }
+
+    #[test]
+    fn a_replica_that_stays_is_waited_for_only_while_writes_need_it() {
+        let moving = |isr: &[i32], eligible: &[i32]| PartitionImage {
+            eligible: ids(eligible).into(),
+            isr: ids(isr).into(),
+            ..reassigned(&partition(&[2, 3, 1], &[2]), &ids(&[3, 4, 1]))
+        };
+        let done = completed(&moving(&[2, 4, 1], &[]), 2).expect("4 and 1 are enough");
+        assert_eq!((numbers(&done.replicas), numbers(&done.isr), done.leader.0), (vec![3, 4, 1], vec![4, 1], 4));
+        assert_eq!(completed(&moving(&[2, 4, 1], &[]), 3), None, "writes would stop");
+        assert_eq!(completed(&moving(&[2, 4], &[]), 2), None, "only 4 would be left");
+        assert_eq!(completed(&moving(&[1, 4], &[2]), 3), None, "2 is an eligible replica");
     }
 
     #[test]
@@ -418,7 +440,7 @@ mod tests {
                     let sets = [&now.replicas, &original].map(|ids| ids.iter().collect::<BTreeSet<_>>());
                     prop_assert_eq!(&sets[0], &sets[1]);
                 }
-                if let Some(complete) = complete_reassignment(&now, |_| true) {
+                if let Some(complete) = completed(&now, 2) {
                     prop_assert_eq!(&complete.replicas, &target);
                     now = complete;
                 }
