@@ -271,6 +271,32 @@ groups:
           summary: "The cluster has no recent backup"
           description: "This is expected during the first backup. Otherwise coreline status names the cause."
 
+      - alert: CorelineMovesBlocked
+        expr: max by (job) (coreline_balancer_obstacles) > 0 or max by (job) (coreline_balancer_moves{state="blocked"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Replicas have to move, but cannot"
+          description: "coreline broker list says what each move waits for."
+
+      - alert: CorelineBrokerKeepsRestarting
+        expr: max by (job) (coreline_balancer_brokers{mode="unstable"}) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} brokers keep restarting"
+          description: "Their replicas are re-created elsewhere. coreline broker list names them, and their logs have the cause."
+
+      - alert: CorelineLongMaintenance
+        expr: max by (job) (coreline_balancer_brokers{mode="maintenance"}) > 0
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A broker has been in maintenance for 6 hours"
+          description: "Its replicas are not repaired, and balancing is paused. End it with coreline broker maintenance N off."
+
       - alert: CorelineStuckJob
         expr: coreline_stuck_jobs > 0
         for: 5m

@@ -39,6 +39,9 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="stopped"}', values: '1x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '1x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '0+60x420'}
+      - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '3x420'}
+      - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="unstable"}', values: '1x420'}
+      - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="maintenance"}', values: '1x420'}
       - {series: 'coreline_stuck_jobs{job="coreline", instance="a", kind="tiering"}', values: '2x420'}
       - {series: 'coreline_uncleanable_partition{job="coreline", instance="a", topic="t", partition="0"}', values: '1x420'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '1x420'}
@@ -76,6 +79,9 @@ tests:
           - {labels: '{alertname="CorelineMirrorStopped"}', value: 1}
           - {labels: '{alertname="CorelineWritesAfterPromotion"}', value: 1}
           - {labels: '{alertname="CorelineBackupTooOld"}', value: 1}
+          - {labels: '{alertname="CorelineMovesBlocked"}', value: 1}
+          - {labels: '{alertname="CorelineBrokerKeepsRestarting"}', value: 1}
+          - {labels: '{alertname="CorelineLongMaintenance"}', value: 1}
           - {labels: '{alertname="CorelineStuckJob"}', value: 1}
           - {labels: '{alertname="CorelineNotCompacted"}', value: 1}
           - {labels: '{alertname="CorelineObjectiveUnreachable"}', value: 1}
@@ -120,6 +126,11 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="fetching"}', values: '9x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '0x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '60x400 1700000000 60x19'}
+      - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="in_progress"}', values: '32x420'}
+      - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '0x400 4x3 0x16'}
+      - {series: 'coreline_balancer_obstacles{job="coreline", instance="a", shard="0"}', values: '0x400 1x3 0x16'}
+      - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="unstable"}', values: '0x420'}
+      - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="maintenance"}', values: '0x380 1x30 0x9'}
       - {series: 'coreline_stuck_jobs{job="coreline", instance="a", kind="replication"}', values: '0x400 1x2 0x17'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="throttling"}', values: '1x420'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '0x420'}
@@ -127,6 +138,17 @@ tests:
       - expr: sum_over_time(ALERTS{alertstate="firing"}[7h])
         eval_time: 7h
         exp_samples: []
+
+  - name: a repair has no broker to use, and another broker takes the balancer over
+    interval: 1m
+    input_series:
+      - {series: 'coreline_balancer_obstacles{job="coreline", instance="a", shard="0"}', values: '1x10 stale'}
+      - {series: 'coreline_balancer_obstacles{job="coreline", instance="b", shard="1"}', values: '_x11 1x9'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="CorelineMovesBlocked"}', value: 1}
 
   - name: the coordinator of a share group with a backlog moves
     interval: 1m

@@ -7,7 +7,7 @@ use crate::cores::messages::FeatureMessage;
 use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Trouble};
 use crate::handlers::support::request_codec::Response;
-use crate::metrics::{core_load, signed};
+use crate::metrics::{ShardReport, Steps, core_load, signed};
 use crate::net::Close;
 use crate::net::request_memory::RequestMemory;
 use coreline_balancer::broker_move_throttle::MovePace;
@@ -21,6 +21,7 @@ use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, DiskRow};
 use coreline_io::Runtime;
+use coreline_monitoring::metrics::{Family, Value};
 use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -66,6 +67,23 @@ impl<R: Runtime> Feature<R> for Balancer<ShardHost<R>> {
 
     fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
         call.answer(async move |call: BalancerCall| self.serve(call).await)
+    }
+
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+        if let Some(figures) = self.figures() {
+            let samples = &mut report.samples;
+            for (state, count) in figures.moves {
+                samples.put(Family::BalancerMoves, &[("state", state)], Value::Whole(count));
+            }
+            for (mode, count) in figures.brokers {
+                samples.put(Family::BalancerBrokers, &[("mode", mode)], Value::Whole(count));
+            }
+            samples.whole(Family::BalancerPlannedBytes, figures.planned_bytes);
+            samples.whole(Family::BalancerStartedMoves, figures.started);
+            samples.whole(Family::BalancerObstacles, figures.obstacles);
+            samples.whole(Family::BalancerPaused, figures.is_paused.into());
+        }
+        Box::pin(std::future::ready(()))
     }
 }
 

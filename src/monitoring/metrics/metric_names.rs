@@ -58,6 +58,18 @@ families! {
         "Bytes of records appended to a topic.";
     BackupAge Gauge "coreline_backup_age_seconds" ["shard"]
         "Age of the last complete backup: a restore would lose what was written in this time. Only the broker that takes the backups reports it. Without a known backup, it is the time since 1970.";
+    BalancerMoves Gauge "coreline_balancer_moves" ["shard" "state"]
+        "Moves of the balancer that are planned or in_progress, and reassignments that are blocked: they wait for more than their own copying. Only the broker that runs the balancer reports its metrics.";
+    BalancerPlannedBytes Gauge "coreline_balancer_planned_bytes" ["shard"]
+        "Bytes that the planned moves will copy.";
+    BalancerStartedMoves Counter "coreline_balancer_started_moves" ["shard"]
+        "Reassignments that the balancer has started.";
+    BalancerObstacles Gauge "coreline_balancer_obstacles" ["shard"]
+        "Reasons why a repair, a decommissioning or the relief of a disk cannot move replicas.";
+    BalancerPaused Gauge "coreline_balancer_paused" ["shard"]
+        "1 while a balancing run is paused, otherwise 0.";
+    BalancerBrokers Gauge "coreline_balancer_brokers" ["shard" "mode"]
+        "Brokers by mode: maintenance, decommissioning, or unstable for those that keep restarting.";
     TrashTopics Gauge "coreline_trash_topics" ["shard"]
         "Deleted topics that are in the trash of the cluster. Each broker reports the same number.";
     TrashPurges Counter "coreline_trash_purged_topics" ["shard" "reason"]
