@@ -89,15 +89,31 @@ monitoring:
   labels: {}
 
 scaling:
-  # An admission policy that refuses to remove brokers without decommissioning them. Creating it requires cluster-wide permissions.
+  # Admission policies that refuse to stop a pod while another one is down, to remove brokers without decommissioning them, and
+  # to change fixed values. Creating them requires cluster-wide permissions.
   guard: true
-  # The previous value of replicas, for tools that render the chart without access to the cluster, such as Argo CD.
+  # The previous value of replicas, for tools that render the chart without access to the cluster, such as Argo CD. Helm ignores it.
   from: 0
 
 # RuntimeDefault usually blocks io_uring, and the broker then uses epoll.
 seccompProfile:
   type: RuntimeDefault
+
+# The service account of the brokers, for a workload identity.
+serviceAccount:
+  create: false
+  # If empty, the name of the release with create, and otherwise the default of the namespace.
+  name: ""
+  annotations: {}
+
+# Labels of all objects and pods, and of the brokers' pods only.
+labels: {}
+podLabels: {}
 podAnnotations: {}
+# Environment variables of the brokers, as in a container. In config, ${env:NAME} stands for one.
+env: []
+# Added to the rule that keeps the pods on different nodes. Jobs get only nodeAffinity.
+affinity: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

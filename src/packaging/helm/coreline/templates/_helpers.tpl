@@ -1,12 +1,41 @@
-{{- define "coreline.labels" -}}
+{{- define "coreline.releaseLabels" -}}
 app.kubernetes.io/name: coreline
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Selects the nodes, and not the pods of hooks. */}}
+{{- define "coreline.labels" -}}
+{{ include "coreline.releaseLabels" . }}
+{{- with .Values.labels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* Selects the nodes, and not the pods of Jobs. It has none of the user's labels, because a selector cannot be changed. */}}
+{{- define "coreline.nodeSelector" -}}
+{{ include "coreline.releaseLabels" . }}
+app.kubernetes.io/component: node
+{{- end }}
+
 {{- define "coreline.nodeLabels" -}}
 {{ include "coreline.labels" . }}
 app.kubernetes.io/component: node
+{{- end }}
+
+{{/* Empty for the default one of the namespace. */}}
+{{- define "coreline.serviceAccount" -}}
+{{ (.Values.serviceAccount).name | default (ternary .Release.Name "" ((.Values.serviceAccount).create | default false)) }}
+{{- end }}
+
+{{/* The user's affinity, and the rule that keeps the pods on different nodes. */}}
+{{- define "coreline.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- if not .Values.shareNodes }}
+{{- $anti := $affinity.podAntiAffinity | default dict }}
+{{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $own := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "coreline.nodeSelector" . | fromYaml)) }}
+{{- $_ := set $affinity "podAntiAffinity" (set $anti $key (append (get $anti $key | default list) $own)) }}
+{{- end }}
+{{- with $affinity }}{{ toYaml . }}{{ end }}
 {{- end }}
 
 {{/* The DNS domain of the pods. */}}
@@ -45,7 +74,9 @@ app.kubernetes.io/component: node
 {{/* The number of brokers before this revision; 0 if it is unknown. */}}
 {{- define "coreline.previousBrokers" -}}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- max (dig "metadata" "annotations" "coreline/brokers" "0" $installed) .Values.scaling.from }}
+{{- /* A stopped cluster cannot decommission brokers. If scaling.from is not just left over, the guard refuses the change. */}}
+{{- $stated := ternary 0 (int .Values.scaling.from) (and .Values.stopped .Values.scaling.guard) }}
+{{- dig "metadata" "annotations" "coreline/brokers" $stated $installed }}
 {{- end }}
 
 {{/* What cannot change after the installation. */}}
@@ -53,6 +84,12 @@ app.kubernetes.io/component: node
 coreline/clusterId: {{ include "coreline.clusterId" . | quote }}
 coreline/controllers: {{ .Values.controllers | quote }}
 coreline/storage: {{ toJson .Values.storage | quote }}
+{{- end }}
+
+{{/* What the guard compares with the installed object. */}}
+{{- define "coreline.guardedValues" -}}
+{{ include "coreline.fixedValues" . }}
+coreline/tls: {{ ne .Values.tls.secretName "" | quote }}
 {{- end }}
 
 {{- define "coreline.podSecurity" -}}
@@ -109,6 +146,9 @@ commands, each with a name, args, and optionally the volume with a password.
 {{- define "coreline.commands" -}}
 {{- $root := first . }}
 {{- $commands := last . }}
+{{- with ($root.Values.affinity).nodeAffinity }}
+affinity: {nodeAffinity: {{ toJson . }}}
+{{- end }}
 {{- range $index, $command := $commands }}
 {{- if eq (add1 $index) (len $commands) }}
 containers:
@@ -148,6 +188,7 @@ env:
   - {name: CLUSTER_ID, value: {{ include "coreline.clusterId" . | quote }}}
   - {name: STORAGE_FORMAT_ARGS, value: "--initial-controllers={{ include "coreline.initialControllers" . }}"}
   {{- include "coreline.commandEnv" . | nindent 2 }}
+  {{- with .Values.env }}{{ toYaml . | nindent 2 }}{{ end }}
 volumeMounts:
   {{- include "coreline.configMounts" . | nindent 2 }}
   - {name: tmp, mountPath: /tmp}

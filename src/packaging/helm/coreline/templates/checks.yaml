@@ -14,6 +14,25 @@
 {{- if and (.Values.restore).enabled (not (.Values.tieredStorage).url) }}
 {{- fail "restore.enabled requires tieredStorage.url, the object store that has the backup" }}
 {{- end }}
+{{- range $key, $_ := include "coreline.nodeSelector" . | fromYaml }}
+{{- if or (hasKey ($.Values.labels | default dict) $key) (hasKey ($.Values.podLabels | default dict) $key) }}
+{{- fail (printf "the label %s is determined by the chart; remove it from labels and podLabels" $key) }}
+{{- end }}
+{{- end }}
+{{- $variables := dict }}
+{{- range (include "coreline.nodeEnvAndMounts" . | fromYaml).env }}
+{{- if hasKey $variables .name }}
+{{- fail (printf "env: %s is determined by the chart, or is listed twice; remove it" .name) }}
+{{- end }}
+{{- if hasPrefix "KAFKA_" .name }}
+{{- fail (printf "env: %s would be a broker setting; use config, where ${env:NAME} stands for a variable" .name) }}
+{{- end }}
+{{- $_ := set $variables .name true }}
+{{- end }}
+{{- if and (.Values.serviceAccount).annotations (not .Values.serviceAccount.create) }}
+{{- fail "serviceAccount.annotations requires serviceAccount.create=true; annotate an existing service account yourself" }}
+{{- end }}
+{{- /* Without access to the cluster, the rest is skipped, and the admission policies refuse the change. */}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
 {{- $installed := .metadata.annotations | default dict }}
 {{- range $key, $value := include "coreline.fixedValues" $ | fromYaml }}
@@ -26,5 +45,18 @@
 {{- end }}
 {{- if and (lt (int $.Values.replicas) (int (get $installed "coreline/brokers"))) (not .spec.replicas) }}
 {{- fail "a stopped cluster cannot decommission brokers: first upgrade with stopped=false, then lower replicas" }}
+{{- end }}
+{{- /* Helm changes the StatefulSet before it creates the policy that guards the rollout. */}}
+{{- if and $.Values.scaling.guard (not $.Values.stopped) (ne (get $installed "coreline/rollout-guard") "true") }}
+{{- range until (int (min .spec.replicas $.Values.replicas)) }}
+{{- $pod := printf "%s-%d" $.Release.Name . }}
+{{- $isReady := false }}
+{{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $pod) }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if not $isReady }}
+{{- fail (printf "%s is not ready, and the installed release has no guard that keeps a second pod from being stopped: wait until all pods are ready, or accept that with scaling.guard=false" $pod) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,15 +1,15 @@
 {{- $removed := untilStep (int .Values.replicas) (int (include "coreline.previousBrokers" .)) 1 | reverse }}
 {{- if $removed }}
-{{- /* All are marked before the first wait, so that no replica moves to a broker that is about to leave. */}}
+{{- /*
+All are marked before the first wait, so that no replica moves to a broker that is about to leave. The last round finds a broker
+that has joined again while the Job waited for another one. A broker is unknown if its pod has never started.
+*/}}
 {{- $commands := list }}
+{{- range $step := list (list "check" "--dry-run") (list "begin" "--no-wait") (list "wait") (list "verify") }}
 {{- range $removed }}
-{{- $commands = append $commands (dict "name" (printf "check-%d" .) "args" (list "broker" "decommission" (toString .) "--dry-run")) }}
+{{- $args := concat (list "broker" "decommission" (toString .) "--allow-unknown") (rest $step) }}
+{{- $commands = append $commands (dict "name" (printf "%s-%d" (first $step) .) "args" $args) }}
 {{- end }}
-{{- range $removed }}
-{{- $commands = append $commands (dict "name" (printf "begin-%d" .) "args" (list "broker" "decommission" (toString .) "--no-wait")) }}
-{{- end }}
-{{- range $removed }}
-{{- $commands = append $commands (dict "name" (printf "wait-%d" .) "args" (list "broker" "decommission" (toString .))) }}
 {{- end }}
 apiVersion: batch/v1
 kind: Job

@@ -6,4 +6,4 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "coreline.nodeLabels" . | nindent 6 }}
+    matchLabels: {{- include "coreline.nodeSelector" . | nindent 6 }}

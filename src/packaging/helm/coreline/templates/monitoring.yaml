@@ -9,7 +9,7 @@ metadata:
   labels: {{ toJson $labels }}
 spec:
   selector:
-    matchLabels: {{- include "coreline.nodeLabels" . | nindent 6 }}
+    matchLabels: {{- include "coreline.nodeSelector" . | nindent 6 }}
   endpoints:
     - port: metrics
       relabelings:

@@ -10,7 +10,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "coreline.nodeLabels" . | nindent 4 }}
+  selector: {{- include "coreline.nodeSelector" . | nindent 4 }}
   ports:
     - {name: client, port: 9092, targetPort: client}
     - {name: controller, port: 9093, targetPort: controller}
@@ -24,7 +24,7 @@ metadata:
   labels: {{- include "coreline.labels" . | nindent 4 }}
 spec:
   publishNotReadyAddresses: true
-  selector: {{- include "coreline.nodeLabels" . | nindent 4 }}
+  selector: {{- include "coreline.nodeSelector" . | nindent 4 }}
   ports:
     - {name: client, port: 9092, targetPort: client}
     {{- if .Values.console }}
@@ -42,7 +42,7 @@ metadata:
 spec:
   sessionAffinity: ClientIP
   publishNotReadyAddresses: true
-  selector: {{- include "coreline.nodeLabels" . | nindent 4 }}
+  selector: {{- include "coreline.nodeSelector" . | nindent 4 }}
   ports:
     - {name: console, port: 8081, targetPort: console}
 {{- end }}
@@ -59,7 +59,7 @@ spec:
   type: {{ $external.type }}
   publishNotReadyAddresses: true
   selector:
-    {{- include "coreline.nodeLabels" $ | nindent 4 }}
+    {{- include "coreline.nodeSelector" $ | nindent 4 }}
     apps.kubernetes.io/pod-index: {{ quote . }}
   ports:
     - name: external

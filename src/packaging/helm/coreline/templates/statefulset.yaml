@@ -4,8 +4,8 @@ metadata:
   name: {{ .Release.Name | quote }}
   labels: {{- include "coreline.labels" . | nindent 4 }}
   annotations:
-    {{- include "coreline.fixedValues" . | nindent 4 }}
-    coreline/tls: {{ ne .Values.tls.secretName "" | quote }}
+    {{- include "coreline.guardedValues" . | nindent 4 }}
+    coreline/rollout-guard: {{ .Values.scaling.guard | quote }}
     coreline/brokers: {{ .Values.replicas | quote }}
     {{- if gt (int (include "coreline.previousBrokers" .)) (int .Values.replicas) }}
     coreline/decommissioned-from: {{ include "coreline.previousBrokers" . | quote }}
@@ -13,13 +13,13 @@ metadata:
 spec:
   replicas: {{ ternary 0 .Values.replicas .Values.stopped }}
   serviceName: {{ .Release.Name }}-nodes
-  # No node is ready until the controllers have found each other. Updates still replace one pod at a time.
+  # No node is ready until the controllers have found each other. rollout-guard.yaml makes updates wait for all pods.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {{- include "coreline.nodeLabels" . | nindent 6 }}
+    matchLabels: {{- include "coreline.nodeSelector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "coreline.nodeLabels" . | nindent 8 }}
+      labels: {{- merge (dict) (.Values.podLabels | default dict) (include "coreline.nodeLabels" . | fromYaml) | toYaml | nindent 8 }}
       annotations:
         coreline/config: {{ print (include "coreline.serverProperties" .) (ternary .Values.external.firstNodePort "" (eq .Values.external.type "NodePort")) | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -29,13 +29,11 @@ spec:
       priorityClassName: {{ quote . }}
       {{- end }}
       terminationGracePeriodSeconds: 120
-      {{- if not .Values.shareNodes }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "coreline.nodeLabels" . | nindent 18 }}
+      {{- with include "coreline.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with include "coreline.affinity" . }}
+      affinity: {{- nindent 8 . }}
       {{- end }}
       {{- if .Values.racksFromZones }}
       topologySpreadConstraints:
@@ -44,7 +42,7 @@ spec:
           # A preference, so that pods are also scheduled on nodes without zones.
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "coreline.nodeLabels" . | nindent 14 }}
+            matchLabels: {{- include "coreline.nodeSelector" . | nindent 14 }}
       {{- end }}
       {{- if (.Values.restore).enabled }}
       initContainers:
