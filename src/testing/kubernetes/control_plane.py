@@ -55,7 +55,7 @@ class ControlPlane:
         )
         eventually("the API server is ready", self._is_ready)
         common = (f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--secure-port=0")
-        self._start("kube-controller-manager", *common, f"--controllers={CONTROLLERS}")
+        self._start("kube-controller-manager", *common, f"--controllers={CONTROLLERS}", "--use-service-account-credentials")
         self._start("kube-scheduler", *common)
 
     def _start(self, *command: str) -> None:
@@ -64,25 +64,33 @@ class ControlPlane:
 
     def _is_ready(self) -> bool:
         try:
+            # The controller manager exits if this check fails for 10 seconds.
+            self._opener.open(Request(f"{SERVER}/healthz", headers={"Authorization": f"Bearer {self._token}"}), timeout=PATIENCE_S).close()
             return bool(self.call("GET", "/api/v1/namespaces/default"))
         except (OSError, ApiError):
             return False
 
-    def call(self, method: str, path: str, body: Object | None = None) -> Object:
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+    def call(self, method: str, path: str, body: Object | str | None = None) -> Object:
+        """Sends a request. A text is a manifest, for server-side apply."""
+        kind = "application/apply-patch+yaml" if isinstance(body, str) else "application/merge-patch+json" if method == "PATCH" else "application/json"
+        text = body if body is None or isinstance(body, str) else json.dumps(body)
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": kind}
-        request = Request(SERVER + path, None if body is None else json.dumps(body).encode(), headers, method=method)
+        request = Request(SERVER + path, None if text is None else text.encode(), headers, method=method)
         try:
             with self._opener.open(request, timeout=PATIENCE_S) as response:
                 return dict(json.load(response))
         except HTTPError as error:
             raise ApiError(error.code, error.read().decode()) from None
 
-    def attempt(self, method: str, path: str, body: Object | None = None) -> tuple[bool, str]:
+    def attempt(self, method: str, path: str, body: Object | str | None = None) -> tuple[bool, str]:
         try:
             return True, str(self.call(method, path, body))
         except ApiError as error:
             return False, str(error)
+
+    def delete(self, path: str) -> None:
+        """Deletes an object as kubectl does."""
+        self.call("DELETE", path, {"propagationPolicy": "Background"})
 
     def items(self, path: str) -> list[Object]:
         return list(self.call("GET", path)["items"] or [])

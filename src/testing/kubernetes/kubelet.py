@@ -8,6 +8,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
@@ -19,8 +20,9 @@ CORE = f"/api/v1/namespaces/{NAMESPACE}"
 NODES, ZONES = 6, 3
 EXTERNAL_NAME = "external-dns.alpha.kubernetes.io/hostname"
 POLL_S = 0.5
-# The pause before an init container that has failed runs again.
+# The pause before a container that has failed runs again.
 RESTART_S = 2
+MISSING_IMAGE = "coreline:missing"
 
 
 def in_background(work: Callable[[], None]) -> None:
@@ -45,14 +47,27 @@ def get(url: str, timeout_s: float = 30) -> str | None:
         return None
 
 
+@dataclass
+class Faults:
+    """What a test does to the pods."""
+
+    # The names of the pods whose containers cannot start.
+    down: set[str] = field(default_factory=set)
+    # What happens once before the container of a Job with this name starts.
+    before_step: dict[str, Callable[[], None]] = field(default_factory=dict)
+
+
 class Pod:
     """Runs the containers of one pod. A node that exits by itself or fails its liveness probe fails the test."""
 
-    def __init__(self, api: ControlPlane, runtime: Runtime, described: Object) -> None:
-        self._api, self._runtime = api, runtime
+    def __init__(self, api: ControlPlane, runtime: Runtime, faults: Faults, described: Object) -> None:
+        self._api, self._runtime, self._faults = api, runtime, faults
+        self._process: subprocess.Popen[bytes] | None = None
+        self._killed: set[subprocess.Popen[bytes]] = set()
         self._metadata, self._spec = described["metadata"], described["spec"]
         self.name: str = self._metadata["name"]
         self.is_node = self._spec["restartPolicy"] == "Always"
+        self.image: str = self._spec["containers"][0]["image"]
         self.is_ready = self.was_ready = False
         self.deleted = threading.Event()
         self.sandbox = runtime.sandbox(self.name)
@@ -79,14 +94,14 @@ class Pod:
         return directory
 
     def _container(self, spec: Object) -> Container:
-        def field(path: str) -> str:
+        def own_field(path: str) -> str:
             label = re.fullmatch(r"metadata\.labels\['(.*)'\]", path)
             return str(self._metadata["labels"].get(label[1], "")) if label else {"status.hostIP": HOST_IP}[path]
 
         def looked_up(source: Object) -> str:
             if key := source.get("secretKeyRef"):
                 return base64.b64decode(self._api.call("GET", f"{CORE}/secrets/{key['name']}")["data"][key["key"]]).decode()
-            return field(source["fieldRef"]["fieldPath"])
+            return own_field(source["fieldRef"]["fieldPath"])
 
         variables = {one["name"]: one["value"] if "value" in one else looked_up(one["valueFrom"]) for one in spec["env"]}
         arguments = [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in spec["args"]]
@@ -98,13 +113,23 @@ class Pod:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         conditions = [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}]
         status = {"phase": phase, "conditions": conditions, "hostIP": HOST_IP, "podIP": self.sandbox.ip, "podIPs": [{"ip": self.sandbox.ip}]}
+        if self.is_node:
+            state = "running" if self._process and self._process.poll() is None else "waiting"
+            status["containerStatuses"] = [{"name": self._spec["containers"][0]["name"], "ready": is_ready, "state": {state: {}}}]
         self._api.call("PATCH", f"{CORE}/pods/{self.name}/status", {"status": status})
+
+    def kill(self) -> None:
+        """Ends the node's process. It starts again as soon as the pod is not among those that are down."""
+        assert self._process, f"{self.name} has not started"
+        self._killed.add(self._process)
+        self._process.kill()
+        self._process.wait()
 
     def _probe(self, kind: str, process: subprocess.Popen[bytes], report: Callable[[bool], None]) -> None:
         spec = self._spec["containers"][0]
         probe, failures = spec[kind], 0
         port = next(port["containerPort"] for port in spec["ports"] if port["name"] == probe["httpGet"]["port"])
-        while not self.deleted.wait(probe["periodSeconds"]):
+        while not self.deleted.wait(probe["periodSeconds"]) and process not in self._killed:
             assert process.poll() is None, f"{self.name} has exited with code {process.returncode}"
             passed = get(f"http://{self.sandbox.ip}:{port}{probe['httpGet']['path']}", probe["timeoutSeconds"]) is not None
             failures = 0 if passed else failures + 1
@@ -119,27 +144,47 @@ class Pod:
             if passed != self.is_ready:
                 self._report("Running", passed)
 
-        def terminate() -> None:
-            self.deleted.wait()
-            process.terminate()
+        def watch(process: subprocess.Popen[bytes]) -> None:
+            def terminate() -> None:
+                self.deleted.wait()
+                process.terminate()
 
-        for spec in self._spec.get("initContainers", []):
-            while self._runtime.start(self._container(spec)).wait() != 0:
-                if self.deleted.wait(RESTART_S):
-                    return False
-        process = self._runtime.start(self.container)
-        in_background(terminate)
-        in_background(lambda: self._probe("livenessProbe", process, liveness))
-        self._probe("readinessProbe", process, readiness)
-        code = process.wait(self._spec["terminationGracePeriodSeconds"])
-        assert code == 0, f"{self.name} has exited with code {code} after SIGTERM"
+            in_background(terminate)
+            in_background(lambda: self._probe("livenessProbe", process, liveness))
+            self._probe("readinessProbe", process, readiness)
+
+        if not all(self._complete(spec) for spec in self._spec.get("initContainers", [])):
+            return False
+        while self._wait_until_startable():
+            self._process = self._runtime.start(self.container)
+            self._report("Running")
+            watch(self._process)
+            code = self._process.wait(self._spec["terminationGracePeriodSeconds"])
+            if self._process not in self._killed:
+                assert code == 0, f"{self.name} has exited with code {code} after SIGTERM"
+                return True
+            self._report("Running")
+        return False
+
+    def _wait_until_startable(self) -> bool:
+        """Returns false if the pod is deleted first."""
+        while (self.name in self._faults.down or self.image == MISSING_IMAGE) and not self.deleted.wait(POLL_S):
+            pass
+        return not self.deleted.is_set()
+
+    def _complete(self, spec: Object) -> bool:
+        """Runs a container until it succeeds, as far as the restart policy allows that."""
+        self._faults.before_step.pop(spec["name"], lambda: None)()
+        while self._runtime.start(self._container(spec)).wait() != 0:
+            if self._spec["restartPolicy"] == "Never" or self.deleted.wait(RESTART_S):
+                return False
         return True
 
     def _run_job(self) -> bool:
-        return all(self._runtime.start(self._container(spec)).wait() == 0 for spec in self._spec.get("initContainers", []) + self._spec["containers"])
+        return all(self._complete(spec) for spec in self._spec.get("initContainers", []) + self._spec["containers"])
 
     def run(self) -> None:
-        self._report("Running")
+        self._report("Pending" if self.is_node else "Running")
         succeeded = self._run_node() if self.is_node else self._run_job()
         self.sandbox.remove()
         self._report("Succeeded" if succeeded else "Failed")
@@ -150,6 +195,7 @@ class Pod:
 class Kubelet:
     def __init__(self, api: ControlPlane, runtime: Runtime) -> None:
         self._api, self._runtime = api, runtime
+        self.faults = Faults()
         # All pods that have ever run, by uid.
         self.pods: dict[str, Pod] = {}
         # The largest number of node pods that were unavailable at once because they were replaced.
@@ -186,7 +232,7 @@ class Kubelet:
         for described in self._api.items(f"{CORE}/pods"):
             uid = described["metadata"]["uid"]
             if uid not in self.pods and "nodeName" in described["spec"]:
-                self.pods[uid] = Pod(self._api, self._runtime, described)
+                self.pods[uid] = Pod(self._api, self._runtime, self.faults, described)
                 in_background(self.pods[uid].run)
             if uid in self.pods and "deletionTimestamp" in described["metadata"]:
                 self.pods[uid].deleted.set()

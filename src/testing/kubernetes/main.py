@@ -12,11 +12,12 @@ from checks import TOP, attempt, check, check_refused, eventually, run
 from containers import HOST_IP, Container, Runtime, forward
 from kubelet import CORE, EXTERNAL_NAME, NAMESPACE, get
 from load import PARTITIONS, TOPIC, Load
-from release import CHART, NAME, SMALL, Release
+from release import CHART, NAME, SERVICE, SMALL, STATEFUL_SET, Release
+from rendered import rendered
+from rollouts import released, rollout
+from scaling import refill, undo
 from stores import KEY, PREFIX, S3, SECRET
 
-STATEFUL_SET = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{NAME}"
-SERVICE = f"{NAME}.{NAMESPACE}.svc.cluster.local"
 MONITORING = "monitoring.coreos.com"
 
 
@@ -33,11 +34,18 @@ def values(home: Path, program: Path) -> None:
         "users[0].name=a,users[0].secretName=a": "users requires tls.secretName",
         "external.type=LoadBalancer": "a name for each load balancer",
         r"config.log\.dirs=/d": "log.dirs is determined by the chart",
+        r"podLabels.app\.kubernetes\.io/name=a": "app.kubernetes.io/name is determined by the chart",
+        "env[0].name=NODE_ID": "NODE_ID is determined by the chart",
+        "env[0].name=KAFKA_LOG_DIRS": "use config",
+        "affinity.nodeAfinity.a=b": "nodeAfinity",
+        "serviceAccount.annotations.a=b": "requires serviceAccount.create",
     }.items():
         check_refused(f"{value} is refused", attempt(*template, f"--set={value}"), reason)
     check("there is no hook by default", "helm.sh/hook" not in run(*template))
-    rendered = run(*template, "--set=scaling.from=5")
-    check("scaling.from decommissions without access to the cluster", all((f'"decommission","{id}"' in rendered) == (id in (3, 4)) for id in range(6)))
+    manifests = run(*template, "--set=scaling.from=5")
+    check("scaling.from decommissions without access to the cluster", all((f'"decommission","{id}"' in manifests) == (id in (3, 4)) for id in range(6)))
+    busy = (*template, "--set=replicas=4,scaling.from=5,tls.secretName=a,users[0].name=a,users[0].secretName=a")
+    check("nothing random is rendered", run(*busy) == run(*busy))
     check("a packaged chart has the dashboard", "panels" in packaged(home, "--set=image=i,monitoring.dashboard=true"))
 
 
@@ -89,7 +97,7 @@ def lose_volumes(release: Release, volumes: int) -> None:
     name = f"{NAME}-0"
     old = release.kubelet.nodes()[name]
     for path in (*(f"persistentvolumeclaims/data-{volume}-{name}" for volume in range(volumes)), f"pods/{name}"):
-        release.api.call("DELETE", f"{CORE}/{path}")
+        release.api.delete(f"{CORE}/{path}")
     wait_for_replacement(release, name, old)
     check("it has new volumes", release.kubelet.nodes()[name].container.mounts["/var/lib/coreline/data-0"] != old.container.mounts["/var/lib/coreline/data-0"])
     check("it has its replicas again", release.replicas()[0] == PARTITIONS, release.replicas())
@@ -296,6 +304,5 @@ def compose(home: Path, program: Path) -> None:
 if __name__ == "__main__":
     home, program, part = sys.argv[1:]
     print(f"== {part}")
-    {"values": values, "plain": plain, "secure": secure, "single": single, "tiered": tiered, "drill": drill, "compose": compose}[part](
-        Path(home), Path(program)
-    )
+    parts = (values, plain, secure, single, rollout, released, undo, refill, rendered, tiered, drill, compose)
+    {function.__name__: function for function in parts}[part](Path(home), Path(program))

@@ -14,6 +14,8 @@ from load import PARTITIONS, TOPIC
 
 CHART = TOP / "src/packaging/helm/coreline"
 NAME = "kafka"
+STATEFUL_SET = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{NAME}"
+SERVICE = f"{NAME}.{NAMESPACE}.svc.cluster.local"
 SMALL = {"coreline.journal.bytes": 16777216, "offsets.topic.num.partitions": 5}
 
 
@@ -23,18 +25,38 @@ class Release:
         self.api = ControlPlane(home, program)
         self.kubelet = Kubelet(self.api, self.runtime)
         self.values = {"image": "coreline:test", "cores": 1, "config": SMALL} | values
+        self.chart = CHART
         self._file = home / "values.json"
 
-    def helm(self, *words: object) -> tuple[bool, str]:
-        return attempt("helm", *words, f"--namespace={NAMESPACE}", "--wait", f"--timeout={PATIENCE_S}s")
+    def helm(self, *words: object, waits: bool = True) -> tuple[bool, str]:
+        return attempt("helm", *words, f"--namespace={NAMESPACE}", *["--wait"] * waits, f"--timeout={PATIENCE_S}s")
 
-    def try_upgrade(self, **changes: object) -> tuple[bool, str]:
+    def values_flag(self, changes: Object) -> str:
         self._file.write_text(json.dumps(self.values | changes))
-        return self.helm("upgrade", "--install", NAME, CHART, f"--values={self._file}")
+        return f"--values={self._file}"
 
-    def upgrade(self, what: str, **changes: object) -> None:
-        check(what, *self.try_upgrade(**changes))
+    def try_upgrade(self, waits: bool = True, **changes: object) -> tuple[bool, str]:
+        return self.helm("upgrade", "--install", NAME, self.chart, self.values_flag(changes), waits=waits)
+
+    def upgrade(self, what: str, waits: bool = True, **changes: object) -> None:
+        check(what, *self.try_upgrade(waits, **changes))
         self.values |= changes
+
+    def wait_for_pods(self, what: str) -> None:
+        """Waits until the StatefulSet has just its pods, and all are ready and of its latest revision."""
+
+        def is_settled() -> bool:
+            described = self.api.call("GET", STATEFUL_SET)
+            counts = {described["status"].get(count, 0) for count in ("replicas", "readyReplicas", "updatedReplicas")}
+            return described["status"].get("observedGeneration") == described["metadata"]["generation"] and counts == {described["spec"]["replicas"]}
+
+        eventually(what, is_settled)
+
+    def take_down(self, name: str) -> None:
+        """Kills a node, keeps it from starting again, and waits until Kubernetes knows."""
+        self.kubelet.faults.down.add(name)
+        self.kubelet.nodes()[name].kill()
+        eventually(f"{name} is down", lambda: "waiting" in self.api.call("GET", f"{CORE}/pods/{name}")["status"]["containerStatuses"][0]["state"])
 
     def secret(self, name: str, entries: dict[str, str]) -> None:
         """Creates or replaces a Secret."""
@@ -64,7 +86,7 @@ class Release:
         return Counter(broker for partition in described["partitions"] for broker in partition["isr"])
 
     def install(self) -> None:
-        self.upgrade("helm installs 3 nodes")
+        self.upgrade("3 nodes are installed")
         self.coreline("topic", "create", TOPIC, "--partitions", PARTITIONS)
         self.status()
         racks = sorted(re.findall(r"zone-\d", run(*self.command("list-endpoints", program="kafka-cluster.sh"))))
@@ -82,13 +104,13 @@ class Release:
 
     def scale_up(self, brokers: int) -> None:
         before = self.kubelet.nodes()
-        self.upgrade(f"helm scales up to {brokers} brokers", replicas=brokers)
+        self.upgrade(f"the cluster grows to {brokers} brokers", replicas=brokers)
         check("no pod was restarted", before.items() <= self.kubelet.nodes().items())
         # A broker that shares its zone with another one gets half of that zone's replicas.
         eventually("each new broker takes its share", lambda: all(self.replicas()[new] >= PARTITIONS // 3 for new in range(len(before), brokers)))
 
     def scale_down(self, brokers: int) -> None:
-        self.upgrade(f"helm scales down to {brokers} brokers", replicas=brokers)
+        self.upgrade(f"the cluster shrinks to {brokers} brokers", replicas=brokers)
         eventually("the pods are gone", lambda: len(self.kubelet.nodes()) == brokers)
         registered = [broker["id"] for broker in self.status()["brokers"]]
         check("the removed brokers are unregistered", registered == list(range(brokers)), registered)
