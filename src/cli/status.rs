@@ -3,6 +3,7 @@
 
 use super::CommonArgs;
 use super::balance::output;
+use super::rack::report::RackReport;
 use super::terminal::{Colour, Progress, has_colours, paint};
 use crate::table::joined;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
@@ -24,15 +25,19 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The text names this number of partitions and groups; JSON has all.
 const NAMED_MAX: usize = 10;
 
-/// Print cluster health: controllers, brokers, offline and under-replicated partitions, stuck jobs, consumer lag and
-/// disk usage.
+/// Print cluster health: controllers, brokers, offline and under-replicated partitions, stuck jobs, consumer lag,
+/// disk usage, and what the loss of each rack would mean.
 ///
 /// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, a partition is offline or
-/// under-replicated, or a background job is stuck.
+/// under-replicated, a background job is stuck, a broker lacks the rack that others have, or the replicas of a partition are
+/// in fewer racks than min.insync.racks.
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     #[command(flatten)]
     common: CommonArgs,
+    /// List the partitions that would lose records or writes if this rack were lost now.
+    #[arg(long, value_name = "NAME")]
+    rack: Option<String>,
 }
 
 /// Runs the command. The exit code is 0 if the cluster works.
@@ -40,6 +45,12 @@ pub struct StatusArgs {
 pub fn run(args: &StatusArgs) -> ExitCode {
     crate::finish(match gather(args) {
         Ok(status) => {
+            let racks = match racks(args, &status) {
+                Ok(racks) => racks,
+                Err(why) => return crate::finish(Err(why)),
+            };
+            let report = racks.as_ref().and_then(|racks| racks.as_ref().ok());
+            let is_healthy = status.is_healthy() && report.is_none_or(RackReport::is_healthy);
             let colours = has_colours(&std::io::stdout());
             let balance = balance(args, &status);
             let options = args.common.options(TIMEOUT);
@@ -48,13 +59,18 @@ pub fn run(args: &StatusArgs) -> ExitCode {
             let text = if args.common.json {
                 let mut all = to_json(&status);
                 all["balance"] = balance.as_ref().map(output::to_json).into();
+                all["healthy"] = is_healthy.into();
+                all["racks"] = report.map(RackReport::to_json).into();
+                all["racks_error"] = racks.and_then(Result::err).into();
                 all["settings"] = defaults.to_json();
                 format!("{all}\n")
             } else {
                 let balance = labelled("balance", balance.iter().flat_map(output::status_lines));
-                to_text(&status, colours) + &labelled("settings", defaults.lines().into_iter()) + &balance
+                let racks = racks.map(|racks| racks.map_or_else(|why| vec![format!("unknown: {why}")], |r| r.lines()));
+                let racks = labelled("racks", racks.into_iter().flatten());
+                to_text(&status, colours) + &racks + &labelled("settings", defaults.lines().into_iter()) + &balance
             };
-            Ok((text, status.is_healthy()))
+            Ok((text, is_healthy))
         }
         Err(why) if args.common.json => {
             Ok((format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why })), false))
@@ -78,6 +94,17 @@ fn gather(args: &StatusArgs) -> Result<Status, String> {
     })
 }
 
+/// Returns what a broker says about the racks, or why it does not; `None` if there is nothing to say. Fails only if the rack
+/// of `--rack` cannot be shown.
+fn racks(args: &StatusArgs, status: &Status) -> Result<Option<Result<RackReport, String>>, String> {
+    let found = RackReport::gather(status, args.common.options(TIMEOUT)?, args.rack.as_deref(), args.common.json);
+    if args.rack.is_some() {
+        let asked = found.as_ref().ok_or("--rack needs a Coreline broker that serves clients, and none responds")?;
+        asked.as_ref().map_err(Clone::clone)?.check_chosen()?;
+    }
+    Ok(found.filter(|found| found.is_ok() || status.brokers.iter().any(|broker| broker.rack.is_some())))
+}
+
 /// Returns what the balancer is doing, or would do if it were on. Its rates are not measured, which would take seconds.
 /// `None` for a single node, for Kafka and older versions, and while a broker would keep the response waiting.
 fn balance(args: &StatusArgs, status: &Status) -> Option<DescribeBalanceResponse> {
@@ -94,7 +121,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         json!({ "path": d.path, "free_bytes": free, "total_bytes": total, "offline": d.is_offline })
     };
     let broker = |b: &Broker| {
-        json!({ "id": b.id, "address": b.address, "version": b.version, "io_backend": b.io_backend,
+        json!({ "id": b.id, "address": b.address, "rack": b.rack, "version": b.version, "io_backend": b.io_backend,
             "error": b.problem, "fenced": b.is_fenced, "responds": b.responds,
             "directories": b.directories.iter().map(directory).collect::<Vec<_>>() })
     };

@@ -50,6 +50,7 @@ pub struct Directory {
 pub struct Broker {
     pub id: i32,
     pub address: String,
+    pub rack: Option<String>,
     /// `None` for brokers that are not Coreline's.
     pub version: Option<String>,
     /// How the broker reads and writes files; `None` for brokers that are not Coreline's.
@@ -172,6 +173,7 @@ impl Status {
             let active = cluster.nodes.iter().filter(|node| !brokers.iter().any(|fenced| fenced.id == node.id));
             brokers.extend(active.map(|node| broker(node, options, &missing)).collect::<Vec<_>>());
             brokers.sort_by_key(|broker| broker.id);
+            add_racks(&mut brokers, &described);
         }
         let groups = lagging_groups((servers, options), &ends, sees_group, tell);
         let eligible = eligible_replicas(&mut client, &topics);
@@ -217,6 +219,20 @@ pub fn registered_brokers(client: &mut Client) -> Result<Option<Vec<i32>>, Strin
         return Ok(None);
     }
     Ok(Some(describe(client)?.brokers.iter().map(|broker| broker.broker_id.0).collect()))
+}
+
+/// Gives the brokers their racks. One that has none, while others have, has a problem.
+fn add_racks(brokers: &mut [Broker], described: &DescribeClusterResponse) {
+    let has_racks = described.brokers.iter().any(|known| known.rack.is_some());
+    for broker in brokers {
+        let Some(known) = described.brokers.iter().find(|known| known.broker_id.0 == broker.id) else { continue };
+        broker.rack = known.rack.as_ref().map(ToString::to_string);
+        if has_racks && broker.rack.is_none() {
+            let why = "it has no broker.rack, although other brokers do, so its replicas count for no rack. Set \
+                broker.rack in its configuration file, and restart it";
+            broker.problem.get_or_insert_with(|| why.to_owned());
+        }
+    }
 }
 
 /// Returns true if a broker responds at an address, without waiting long.
@@ -371,6 +387,7 @@ pub mod samples {
         let broker = Broker {
             id: 1,
             address: "b:1".into(),
+            rack: None,
             version: Some("1.2".into()),
             io_backend: Some("io_uring".into()),
             directories: vec![directory],
@@ -416,6 +433,22 @@ mod tests {
     fn the_status_does_not_wait_for_coordinators_that_load() {
         let found = lagging_groups(("old:9092", &old_kafka()), &Ends::new(), |_| true, &mut |_| Ok(()));
         assert_eq!(found, Err("COORDINATOR_LOAD_IN_PROGRESS".to_owned()));
+    }
+
+    #[test]
+    fn a_broker_without_a_rack_is_a_problem_if_another_has_one() {
+        for (racks, expected) in [([None, None], [false; 2]), ([Some("a"), None], [false, true])] {
+            let known = |(id, rack): (i32, Option<&str>)| {
+                DescribeClusterBroker::default().with_broker_id(id.into()).with_rack(rack.map(crate::str_bytes))
+            };
+            let mut brokers = [1, 2].map(|id| Broker { id, ..Broker::default() });
+            add_racks(
+                &mut brokers,
+                &DescribeClusterResponse::default().with_brokers((1..).zip(racks).map(known).collect()),
+            );
+            assert_eq!(brokers.each_ref().map(|broker| broker.rack.as_deref()), racks);
+            assert_eq!(brokers.map(|broker| broker.problem.is_some()), expected);
+        }
     }
 
     #[test]

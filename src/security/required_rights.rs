@@ -182,6 +182,8 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("DescribeConnections", O::Describe, R::Cluster, Refused),
     needs("DescribeClientMetrics", O::Describe, R::Cluster, Refused),
     needs("DescribeHealth", O::Describe, R::Cluster, Refused),
+    needs("DescribeRacks", O::Describe, R::Cluster, Refused),
+    needs("DescribeRacks", O::Describe, R::Topic, LeftOut).when("it names partitions"),
     needs("DescribeLoad", O::Describe, R::Cluster, Refused),
     needs("DescribeObjective", O::Describe, R::Cluster, Refused),
     needs("DescribeBalance", O::Describe, R::Cluster, Refused),

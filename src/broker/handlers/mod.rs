@@ -53,6 +53,7 @@ mod describe_node;
 mod describe_objective;
 mod describe_producers;
 mod describe_quorum;
+mod describe_racks;
 mod describe_topic_partitions;
 mod describe_traffic;
 mod describe_transactions;
@@ -433,6 +434,7 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeConnections => {
                 call.respond(describe_connections::handle(shard, context, call.decode().await?).await)
             }
+            ApiKey::DescribeRacks => call.respond(describe_racks::handle(node, call.decode().await?).await),
             ApiKey::DescribeHealth => call.respond(describe_health::handle(shard, context, call.decode().await?).await),
             ApiKey::DescribeLatency => {
                 call.respond(describe_latency::handle(shard, context, call.decode().await?).await)

@@ -4,7 +4,8 @@ use super::meters::TopicFetches;
 use super::node_report::NodeReport;
 use super::shard_report::ShardReport;
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_cluster::controller::{InSyncRule, PartitionImage};
+use coreline_cluster::controller::leader_racks::LeaderRacks;
+use coreline_cluster::controller::{InSyncRule, PartitionImage, RackSettings};
 use coreline_formats::ids::TopicId;
 use coreline_monitoring::metrics::{Family, Kind, Page};
 use coreline_store::{LogFacts, TopicIntake};
@@ -225,8 +226,9 @@ pub(super) async fn put_topics(
     let of_node = ElectionSettings::of_node(&node.config);
     for topic in node.image.topics() {
         let (settings, mut of_topic) = (of_node.of_topic_on(node.id(), &node.image, topic), PartitionFacts::default());
+        let leader_racks = LeaderRacks::of_topic(&node.image, topic);
         for (index, partition) in topic.partitions.iter().enumerate() {
-            let is_led = counts.add(partition, node);
+            let is_led = counts.add(partition, leader_racks, node);
             // As in Kafka, a node tells only of its own replicas.
             if partition.is_on(node.id()) {
                 let id = topic.partition_id(index);
@@ -294,12 +296,12 @@ impl<T: Default> Shown<T> {
 
 impl Counts {
     /// Counts a partition. Returns true if this node leads it.
-    fn add(&mut self, partition: &PartitionImage, node: &NodeReport) -> bool {
+    fn add(&mut self, partition: &PartitionImage, racks: LeaderRacks<'_>, node: &NodeReport) -> bool {
         let (leader, is_led) = (node.image.leader_of(partition), partition.leader == node.id());
         self.partitions += 1;
         self.led_here += u64::from(is_led);
         self.without_leader += u64::from(leader.is_none());
-        self.not_preferred += u64::from(leader != partition.replicas.first().copied());
+        self.not_preferred += u64::from(leader != racks.preferred_leader(&node.image, partition));
         is_led
     }
 }
@@ -313,6 +315,7 @@ fn put_counts(page: &mut Page, node: &NodeReport, counts: &Counts, all: &Partiti
             (Family::UnderMinIsr, all.under_min_isr),
             (Family::AtMinIsr, all.at_min_isr),
             (Family::UnderReplicated, all.under_replicated),
+            (Family::MinRacksCap, RackSettings::cap_of(&node.image).unwrap_or(0) as u64),
             (Family::LeaderCount, counts.led_here),
         ]);
     }

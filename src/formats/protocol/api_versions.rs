@@ -142,6 +142,8 @@ pub enum ApiKey {
     RedriveRecords = OWN_KEYS_FROM + 26,
     /// Coreline's own API, see [`super::manage_trash`].
     ManageTrash = OWN_KEYS_FROM + 30,
+    /// Coreline's own API, see [`super::describe_racks`].
+    DescribeRacks = OWN_KEYS_FROM + 31,
 }
 
 impl ApiKey {
@@ -254,6 +256,7 @@ impl ApiKey {
             Self::ShareCall => "ShareCall",
             Self::RedriveRecords => "RedriveRecords",
             Self::ManageTrash => "ManageTrash",
+            Self::DescribeRacks => "DescribeRacks",
         }
     }
 
@@ -407,6 +410,7 @@ static APIS: &[Api] = &[
     api(ApiKey::ShareCall, 0, 0, 1, schema::share_groups::SHARE_CALL),
     api(ApiKey::RedriveRecords, 0, 0, 1, schema::share_groups::REDRIVE_RECORDS),
     api(ApiKey::ManageTrash, 0, 0, 1, schema::MANAGE_TRASH),
+    api(ApiKey::DescribeRacks, 0, 0, 1, schema::DESCRIBE_RACKS),
 ];
 
 impl Api {

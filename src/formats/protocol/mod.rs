@@ -20,6 +20,7 @@ pub mod describe_latency;
 pub mod describe_load;
 pub mod describe_node;
 pub mod describe_objective;
+pub mod describe_racks;
 pub mod describe_traffic;
 pub mod fetch;
 pub mod fetch_session;

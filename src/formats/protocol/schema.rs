@@ -557,6 +557,7 @@ pub(super) const MOVE_PARTITION: Schema = &[text("topic"), int32("partition"), i
 pub(super) const DESCRIBE_NODE: Schema = &[];
 
 pub(super) const DESCRIBE_HEALTH: Schema = &[];
+pub(super) const DESCRIBE_RACKS: Schema = &[int32("named_max")];
 pub(super) const DESCRIBE_OBJECTIVE: Schema = &[];
 
 pub(super) const NODE_CALL: Schema = &[field("message", Kind::Blob)];
