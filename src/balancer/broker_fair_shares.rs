@@ -8,13 +8,16 @@
 //! brokers  1      2      3      4
 //! share    33 %   33 %   17 %   17 %
 //! ```
+//!
+//! A preferred rack has a replica of each of its partitions. Brokers without a rack have only replicas beyond one in each rack.
 
 use std::collections::BTreeMap;
 
 /// A broker that has a share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Holder {
-    pub(super) rack: usize,
+    /// `None` if it lacks a rack, while others are in several.
+    pub(super) rack: Option<usize>,
     /// Greater than 0.
     pub(super) weight: f64,
 }
@@ -28,25 +31,31 @@ struct Rack {
     most: f64,
 }
 
-/// Returns the share of each holder. `amounts` has, for each number of replicas, the amount of one replica of all partitions
-/// with that number.
-pub(super) fn shares(holders: &[Holder], amounts: &BTreeMap<usize, i64>) -> Vec<i64> {
-    let mut racks: BTreeMap<usize, Rack> = BTreeMap::new();
+/// Returns the share of each holder. `amounts` has, for each number of replicas and each rack that must have one of them, the
+/// amount of one replica of all such partitions.
+pub(super) fn shares(holders: &[Holder], amounts: &BTreeMap<(usize, Option<usize>), i64>) -> Vec<i64> {
+    let mut racks: BTreeMap<Option<usize>, Rack> = BTreeMap::new();
     for holder in holders {
         let rack = racks.entry(holder.rack).or_default();
         rack.brokers += 1;
         rack.weight += holder.weight;
     }
     let mut total = 0.0;
-    for (factor, amount) in amounts {
+    for ((factor, preferred), amount) in amounts {
         let (factor, amount) = ((*factor).min(holders.len()), *amount as f64);
         // Every rack has `level` replicas of such a partition, as far as it has brokers, and some have one more.
-        let placed = |level: usize| racks.values().map(|rack| rack.brokers.min(level)).sum::<usize>();
-        let level = (0..=factor).rfind(|level| placed(*level) <= factor).unwrap_or(0);
+        let has = |(name, rack): (&Option<usize>, &Rack), level: usize| {
+            rack.brokers.min(level.saturating_sub(usize::from(name.is_none())))
+        };
+        let placed = |level: usize| racks.iter().map(|rack| has(rack, level)).sum::<usize>();
+        let level = (0..=factor + 1).rfind(|level| placed(*level) <= factor).unwrap_or(0);
         let top = level + usize::from(placed(level) < factor);
-        for rack in racks.values_mut() {
-            rack.least += amount * rack.brokers.min(level) as f64;
-            rack.most += amount * rack.brokers.min(top) as f64;
+        let is_bound = factor > 0 && preferred.is_some() && racks.contains_key(preferred);
+        for (name, rack) in &mut racks {
+            let own = usize::from(is_bound && name == preferred);
+            let most = if is_bound && factor == 1 { own } else { has((name, rack), top) };
+            rack.least += amount * has((name, rack), level).max(own) as f64;
+            rack.most += amount * most.max(own) as f64;
         }
         total += amount * factor as f64;
     }
@@ -75,8 +84,25 @@ mod tests {
             (&[(0, 1.0), (1, 1.0), (2, 1.0), (2, 1.0)], 2, [300, 300, 300, 300]),
             (&[(0, 1.0), (1, 1.0), (1, 1.0), (1, 1.0)], 2, [600, 200, 200, 200]),
         ] {
-            let holders = brokers.map(|(rack, weight)| Holder { rack, weight });
-            assert_eq!(shares(&holders, &[(factor, 600)].into()), expected, "{brokers:?} with {factor} replicas");
+            let holders = brokers.map(|(rack, weight)| Holder { rack: Some(rack), weight });
+            assert_eq!(
+                shares(&holders, &[((factor, None), 600)].into()),
+                expected,
+                "{brokers:?} with {factor} replicas"
+            );
+        }
+    }
+
+    #[test]
+    fn a_preferred_rack_has_more_and_a_broker_without_a_rack_no_more() {
+        for (racks, kind, expected) in [
+            ([Some(0), Some(0), Some(1), Some(2)], (1, Some(0)), [300, 300, 0, 0]),
+            ([Some(0), Some(1), Some(2), Some(3)], (2, Some(0)), [600, 200, 200, 200]),
+            ([Some(0), Some(1), Some(2), None], (3, None), [600, 600, 600, 0]),
+            ([Some(0), Some(0), Some(1), None], (3, None), [400, 400, 600, 400]),
+        ] {
+            let holders = racks.map(|rack| Holder { rack, weight: 1.0 });
+            assert_eq!(shares(&holders, &[(kind, 600)].into()), expected, "{racks:?} with {kind:?}");
         }
     }
 }

@@ -15,6 +15,7 @@ use std::collections::HashMap;
 const COMPARED: usize = 8;
 
 pub(super) fn even_out(placement: &mut Placement) {
+    enter_preferred_racks(placement);
     spread_over_racks(placement);
     let mut search = Search::new(placement);
     // A move for one amount may make one for another possible.
@@ -24,6 +25,30 @@ pub(super) fn even_out(placement: &mut Placement) {
             for may_overshoot in [false, true] {
                 has_moved |= search.even_out(placement, amount, may_overshoot);
             }
+        }
+    }
+}
+
+/// Gives each partition a replica in the best rack of `coreline.leader.racks` that can take one.
+fn enter_preferred_racks(placement: &mut Placement) {
+    let model = &placement.model;
+    let reachable = model.racks.best_brokers(|broker| model.is_member(broker));
+    for at in 0..placement.model.partitions.len() {
+        let (model, partition) = (&placement.model, &placement.model.partitions[at]);
+        let best = model.racks.best_rank(partition.topic, reachable[model.racks.preference(partition.topic)]);
+        let rank = model.racks.best_rank(partition.topic, partition.replicas.iter().copied());
+        if rank <= best || partition.mobility != Mobility::Free {
+            continue;
+        }
+        let sharing = |from: &usize| placement.in_rack_of(partition, *from, *from);
+        let ranks = model.racks.ranks(partition.topic);
+        // The replica that is missed least, and among equals the one whose broker has the most.
+        let dispensable = |from: &usize| (sharing(from), ranks[*from], placement.tally(Amount::Count).surplus(*from));
+        if let Some(from) = partition.replicas.iter().copied().max_by_key(dispensable)
+            && let Some(to) = placement.best_broker(at, from, sharing(&from), model.low_percent)
+            && ranks[to] < rank
+        {
+            placement.shift(at, from, to, Reason::Leaders);
         }
     }
 }
@@ -41,6 +66,7 @@ fn spread_over_racks(placement: &mut Placement) {
             let fewer = placement.in_rack_of(partition, from, from).checked_sub(1);
             if let Some(in_rack_max) = fewer.filter(|_| partition.mobility == Mobility::Free)
                 && let Some(to) = placement.best_broker(at, from, in_rack_max, placement.model.low_percent)
+                && !placement.model.racks.is_outside(to)
             {
                 placement.shift(at, from, to, Reason::Racks);
             }
@@ -155,10 +181,11 @@ impl Search {
     }
 }
 
-/// Returns true if a broker has a replica of a partition, and the spread over racks allows its move to another one.
+/// Returns true if a broker has a replica of a partition, and the spread over racks and the preferred racks allow its move to another one.
 fn keeps_racks(placement: &Placement, at: usize, from: usize, to: usize) -> bool {
     let partition = &placement.model.partitions[at];
     partition.replicas.contains(&from)
+        && placement.rank_after(partition, from, to) <= placement.rank_after(partition, from, from)
         && placement.in_rack_of(partition, from, to) <= placement.in_rack_of(partition, from, from)
 }
 
