@@ -101,7 +101,7 @@ fn named(image: &ClusterImage, election: Election, asked: TopicPartitions) -> As
             return unknown(format!("No such partition as {}-{index}", known.name));
         };
         let id = PartitionId { topic: known.id, index: PartitionIndex(index) };
-        check_election(image, election, partition).map(|()| id)
+        check_election(image, election, known, partition).map(|()| id)
     };
     let partitions = partitions.into_iter().map(|index| (index, find(index))).collect();
     (topic, partitions)
@@ -110,7 +110,7 @@ fn named(image: &ClusterImage, election: Election, asked: TopicPartitions) -> As
 /// Returns the partitions of a topic that need an election.
 fn needed(image: &ClusterImage, election: Election, topic: &TopicImage) -> Asked {
     let numbered = topic.partitions.iter().enumerate().map(|(at, partition)| (topic.partition_id(at), partition));
-    let needed = numbered.filter(|(_, partition)| check_election(image, election, partition).is_ok());
+    let needed = numbered.filter(|(_, partition)| check_election(image, election, topic, partition).is_ok());
     (TopicName(text(&topic.name)), needed.map(|(id, _)| (id.index.0, Ok(id))).collect())
 }
 

@@ -1,11 +1,14 @@
 //! Another number of replicas for the partitions of a topic.
 
 use crate::dry_run::DryRun;
+use crate::kafka::configs::{Kind, key_and_value, settings};
 use coreline_client::groups::TopicPartition;
 use coreline_client::reassignments::{Reassignments, reassign, reassignments};
 use coreline_client::status::registered_brokers;
+use coreline_cluster::controller::leader_racks::LeaderRacks;
 use coreline_cluster::controller::replica_placement::{Candidate, check_factor};
 use coreline_cluster::controller::replication_factor::ReplicaChooser;
+use coreline_config::racks::LEADER_RACKS;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
 use kafka_protocol::messages::MetadataResponse;
@@ -24,8 +27,11 @@ pub(super) fn change(
     dry_run: DryRun,
 ) -> Result<(), String> {
     let (going_on, registered) = (reassignments(client)?, registered_brokers(client)?);
-    let wanted =
-        plan(name, metadata, (&going_on, registered.as_deref()), factor).map_err(|why| format!("{name}: {why}"))?;
+    // It is only a preference, so a user who may not describe the settings can still change the factor.
+    let own = settings(client, Kind::Topic, name).unwrap_or_default();
+    let racks = own.iter().map(key_and_value).find(|(key, _)| key == LEADER_RACKS).unwrap_or_default().1;
+    let wanted = plan((name, LeaderRacks::new(&racks)), metadata, (&going_on, registered.as_deref()), factor)
+        .map_err(|why| format!("{name}: {why}"))?;
     if wanted.is_empty() || dry_run.is_on {
         return Ok(());
     }
@@ -38,7 +44,7 @@ pub(super) fn change(
 /// Returns the partitions that need other replicas. What is going on counts as if it were complete. Replicas on
 /// brokers that are not `registered` do not count, and are replaced.
 fn plan(
-    name: &str,
+    (name, racks): (&str, LeaderRacks<'_>),
     metadata: &MetadataResponse,
     (going_on, registered): (&Reassignments, Option<&[i32]>),
     factor: usize,
@@ -57,7 +63,7 @@ fn plan(
         let replicas = partition.replica_nodes.iter().map(|id| id.0).filter(|id| !leaves(id)).map(BrokerId).collect();
         partitions.insert(at, replicas);
     }
-    let mut chooser = ReplicaChooser::new(&brokers, partitions.values().map(Vec::as_slice));
+    let mut chooser = ReplicaChooser::new(&brokers, partitions.values().map(Vec::as_slice)).preferring(racks);
     let mut wanted = Wanted::new();
     for (at, replicas) in &partitions {
         let is_registered = |id: &BrokerId| registered.is_none_or(|all| all.contains(&id.0));
@@ -94,14 +100,15 @@ mod tests {
         let moving = Reassignment { replicas: vec![2, 1], adding: vec![2], removing: vec![1] };
         let going_on = BTreeMap::from([(("t".to_owned(), 3), moving)]);
         let plan = |factor| -> Result<Vec<(i32, Vec<i32>)>, String> {
-            let wanted = plan("t", &metadata, (&going_on, None), factor)?.into_iter();
+            let wanted = plan(("t", LeaderRacks::default()), &metadata, (&going_on, None), factor)?.into_iter();
             Ok(wanted.map(|((_, index), replicas)| (index, replicas.unwrap_or_default())).collect())
         };
         assert_eq!(plan(2), Ok(vec![(0, vec![1, 2]), (2, vec![3, 1]), (3, vec![2, 1])]));
         assert_eq!(plan(1), Ok(vec![(1, vec![2])]));
         assert!(plan(4).is_err_and(|why| why.contains("only 3 broker(s)")));
         let without_3 = metadata.clone().with_brokers((1..=2).map(broker).collect());
-        let wanted = super::plan("t", &without_3, (&going_on, Some(&[1, 2])), 2).expect("2 brokers");
+        let wanted =
+            super::plan(("t", LeaderRacks::default()), &without_3, (&going_on, Some(&[1, 2])), 2).expect("2 brokers");
         assert_eq!(wanted[&("t".to_owned(), 1)], Some(vec![2, 1]), "it had 2 replicas, but broker 3 is unregistered");
     }
 }

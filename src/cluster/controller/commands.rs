@@ -82,6 +82,7 @@ use super::elections::{ElectionRules, ElectionSettings};
 use super::feature_updates::{FeatureUpdate, update_features};
 use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, TopicImage};
+use super::leader_racks::LeaderRacks;
 use super::log_comparison::{Comparison, LogReport};
 use super::records::MetadataRecord;
 use super::voters::Voter;
@@ -565,12 +566,21 @@ impl Context<'_> {
     fn election_rules<'a>(
         &'a self,
         image: &'a ClusterImage,
-        topic: &TopicImage,
+        topic: &'a TopicImage,
         is_active: &'a dyn Fn(BrokerId) -> bool,
     ) -> ElectionRules<'a> {
         let (settings, compares_logs) = (self.elections.of_topic(image, topic), self.comparison.is_some());
-        let may_have_ended = self.may_have_ended;
-        ElectionRules { image, is_active, emptied: None, may_have_ended, settings, preferred: None, compares_logs }
+        let (may_have_ended, leader_racks) = (self.may_have_ended, LeaderRacks::of_topic(image, topic));
+        ElectionRules {
+            image,
+            is_active,
+            emptied: None,
+            may_have_ended,
+            settings,
+            leader_racks,
+            preferred: None,
+            compares_logs,
+        }
     }
 }
 

@@ -4,7 +4,8 @@
 //! An in-sync replica whose broker is gone leaves the ISR as long as another replica can lead. If those that are left
 //! are not [enough](super::InSyncRule), it becomes an eligible replica. The high watermark stands still while there is one,
 //! so it keeps all that was acknowledged with `acks=all`. The next leader comes from the ISR, then from the eligible
-//! replicas, both in the order of the replicas; then from all others, if somebody accepts that records are lost.
+//! replicas, both in the [order in which they lead](super::leader_racks); then from all others, if somebody accepts that
+//! records are lost.
 //!
 //! While nobody can lead, everything stays as it is: nobody writes, so nobody falls behind. With three replicas and
 //! `min.insync.replicas=2`, where a leader in brackets is gone:
@@ -37,6 +38,7 @@ pub use super::leaders_to_replace::{displaced, led_in_maintenance, successor_wit
 use super::broker_list::BrokerList;
 use super::features::REPLICATION_VERSION;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
+use super::leader_racks::LeaderRacks;
 use super::rack_settings::RackSettings;
 use super::records::MetadataRecord;
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
@@ -120,6 +122,8 @@ pub struct ElectionRules<'a> {
     pub may_have_ended: &'a dyn Fn(BrokerId) -> bool,
     /// The settings of the topic.
     pub settings: ElectionSettings,
+    /// The topic's `coreline.leader.racks`.
+    pub leader_racks: LeaderRacks<'a>,
     /// Who leads in the place of the current leader, if it is in sync.
     pub preferred: Option<BrokerId>,
     /// Whether an eligible replica leads only after a comparison of logs.
@@ -211,20 +215,20 @@ impl ElectionRules<'_> {
     /// Chooses the leader, and the in-sync replicas that go with it. `safe` are the replicas with all acknowledged
     /// records. Returns false if the new leader is none of them.
     fn elect(&self, partition: &mut PartitionImage, safe: &[BrokerId]) -> bool {
-        let old = partition.leader;
+        let (old, order) = (partition.leader, self.leader_racks.in_order(self.image, partition));
         let in_sync: BrokerList = partition.isr.iter().copied().filter(|id| self.can_lead(*id)).collect();
         if !in_sync.is_empty() {
             let is_in_sync = |id: &BrokerId| in_sync.contains(id);
             let preferred = self.preferred.filter(is_in_sync);
             let stays = Some(old).filter(is_in_sync);
             let is_in_maintenance = |id: &BrokerId| self.image.balancing.is_in_maintenance(*id);
-            let next = partition.replicas.iter().copied().filter(is_in_sync).min_by_key(is_in_maintenance);
+            let next = order.iter().copied().filter(is_in_sync).min_by_key(is_in_maintenance);
             partition.leader = preferred.or(stays).or(next).unwrap_or(NO_LEADER);
             partition.isr = in_sync;
             return true;
         }
         let must_compare = self.must_compare(safe);
-        if let Some(leader) = safe.iter().copied().find(|id| self.can_lead(*id)) {
+        if let Some(leader) = order.iter().copied().find(|id| safe.contains(id) && self.can_lead(*id)) {
             if must_compare {
                 partition.leader = NO_LEADER;
                 return true;
@@ -232,7 +236,7 @@ impl ElectionRules<'_> {
             (partition.leader, partition.isr) = (leader, [leader].into());
             return true;
         }
-        let present = partition.replicas.iter().copied().filter(|id| self.can_lead(*id));
+        let present = order.iter().copied().filter(|id| self.can_lead(*id));
         // One that a reassignment adds comes last: it may have next to nothing yet.
         let any = present.min_by_key(|id| partition.adding.contains(id));
         if let Some(leader) = any.filter(|_| self.settings.unclean) {

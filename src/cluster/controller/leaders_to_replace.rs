@@ -3,20 +3,33 @@
 
 use super::broker_sessions::DiskState;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
+use super::leader_racks::LeaderRacks;
 use coreline_formats::ids::{BrokerId, PartitionId};
 
-/// Returns partitions whose first replica is in sync and has room on its disk, and does not lead: `max` at most.
+/// Returns partitions whose leader should hand over to the preferred leader, or to a replica in a better rack: `max` at most.
 #[must_use]
 pub fn displaced(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
-    find(image, max, |partition| {
-        let Some(first) = partition.replicas.first() else { return false };
-        partition.leader != *first
-            && partition.isr.contains(first)
-            && image.is_active(*first)
-            && image.is_active(partition.leader)
-            && disk_of(*first) == DiskState::HasRoom
-            && !image.balancing.is_in_maintenance(*first)
+    let all = image.topics().flat_map(|topic| better_leaders(image, topic, disk_of));
+    all.map(|(id, _)| id).take(max).collect()
+}
+
+/// Returns the [displaced] partitions of a topic, each with its next leader, which is in sync and has room on its disk.
+pub(super) fn better_leaders<'a>(
+    image: &'a ClusterImage,
+    topic: &'a TopicImage,
+    disk_of: &'a dyn Fn(BrokerId) -> DiskState,
+) -> impl Iterator<Item = (PartitionId, BrokerId)> {
+    let racks = LeaderRacks::of_topic(image, topic);
+    topic.partitions.iter().enumerate().filter_map(move |(index, partition)| {
+        let can_lead = |id| is_ready(image, partition, id) && disk_of(id) == DiskState::HasRoom;
+        let next = racks.better_leader(image, partition, can_lead).filter(|_| image.is_active(partition.leader))?;
+        Some((topic.partition_id(index), next))
     })
+}
+
+/// Returns true if a broker is in sync, serves clients, and is not in maintenance.
+pub(super) fn is_ready(image: &ClusterImage, partition: &PartitionImage, id: BrokerId) -> bool {
+    partition.isr.contains(&id) && image.is_active(id) && !image.balancing.is_in_maintenance(id)
 }
 
 /// Returns partitions that a broker in maintenance leads, although a healthy one that is not in maintenance could: `max` at
@@ -39,7 +52,7 @@ pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskStat
     if !image.brokers.keys().any(|id| image.is_active(*id) && disk_of(*id) == DiskState::Full) {
         return Vec::new();
     }
-    find(image, max, |partition| successor_with_room(image, partition, disk_of).is_some())
+    find(image, max, |partition| successor_with_room(image, partition, LeaderRacks::default(), disk_of).is_some())
 }
 
 /// Returns who should lead a partition because the disk of its leader is full: the first in-sync replica with room. If the
@@ -48,6 +61,7 @@ pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskStat
 pub fn successor_with_room(
     image: &ClusterImage,
     partition: &PartitionImage,
+    racks: LeaderRacks<'_>,
     disk_of: &dyn Fn(BrokerId) -> DiskState,
 ) -> Option<BrokerId> {
     if disk_of(partition.leader) != DiskState::Full {
@@ -55,7 +69,7 @@ pub fn successor_with_room(
     }
     let can_lead =
         |id: &BrokerId| partition.isr.contains(id) && image.is_active(*id) && disk_of(*id) == DiskState::HasRoom;
-    partition.replicas.iter().copied().find(can_lead)
+    racks.in_order(image, partition).iter().copied().find(can_lead)
 }
 
 /// Returns the partitions that are `wanted`: `max` at most.

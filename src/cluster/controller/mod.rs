@@ -10,11 +10,13 @@
 //! | `features`, `feature_updates` | feature levels, and their changes |
 //! | `replica_placement`, `core_placement` | decide which brokers get a new partition, and which of their cores |
 //! | `elections` | the rules by which partitions get leaders |
+//! | `leader_racks` | the order in which replicas lead |
 //! | `leaders_to_replace` | working leaders that should hand over |
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
 //! | `log_comparison`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | whether the in-sync replicas are enough, in number and in racks |
 //! | `rack_settings` | what a topic's settings say about racks |
+//! | `rack_spread`, `rack_survey` | how brokers without a rack count in placement; what the loss of each rack would mean |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `balancing` | modes of brokers, and the moves and decisions of the balancer |
 //! | `core_balancing` | decides which partition moves to another shard |
@@ -53,6 +55,7 @@ pub mod features;
 pub mod format;
 pub mod image;
 pub mod image_queue;
+pub mod leader_racks;
 mod leaders_to_replace;
 pub mod log_comparison;
 pub mod meta_properties;
@@ -67,6 +70,8 @@ pub mod preferred_leader_return;
 pub mod quorum_followers;
 pub mod quorum_recovery;
 mod rack_settings;
+pub mod rack_spread;
+pub mod rack_survey;
 pub mod raft_log;
 pub mod raft_node;
 pub mod raft_wire;

@@ -4,11 +4,15 @@
 //! maintenance or started a balancing run, and with `coreline.cluster.balance=on` also after a broker has come back. Each
 //! partition is tried once between two such events, so a leader that hands over again, because its disk hangs for example, does
 //! not get the partition back at once.
+//!
+//! Topics with `coreline.leader.racks` have further events, which leave other topics alone: a change of that setting, new
+//! replicas, and a broker that comes back.
 
 use super::balancing::Mode;
 use super::broker_sessions::DiskState;
-use super::elections::displaced;
-use super::image::ClusterImage;
+use super::image::{ClusterImage, TopicImage};
+use super::leader_racks::LeaderRacks;
+use super::leaders_to_replace::better_leaders;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,15 +40,20 @@ pub struct LeaderReturn {
     is_checking: bool,
     events: Events,
     prompt_until: Duration,
-    tried: BTreeSet<PartitionId>,
+    /// The same for the topics with preferred racks.
+    racks_prompt_until: Duration,
+    /// The metadata at the previous call.
+    seen: ClusterImage,
+    /// Each with the broker that was to lead it: a replica in a better rack may catch up later.
+    tried: BTreeSet<(PartitionId, BrokerId)>,
 }
 
 impl LeaderReturn {
     /// Creates the state of a node that has just become the active controller.
     #[must_use]
     pub fn new(interval: Option<Duration>, now: Duration) -> Self {
-        let (events, tried) = Default::default();
-        Self { interval, last_check: now, is_checking: false, events, prompt_until: Duration::ZERO, tried }
+        let (events, prompt_until, racks_prompt_until, seen, tried) = Default::default();
+        Self { interval, last_check: now, is_checking: false, events, prompt_until, racks_prompt_until, seen, tried }
     }
 
     /// Returns the partitions whose preferred leader is to be elected now. Call this about once a second.
@@ -75,17 +84,48 @@ impl LeaderReturn {
         if has_changed || is_due && !self.is_checking {
             self.tried.clear();
         }
-        if !is_due && now >= self.prompt_until {
+        self.follow_racks(image, now);
+        let is_for_all = is_due || now < self.prompt_until;
+        if !is_for_all && now >= self.racks_prompt_until {
             return Vec::new();
         }
-        let mut partitions = displaced(image, disk_of, self.tried.len() + STEP);
-        partitions.retain(|id| !self.tried.contains(id));
-        partitions.truncate(STEP);
-        self.tried.extend(&partitions);
+        let topics = image.topics().filter(|topic| is_for_all || prefers_racks(image, topic));
+        let all = topics.flat_map(|topic| better_leaders(image, topic, disk_of));
+        let partitions: Vec<_> = all.filter(|next| self.tried.insert(*next)).map(|(id, _)| id).take(STEP).collect();
         self.is_checking = is_due && !partitions.is_empty();
         if is_due && !self.is_checking {
             self.last_check = now;
         }
         partitions
     }
+
+    /// Looks for the events of topics with preferred racks since the previous call.
+    fn follow_racks(&mut self, image: &ClusterImage, now: Duration) {
+        let seen = std::mem::replace(&mut self.seen, image.clone());
+        // Without automatic returns, a new controller or a broker that comes back moves no leader. It has seen no brokers.
+        if self.interval.is_none() && seen.brokers.is_empty() {
+            return;
+        }
+        let mut has_changed = LeaderRacks::of_cluster(&seen) != LeaderRacks::of_cluster(image)
+            || self.interval.is_some() && seen.brokers != image.brokers;
+        has_changed = has_changed && image.topics().any(|topic| prefers_racks(image, topic));
+        let mut has_new_replicas = false;
+        for (before, after) in image.changed_topics(&seen) {
+            let Some(after) = after.filter(|topic| prefers_racks(image, topic)) else { continue };
+            let racks = LeaderRacks::of_topic(image, after);
+            has_changed |= before.is_some_and(|before| LeaderRacks::of_topic(&seen, before) != racks);
+            let replicas = after.partitions.iter().map(|partition| &partition.replicas);
+            has_new_replicas |= before.is_none_or(|before| before.partitions.iter().map(|p| &p.replicas).ne(replicas));
+        }
+        if has_changed {
+            self.tried.retain(|(id, _)| image.topic_by_id(id.topic).is_some_and(|topic| !prefers_racks(image, topic)));
+        }
+        if has_changed || has_new_replicas {
+            self.racks_prompt_until = now + PROMPT_FOR;
+        }
+    }
+}
+
+fn prefers_racks(image: &ClusterImage, topic: &TopicImage) -> bool {
+    !LeaderRacks::of_topic(image, topic).is_empty()
 }

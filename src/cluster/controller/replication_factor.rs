@@ -8,6 +8,8 @@
 //! one again             1       2       3
 //! ```
 
+use super::leader_racks::LeaderRacks;
+use super::rack_spread::RackSpread;
 use super::replica_placement::Candidate;
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
@@ -17,6 +19,8 @@ use std::collections::BTreeMap;
 pub struct ReplicaChooser<'a> {
     /// The rack of each broker that serves. Others get no replicas, and lose theirs first.
     racks: BTreeMap<BrokerId, Option<&'a str>>,
+    spread: RackSpread,
+    leader_racks: LeaderRacks<'a>,
     /// The number of the topic's replicas on each broker that has one.
     replicas: BTreeMap<BrokerId, usize>,
 }
@@ -29,7 +33,14 @@ impl<'a> ReplicaChooser<'a> {
         let racks = serving.map(|broker| (broker.id, broker.rack)).collect();
         let mut replicas = BTreeMap::new();
         partitions.into_iter().flatten().for_each(|id| *replicas.entry(*id).or_default() += 1);
-        Self { racks, replicas }
+        let spread = RackSpread::of(brokers.iter().map(|broker| broker.rack));
+        Self { racks, spread, leader_racks: LeaderRacks::default(), replicas }
+    }
+
+    /// Lets each partition get, or keep, a replica in the best of these racks.
+    #[must_use]
+    pub fn preferring(self, leader_racks: LeaderRacks<'a>) -> Self {
+        Self { leader_racks, ..self }
     }
 
     /// Returns the replicas of a partition with this replication factor, the preferred leader first. There are fewer if
@@ -56,23 +67,29 @@ impl<'a> ReplicaChooser<'a> {
     /// fewest replicas of the topic.
     fn next_broker(&self, chosen: &[BrokerId]) -> Option<BrokerId> {
         let free = self.racks.keys().copied().filter(|id| !chosen.contains(id));
-        free.min_by_key(|id| (self.in_rack_of(*id, chosen), self.count(*id)))
+        let best = chosen.iter().map(|id| self.rank(*id)).min().unwrap_or(LeaderRacks::UNLISTED);
+        free.min_by_key(|id| (self.in_rack_of(*id, chosen), self.rank(*id).min(best), self.count(*id)))
     }
 
     /// Returns the position of the replica that the partition can do without: one that does not serve, else one in the
     /// rack that it uses most. The preferred leader stays if it serves.
     fn most_dispensable(&self, chosen: &[BrokerId]) -> usize {
+        let preferred = (0..chosen.len()).min_by_key(|at| self.rank(chosen[*at]));
         let rank = |at: &usize| {
             let id = chosen[*at];
-            (!self.racks.contains_key(&id), *at != 0, self.in_rack_of(id, chosen), self.count(id), *at)
+            (!self.racks.contains_key(&id), Some(*at) != preferred, self.in_rack_of(id, chosen), self.count(id), *at)
         };
         (0..chosen.len()).max_by_key(rank).expect("a partition with too many replicas has some")
     }
 
     /// Returns how many replicas of a partition are in the rack of a broker.
     fn in_rack_of(&self, broker: BrokerId, chosen: &[BrokerId]) -> usize {
-        let rack = self.racks.get(&broker);
-        chosen.iter().filter(|other| self.racks.get(other) == rack).count()
+        let Some(rack) = self.racks.get(&broker) else { return 0 };
+        self.spread.sharing(*rack, chosen.iter().filter_map(|other| self.racks.get(other).copied()))
+    }
+
+    fn rank(&self, broker: BrokerId) -> usize {
+        self.leader_racks.rank(self.racks.get(&broker).copied().flatten())
     }
 
     fn count(&self, broker: BrokerId) -> usize {
@@ -119,6 +136,16 @@ mod tests {
         let one_is_gone = brokers(&[a, a, gone]);
         assert_eq!(change(&one_is_gone, &[&[1]], 3), [[1, 2]], "nothing can be copied to it");
         assert_eq!(change(&one_is_gone, &[&[3, 2, 1]], 2), [[2, 1]], "it lacks what is new");
+    }
+
+    #[test]
+    fn a_preferred_rack_gets_and_keeps_a_replica_and_a_broker_without_a_rack_is_none() {
+        let all = brokers(&[(Some("a"), false), (None, false), (Some("b"), false), (Some("c"), false)]);
+        let choose = |racks, partition: &[i32], factor| {
+            ReplicaChooser::new(&all, []).preferring(LeaderRacks::new(racks)).choose(&ids(partition), factor)
+        };
+        assert_eq!([choose("", &[1], 2), choose("c", &[1], 2)], [ids(&[1, 3]), ids(&[1, 4])]);
+        assert_eq!([choose("", &[1, 2, 4], 2), choose("c", &[1, 3, 4], 1)], [ids(&[1, 4]), ids(&[4])]);
     }
 
     #[test]

@@ -8,7 +8,8 @@ use crate::console::page_elements::{ROWS, address, table};
 use coreline_client::elections::{ElectionType, Partitions, elect_leaders};
 use coreline_client::in_words::counted;
 use coreline_client::topic_changes::check;
-use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_cluster::controller::leader_racks::LeaderRacks;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_connection::host_port;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -32,13 +33,12 @@ pub(in crate::console) static ELECT: Action = Action {
 };
 
 /// Returns true if an election could give a partition another leader.
-fn is_eligible(image: &ClusterImage, partition: &PartitionImage, election: ElectionType) -> bool {
+fn is_eligible(image: &ClusterImage, topic: &TopicImage, partition: &PartitionImage, election: ElectionType) -> bool {
     let leader = image.leader_of(partition);
     match election {
-        ElectionType::Preferred => partition
-            .replicas
-            .first()
-            .is_some_and(|first| leader != Some(*first) && partition.isr.contains(first) && image.is_active(*first)),
+        ElectionType::Preferred => LeaderRacks::of_topic(image, topic)
+            .better_leader(image, partition, |id| partition.isr.contains(&id) && image.is_active(id))
+            .is_some(),
         ElectionType::Unclean => leader.is_none() && partition.replicas.iter().any(|replica| image.is_active(*replica)),
     }
 }
@@ -61,7 +61,7 @@ fn plan(input: &Input) -> Result<Plan, Refusal> {
     let mut found = Vec::new();
     for topic in topics {
         let wanted = (0..).zip(&topic.partitions).filter(|(index, _)| only.is_none_or(|only| only == *index));
-        let eligible = wanted.filter(|(_, partition)| is_eligible(image, partition, election));
+        let eligible = wanted.filter(|(_, partition)| is_eligible(image, topic, partition, election));
         found.extend(eligible.map(|(index, partition)| (&*topic.name, index, partition)));
     }
     if found.is_empty() {
@@ -79,7 +79,7 @@ fn plan(input: &Input) -> Result<Plan, Refusal> {
     let effect = html! {
         p {
             "Leadership of " (counted(found.len(), "partition")) " will move to "
-            (if election == ElectionType::Preferred { "the first replica." } else { "a replica that may be out of sync." })
+            (if election == ElectionType::Preferred { "the preferred leader." } else { "a replica that may be out of sync." })
         }
         (table(["Partition", "Leader now", "Replicas"], rows))
     };

@@ -14,6 +14,8 @@ use proptest::prelude::*;
 use std::time::Duration;
 use uuid::Uuid;
 
+#[path = "leader_racks_tests.rs"]
+mod leader_racks;
 #[path = "rack_tests.rs"]
 mod racks;
 #[path = "short_replicas_tests.rs"]

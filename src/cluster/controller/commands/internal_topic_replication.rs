@@ -5,6 +5,7 @@ use super::Command;
 use super::reassignments::{is_reassigning, reassigned};
 use crate::controller::core_placement::slot_of_shared;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
 use crate::controller::replica_placement::candidates;
 use crate::controller::replication_factor::ReplicaChooser;
@@ -38,7 +39,8 @@ pub(super) fn add(image: &ClusterImage, factors: &[(String, i16)]) -> Vec<Metada
     let mut left = AT_ONCE.saturating_sub(copies.count());
     let mut records = Vec::new();
     for (topic, factor) in topics {
-        let mut chooser = ReplicaChooser::new(&brokers, topic.partitions.iter().map(|partition| &*partition.replicas));
+        let mut chooser = ReplicaChooser::new(&brokers, topic.partitions.iter().map(|partition| &*partition.replicas))
+            .preferring(LeaderRacks::of_topic(image, topic));
         let mut partitions = Vec::new();
         for (index, partition) in (0..).map(PartitionIndex).zip(&topic.partitions) {
             let has_leader = image.leader_of(partition).is_some();

@@ -4,7 +4,8 @@
 use super::reassignments::target_factor;
 use super::{CommandError, Context, NewTopic};
 use crate::controller::image::{ClusterImage, TopicImage};
-use crate::controller::replica_placement::{candidates, place_replicas};
+use crate::controller::leader_racks::LeaderRacks;
+use crate::controller::replica_placement::{candidates, place_preferring};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 
@@ -34,7 +35,8 @@ pub(super) fn replicas_of_new_topic(
     let Some(partitions) = usize::try_from(partitions).ok().filter(|partitions| *partitions > 0) else {
         return refuse(ErrorCode::InvalidPartitions, "Number of partitions was set to an invalid non-positive value.");
     };
-    place_replicas(&candidates(image), &topic.name, &[], partitions, replicas).or_else(|why| {
+    let racks = LeaderRacks::of_settings(image, &topic.configs);
+    place_preferring(&candidates(image), (&topic.name, racks), &[], partitions, replicas).or_else(|why| {
         let message = format!("Unable to replicate the partition {factor} time(s): {why}");
         refuse(ErrorCode::InvalidReplicationFactor, &message)
     })
@@ -83,8 +85,11 @@ pub(super) fn replicas_of_more(
             refuse(ErrorCode::InvalidReplicaAssignment, message)
         }
         Some(chosen) => check_assignments(image, there, Some(factor), chosen.to_vec()),
-        None => place_replicas(&candidates(image), &topic.name, &topic.partitions, count, factor)
-            .or_else(|why| refuse(ErrorCode::InvalidReplicationFactor, why)),
+        None => {
+            let named = (&*topic.name, LeaderRacks::of_topic(image, topic));
+            place_preferring(&candidates(image), named, &topic.partitions, count, factor)
+                .or_else(|why| refuse(ErrorCode::InvalidReplicationFactor, why))
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::controller::InSyncRule;
 use crate::controller::broker_sessions::DiskState;
 use crate::controller::elections::{ElectionRules, ElectionSettings};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::leader_racks::LeaderRacks;
 use crate::stalls::Standing;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex};
@@ -33,7 +34,7 @@ pub(super) fn demote_topic(
     demoted: &[BrokerId],
     context: &Context<'_>,
 ) -> Vec<(PartitionIndex, PartitionImage)> {
-    let settings = context.elections.of_topic(image, topic);
+    let settings = (context.elections.of_topic(image, topic), LeaderRacks::of_topic(image, topic));
     let numbered = (0..).map(PartitionIndex).zip(&topic.partitions);
     let affected = numbered.filter(|(_, partition)| partition.isr.iter().any(|id| demoted.contains(id)));
     let changed = affected
@@ -54,7 +55,8 @@ pub(super) fn demote_replicas(
     let standing_of = |id| if id == broker { Standing::Stalled } else { (context.standing_of)(id) };
     ChangedPartitions::one_by_one(partitions, |changed, id| {
         let after = changed.find(image, *id).and_then(|(topic, before)| {
-            let after = demote_in(image, before, context.elections.of_topic(image, topic), &standing_of, context)?;
+            let settings = (context.elections.of_topic(image, topic), LeaderRacks::of_topic(image, topic));
+            let after = demote_in(image, before, settings, &standing_of, context)?;
             let leader_epoch = after.leader_epoch.max(LeaderEpoch(before.leader_epoch.0.saturating_add(1)));
             Some(PartitionImage { leader_epoch, ..after })
         });
@@ -68,7 +70,7 @@ pub(super) fn demote_replicas(
 fn demote_in(
     image: &ClusterImage,
     partition: &PartitionImage,
-    settings: ElectionSettings,
+    (settings, leader_racks): (ElectionSettings, LeaderRacks<'_>),
     standing_of: &dyn Fn(BrokerId) -> Standing,
     context: &Context<'_>,
 ) -> Option<PartitionImage> {
@@ -77,7 +79,8 @@ fn demote_in(
     let works = |id: &BrokerId| {
         partition.isr.contains(id) && is_active(*id) && !may_have_ended(*id) && standing_of(*id) < Standing::Slow
     };
-    let working = || partition.replicas.iter().copied().filter(works);
+    let order = leader_racks.in_order(image, partition);
+    let working = || order.iter().copied().filter(works);
     let successor = || working().filter(|id| disk_of(*id) != DiskState::Full).min_by_key(|id| standing_of(*id));
     let preferred = if standing_of(leader) >= Standing::Slow { successor() } else { None };
     let stays = |id: &BrokerId| standing_of(*id) < Standing::Stalled || *id == preferred.unwrap_or(leader);
@@ -93,6 +96,7 @@ fn demote_in(
         emptied: None,
         may_have_ended,
         settings,
+        leader_racks,
         preferred,
         compares_logs,
     };
