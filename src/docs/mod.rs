@@ -49,6 +49,7 @@ pages! {
     performance: "performance.md",
     platforms: "platforms.md",
     production: "production.md",
+    racks: "racks.md",
     recovery_drill: "recovery-drill.md",
     replication: "replication.md",
     rest_proxy: "rest-proxy.md",
