@@ -66,6 +66,14 @@ groups:
           summary: "{{ $value }} partitions reject writes with acks=all"
           description: "They have fewer in-sync replicas than min.insync.replicas. Start the brokers that are down."
 
+      - alert: CorelineRacksLowered
+        expr: max by (job) (coreline_min_insync_racks_cap) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "min.insync.racks is lowered to {{ $value }}"
+          description: "Writes are acknowledged in fewer racks than configured. When all sites are back and in sync, run coreline rack restore."
+
       - alert: CorelineUnderReplicated
         expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 10m

@@ -12,6 +12,7 @@
 //! | `broker_fair_shares` | the fair share of each broker, as far as racks allow it |
 //! | `imbalance_penalty` | how far each broker is from its share, and whether a move helps |
 //! | `move_constraints` | the tallies of all replicas, and the rules that every move obeys |
+//! | `rack_rules` | preferred racks, and brokers without a rack |
 //! | `evacuation` | moves that are necessary: off brokers that leave, and off disks that are offline or filling up |
 //! | `replica_balancing` | moves that even out racks, writes, bytes and replica counts |
 //! | `leader_balancing` | preferred leaders |
@@ -43,6 +44,7 @@ pub mod move_rate_controller;
 mod pause_conditions;
 mod plan_history;
 mod plan_steps;
+mod rack_rules;
 pub mod rates;
 mod replica_balancing;
 mod report;

@@ -1,5 +1,6 @@
 //! The cluster as the planner sees and changes it. Brokers, racks and partitions are numbered from 0.
 
+use super::rack_rules::RackRules;
 use super::{Goal, Loads};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
@@ -93,6 +94,7 @@ pub(super) struct Model {
     /// Registered brokers, and unregistered ones that are still listed as replicas.
     pub(super) brokers: Vec<Broker>,
     pub(super) partitions: Vec<Partition>,
+    pub(super) racks: RackRules,
     /// Disks above this usage are relieved, and take no replicas at all.
     pub(super) high_percent: i64,
     /// Disks above this usage take only replicas of brokers that leave.
@@ -103,14 +105,19 @@ impl Model {
     pub(super) fn new(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Self {
         let removed = image.removed_brokers().filter(|id| image.replica_count(*id) > 0);
         let ids: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(removed).collect();
-        let racks: BTreeSet<_> = ids.iter().map(|id| rack_of(image, *id)).collect();
+        let racks = RackRules::new(image, &ids);
         let broker = |id: &BrokerId| {
-            let rack = racks.range(..rack_of(image, *id)).count();
+            let rack = racks.rack(ids.range(..id).count());
             Broker { id: *id, rack, role: role(image, *id, loads.get(id), goal), disks: Vec::new(), is_changing: false }
         };
         let (high_percent, low_percent) = (goal.disk_percent, goal.disk_percent - MARGIN_PERCENT);
-        let mut model =
-            Self { brokers: ids.iter().map(broker).collect(), partitions: Vec::new(), high_percent, low_percent };
+        let mut model = Self {
+            brokers: ids.iter().map(broker).collect(),
+            partitions: Vec::new(),
+            racks,
+            high_percent,
+            low_percent,
+        };
         let firsts = model.add_partitions(image, goal);
         for (broker, id) in ids.iter().enumerate() {
             loads.get(id).into_iter().for_each(|load| model.add_load(broker, load, &firsts));
@@ -229,10 +236,6 @@ impl Model {
     pub(super) fn of_operators(&self) -> Vec<PartitionId> {
         self.partitions.iter().filter(|p| p.mobility == Mobility::Reassigning).map(|p| p.id).collect()
     }
-}
-
-fn rack_of(image: &ClusterImage, id: BrokerId) -> Option<&str> {
-    image.brokers.get(&id)?.rack.as_deref()
 }
 
 fn role(image: &ClusterImage, id: BrokerId, load: Option<&ReplicaLoadsResponse>, goal: &Goal) -> Role {

@@ -47,7 +47,7 @@ impl Placement {
     }
 
     /// Returns how many replicas of a partition, other than that on `from`, are in the rack of a broker. Those that leave do
-    /// not count.
+    /// not count. A broker without a rack counts as sharing one.
     pub(super) fn in_rack_of(&self, partition: &Partition, from: usize, broker: usize) -> usize {
         let brokers = &self.model.brokers;
         let stays = |other: usize| other != from && !matches!(brokers[other].role, Role::Leaving(_));
@@ -56,6 +56,13 @@ impl Placement {
             .iter()
             .filter(|other| brokers[**other].rack == brokers[broker].rack && stays(**other))
             .count()
+            + usize::from(self.model.racks.is_outside(broker))
+    }
+
+    /// Returns the rank of the best preferred rack that a partition is in after a move. Replicas that leave do not count.
+    pub(super) fn rank_after(&self, partition: &Partition, from: usize, to: usize) -> usize {
+        let stays = |other: &usize| *other != from && !matches!(self.model.brokers[*other].role, Role::Leaving(_));
+        self.model.racks.best_rank(partition.topic, partition.replicas.iter().copied().filter(stays).chain([to]))
     }
 
     /// Returns true if a broker can take a replica of a partition, and keep its disk usage within a percentage.
@@ -73,7 +80,8 @@ impl Placement {
             |to| Amount::ALL.iter().map(|amount| self.tally(*amount).cost(to, amount.of(partition))).sum::<f64>();
         let brokers = (0..self.model.brokers.len()).filter(|to| self.accepts(partition, *to, percent));
         let ranked = brokers.map(|to| (self.in_rack_of(partition, from, to), to)).filter(|(n, _)| *n <= in_rack_max);
-        let costs = ranked.map(|(in_rack, to)| (in_rack, cost(to), to));
+        let racks = |in_rack, to| (in_rack, self.rank_after(partition, from, to), self.model.racks.is_outside(to));
+        let costs = ranked.map(|(in_rack, to)| (racks(in_rack, to), cost(to), to));
         costs.min_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1))).map(|(.., to)| to)
     }
 
@@ -93,15 +101,17 @@ impl Placement {
 
 /// Returns the tally of an amount. The members share the replicas of all brokers but the passive ones.
 fn tally(model: &Model, amount: Amount, tolerance: Tolerance) -> Tally {
-    let mut amounts = BTreeMap::new();
+    let (mut amounts, preferred) = (BTreeMap::new(), model.racks.best_brokers(|broker| model.is_member(broker)));
     for partition in &model.partitions {
         let factor = partition.replicas.iter().filter(|broker| model.brokers[**broker].role != Role::Passive).count();
-        *amounts.entry(factor).or_default() += amount.of(partition);
+        let rack = preferred[model.racks.preference(partition.topic)].map(|broker| model.brokers[broker].rack);
+        *amounts.entry((factor, rack)).or_default() += amount.of(partition);
     }
     let members = || model.brokers.iter().enumerate().filter(|(_, broker)| broker.role == Role::Member);
-    let holders = members().map(|(_, broker)| {
+    let holders = members().map(|(at, broker)| {
         let size: i64 = broker.disks.iter().map(|disk| disk.size).sum();
-        Holder { rack: broker.rack, weight: if amount == Amount::Bytes { size.max(1) as f64 } else { 1.0 } }
+        let rack = (!model.racks.is_outside(at)).then_some(broker.rack);
+        Holder { rack, weight: if amount == Amount::Bytes { size.max(1) as f64 } else { 1.0 } }
     });
     let mut of_brokers = vec![0; model.brokers.len()];
     members().zip(shares(&holders.collect::<Vec<_>>(), &amounts)).for_each(|((at, _), share)| of_brokers[at] = share);

@@ -44,6 +44,7 @@ pub mod partition;
 pub mod produce;
 pub mod quorum;
 pub mod quota;
+mod rack;
 mod reassignment;
 mod record_printer;
 pub mod registry;
@@ -134,6 +135,7 @@ enum Command {
     Cluster(balance::cluster::ClusterArgs),
     Broker(balance::broker::BrokerArgs),
     Setting(setting::SettingArgs),
+    Rack(rack::RackArgs),
     Feature(feature::FeatureArgs),
     Reassignment(reassignment::ReassignmentArgs),
     Mirror(mirror::MirrorArgs),
@@ -252,6 +254,7 @@ fn run(command: Command) -> ExitCode {
         Command::Cluster(args) => balance::cluster::run(&args),
         Command::Broker(args) => balance::broker::run(&args),
         Command::Setting(args) => setting::run(&args),
+        Command::Rack(args) => rack::run(&args),
         Command::Feature(args) => feature::run(&args),
         Command::Reassignment(args) => reassignment::run(&args),
         Command::Mirror(args) => mirror::run(&args),

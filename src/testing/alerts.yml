@@ -14,6 +14,7 @@ tests:
       - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="coreline", instance="a"}', values: '0x415 1x5'}
       - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="coreline", instance="a", shard="0"}', values: '1x420'}
       - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="coreline", instance="a", shard="0"}', values: '3x420'}
+      - {series: 'coreline_min_insync_racks_cap{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="stopped_core"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="hung_disk"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="offline_disk"}', values: '1x420'}
@@ -56,6 +57,7 @@ tests:
           - {labels: '{alertname="CorelineOfflineReplicas"}', value: 1}
           - {labels: '{alertname="CorelineUncleanElection"}', value: 1}
           - {labels: '{alertname="CorelineUnderMinIsr"}', value: 1}
+          - {labels: '{alertname="CorelineRacksLowered"}', value: 1}
           - {labels: '{alertname="CorelineUnderReplicated"}', value: 1}
           - {labels: '{alertname="CorelineStoppedCore"}', value: 1}
           - {labels: '{alertname="CorelineHungDisk"}', value: 1}
@@ -103,6 +105,7 @@ tests:
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="b"}', values: '0x420'}
       - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="coreline", instance="a"}', values: '0x400 1 0x19'}
       - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="coreline", instance="a", shard="0"}', values: '0x400 9x3 0x16'}
+      - {series: 'coreline_min_insync_racks_cap{job="coreline", instance="a"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="stopped_core"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="hung_disk"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="offline_disk"}', values: '0x420'}

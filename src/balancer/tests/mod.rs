@@ -4,6 +4,7 @@ mod commands;
 mod departures;
 mod plans;
 mod properties;
+mod rack_rules;
 mod repairs;
 
 use super::{Goal, Loads, Plan, Schedule, Tolerance, plan};

@@ -17,7 +17,10 @@ use std::fmt::Write as _;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up and run a node", &["start", "demo", "config", "storage", "tune", "registry", "manual"]),
     ("Work with topics and their clients", &["topic", "produce", "consume", "group", "transaction", "schema"]),
-    ("Operate the cluster", &["cluster", "broker", "setting", "feature", "reassignment", "quorum", "partition"]),
+    (
+        "Operate the cluster",
+        &["cluster", "broker", "rack", "setting", "feature", "reassignment", "quorum", "partition"],
+    ),
     ("Secure it", &["tls", "user", "acl", "quota"]),
     ("Monitor and repair it", &["status", "top", "latency", "log-level", "debug-bundle", "log"]),
     ("Migrate, tier and restore", &["import", "mirror", "tier", "backup", "restore"]),

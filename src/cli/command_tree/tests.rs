@@ -17,7 +17,7 @@ const WITHOUT_PREVIEW: [&str; 5] = ["start", "demo", "registry", "debug-bundle",
 /// The commands whose dry runs the brokers validate in full.
 const VALIDATED: &str = "broker decommission, broker maintenance, broker recommission, cluster balance, feature downgrade, \
     feature upgrade, log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, \
-    setting set, topic create, topic purge, topic undelete";
+    setting set, rack lower, rack restore, topic create, topic purge, topic undelete";
 
 /// Returns all commands that do something, each with the words that name it.
 fn commands() -> Vec<(String, Command)> {

@@ -225,6 +225,8 @@ families! {
         "Partitions led by this node whose ISR is below min.insync.replicas or min.insync.racks. They reject writes with acks=all.";
     AtMinIsr Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
         "Partitions led by this node that one replica fewer could bring below min.insync.replicas or min.insync.racks.";
+    MinRacksCap Gauge "coreline_min_insync_racks_cap" []
+        "The value to which `coreline rack lower` has lowered min.insync.racks for all topics, or 0 if it is not lowered.";
     IsrShrinks Counter "kafka_server_replicamanager_isrshrinks" []
         "ISR shrinks of partitions led by this node.";
     IsrExpands Counter "kafka_server_replicamanager_isrexpands" []

@@ -73,6 +73,7 @@ mod half_sent;
 mod handovers;
 mod kills;
 mod large_cluster;
+mod leader_racks;
 mod links;
 mod long_links;
 mod lost_files;

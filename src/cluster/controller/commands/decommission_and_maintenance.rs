@@ -6,6 +6,7 @@ use super::{CommandError, Context};
 use crate::controller::balancing::{BalancingChange, Mode, Reason};
 use crate::controller::elections::ElectionSettings;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::rack_spread::RackSpread;
 use crate::controller::records::MetadataRecord;
 use crate::controller::{BrokerList, Shortfall};
 use coreline_formats::error_code::ErrorCode;
@@ -100,7 +101,7 @@ fn check_quorum_without(image: &ClusterImage, broker: BrokerId) -> Result<(), St
 pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Result<(), String> {
     let remaining = || image.brokers.iter().filter(|(id, _)| **id != broker && !image.balancing.is_leaving(**id));
     let (brokers, racks) =
-        (remaining().count(), remaining().map(|(_, known)| &known.rack).collect::<BTreeSet<_>>().len());
+        (remaining().count(), RackSpread::of(remaining().map(|(_, known)| known.rack.as_deref())).racks);
     let refuse = |why: &str| format!("broker {broker} cannot be decommissioned: {why}");
     if brokers == 0 {
         return Err(refuse("it is the last broker"));
@@ -122,13 +123,13 @@ pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Resu
             return None;
         }
         let factor = partition.target().count();
-        let used: BTreeSet<_> = partition.target().filter_map(|id| Some(&image.brokers.get(&id)?.rack)).collect();
+        let used: BTreeSet<_> = partition.target().filter_map(|id| image.brokers.get(&id)?.rack.as_ref()).collect();
         if factor > brokers {
             Some(format!(
                 "has replication factor {factor}, but only {brokers} brokers would remain. Add a broker, or lower the \
                  factor with `coreline topic alter`"
             ))
-        } else if used.len() > racks {
+        } else if used.len() > racks.max(1) {
             Some(format!(
                 "is spread over {} racks, but only {racks} would remain. Add a broker to the rack",
                 used.len()

@@ -7,6 +7,8 @@ use super::{CommandError, Context, Election, Evaluated, Outcome};
 use crate::controller::broker_sessions::DiskState;
 use crate::controller::elections::{ElectionRules, ElectionSettings, successor_with_room};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::leader_racks::LeaderRacks;
+use crate::controller::leaders_to_replace::is_ready;
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
@@ -101,11 +103,12 @@ fn not_elected(code: ErrorCode) -> CommandError {
 pub fn check_election(
     image: &ClusterImage,
     election: Election,
+    topic: &TopicImage,
     partition: &PartitionImage,
 ) -> Result<(), CommandError> {
     let leader = image.leader_of(partition);
     let is_needed = match election {
-        Election::Preferred => leader.as_ref() != partition.replicas.first(),
+        Election::Preferred => leader != LeaderRacks::of_topic(image, topic).preferred_leader(image, partition),
         Election::Unclean => leader.is_none(),
         Election::WithRoom => leader.is_some(),
         Election::InPlaceOf(broker) => leader == Some(broker),
@@ -136,25 +139,28 @@ fn elect_one(
     election: Election,
     context: &Context<'_>,
 ) -> Result<PartitionImage, CommandError> {
-    check_election(image, election, partition)?;
+    check_election(image, election, topic, partition)?;
+    let leader_racks = LeaderRacks::of_topic(image, topic);
     let is_active = |id| image.is_active(id);
     let unclean = election == Election::Unclean;
     let settings = ElectionSettings { unclean, ..context.elections.of_topic(image, topic) };
     let (may_have_ended, disk_of) = (context.may_have_ended, context.disk_of);
     let preferred = match election {
-        Election::Preferred => partition
-            .replicas
-            .first()
-            .copied()
-            .filter(|id| disk_of(*id) != DiskState::Full && !image.balancing.is_in_maintenance(*id)),
+        Election::Preferred => {
+            let with = |suits: fn(DiskState) -> bool| {
+                leader_racks.better_leader(image, partition, |id| is_ready(image, partition, id) && suits(disk_of(id)))
+            };
+            // The automatic return means a healthy replica. Only an operator asks where there is none.
+            with(|disk| disk == DiskState::HasRoom).or_else(|| with(|disk| disk != DiskState::Full))
+        }
         Election::Unclean => None,
-        Election::WithRoom => successor_with_room(image, partition, disk_of),
+        Election::WithRoom => successor_with_room(image, partition, leader_racks, disk_of),
         Election::InPlaceOf(broker) => {
             let can_lead = |id: &BrokerId| {
                 *id != broker && partition.isr.contains(id) && is_active(*id) && disk_of(*id) != DiskState::Full
             };
             let rank = |id: &BrokerId| (disk_of(*id) != DiskState::HasRoom, image.balancing.is_in_maintenance(*id));
-            partition.replicas.iter().copied().filter(can_lead).min_by_key(rank)
+            leader_racks.in_order(image, partition).iter().copied().filter(can_lead).min_by_key(rank)
         }
     };
     // An operator who asks for an unclean election does not want to wait for absent candidates.
@@ -165,6 +171,7 @@ fn elect_one(
         emptied: None,
         may_have_ended,
         settings,
+        leader_racks,
         preferred,
         compares_logs,
     };
