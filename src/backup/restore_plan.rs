@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 /// The old cluster has gone on after its last backup, and may still run. These steps are beyond its reach.
 const EPOCH_STEP: i32 = 100_000;
+const _: () = assert!(EPOCH_STEP >= coreline_cluster::controller::departed_replicas::ROLLBACK_EPOCHS_MIN);
 const INDEX_STEP: u64 = 1 << 32;
 const PRODUCER_ID_STEP: i64 = 1 << 32;
 /// A cluster counts as dead once it has missed this many backups.
@@ -175,6 +176,7 @@ impl Plan {
                 | M::ControllerRegistered { .. }
                 | M::ShardsChanged { .. }
                 | M::Balancing(_)
+                | M::Departures(_)
                 | M::ConfigChanged { resource: ConfigResource::Broker(Some(_)), .. } => continue,
                 M::PartitionsCreated { topic, first, partitions } => {
                     let name = old.topic_by_id(topic).map_or("", |topic| &topic.name);

@@ -128,7 +128,7 @@ pub use recovery::older_version::remove_outdated_notes;
 pub use recovery::power_loss::{may_lack_unsynced, note_start_of_machine};
 pub use replicas::Diverged;
 pub use shared::checkpoint_numbers::CheckpointNumbers;
-pub use shared::late_deletions::LateDeletions;
+pub use shared::late_deletions::{LateDeletions, LoadHold};
 pub use shared::shared_cleaner::SharedCleaner;
 pub use shared::shared_disk::SharedDisk;
 pub use shared::startup_reads::StartupReads;

@@ -37,4 +37,5 @@ pub use node_disks::{Disks, Move};
 pub use shard_disks::{Absence, ShardDisks};
 pub(crate) use startup_directory_checks::{check_metadata_dir, probe};
 pub(crate) use startup_replica_locations::locate;
+pub(crate) use stores::Leftovers;
 pub use stores::{Stores, WholeLog};

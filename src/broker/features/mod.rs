@@ -6,6 +6,7 @@
 
 mod backups;
 mod balancer;
+mod departed_replicas;
 mod feature_trait;
 mod host;
 mod mirror;
@@ -48,6 +49,7 @@ impl<R: Runtime> Features<R> {
             tiering::plug(&host),
             topic_restore::plug(&host),
             trash::plug(&host),
+            departed_replicas::plug(&host),
         ])
     }
 

@@ -8,14 +8,17 @@ use super::verify::{ended_cleanly, missing_segments};
 use crate::dry_run::DryRun;
 use crate::terminal;
 use coreline_client::in_words::{counted, not_found};
+use coreline_cluster::controller::departed_replicas::{Kept, judge};
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
-use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, STRAY_SUFFIX, directory_aside, parse_directory, parse_directory_aside,
 };
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -62,8 +65,53 @@ struct Stray {
     of: (String, i32),
     /// The partition still exists, so this is an earlier replica of it.
     is_old_replica: bool,
+    /// What becomes of it, if only other brokers have replicas of that partition.
+    moved_away: Option<Fate>,
     segments: usize,
     bytes: u64,
+}
+
+/// What becomes of the directory of a replica that has moved away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Freed,
+    Kept(Kept),
+    /// It has the suffix of a stray directory, and the broker never removes those.
+    SetAside,
+}
+
+impl Fate {
+    fn of(path: &Path, known: &Known, id: PartitionId) -> Option<Self> {
+        let node = known.node.filter(|node| known.image.partition(id).is_some_and(|found| !found.is_on(*node)))?;
+        if path.to_string_lossy().ends_with(STRAY_SUFFIX) {
+            return Some(Self::SetAside);
+        }
+        let epochs = fs::read_to_string(path.join("leader-epoch-checkpoint")).unwrap_or_default();
+        let newest = LeaderEpochs::decode(&epochs).and_then(|epochs| epochs.latest()).unwrap_or(LeaderEpoch(0));
+        Some(judge(&known.image, node, id, newest).map_or_else(Self::Kept, |()| Self::Freed))
+    }
+
+    /// Returns the name in JSON of the reason for which the directory is kept.
+    const fn kept_because(self) -> Option<&'static str> {
+        match self {
+            Self::Freed => None,
+            Self::Kept(why) => Some(why.name()),
+            Self::SetAside => Some("set_aside"),
+        }
+    }
+
+    const fn is_kept_for_good(self) -> bool {
+        !matches!(self, Self::Freed | Self::Kept(Kept::NotInSync))
+    }
+
+    fn in_words(self) -> String {
+        match self {
+            Self::Freed => "the running broker frees it".to_owned(),
+            Self::Kept(why @ Kept::NotInSync) => format!("it is kept for now, because {why}"),
+            Self::Kept(why) => format!("it is kept, because {why}"),
+            Self::SetAside => "it is kept, because it was set aside before the move".to_owned(),
+        }
+    }
 }
 
 pub(super) fn run(args: &StrayArgs) -> Result<bool, String> {
@@ -148,9 +196,20 @@ fn stray_directories(directory: &Path, known: &Known) -> io::Result<Vec<Stray>> 
         // The records that a journal had of an unassigned partition are in a directory that is named after the topic id.
         let topic = missing_segments::topic_of(&entry.path()).and_then(|id| known.image.topic_by_id(id));
         let topic = topic.filter(|topic| topic.partition(of.1).is_some());
+        let id = topic.map(|topic| PartitionId { topic: topic.id, index: PartitionIndex(of.1) });
+        let moved_away = id.and_then(|id| Fate::of(&entry.path(), known, id));
         let (of, is_old_replica) = ((topic.map_or(of.0, |topic| &topic.directory).to_owned(), of.1), topic.is_some());
         let logs = logs(&entry.path())?;
-        found.push(Stray { name, of, is_old_replica, segments: logs.len(), bytes: logs.iter().map(|log| log.1).sum() });
+        let (segments, bytes) = (logs.len(), logs.iter().map(|log| log.1).sum());
+        found.push(Stray { name, of, is_old_replica, moved_away, segments, bytes });
+    }
+    // The broker frees all directories of a partition, or none.
+    let is_named =
+        |stray: &&Stray| matches!(stray.moved_away, Some(Fate::Kept(Kept::Rollback | Kept::UncleanElection)));
+    let kept: BTreeMap<_, _> =
+        found.iter().filter(is_named).map(|stray| (stray.of.clone(), stray.moved_away)).collect();
+    for stray in found.iter_mut().filter(|stray| stray.moved_away.is_some_and(|fate| !fate.is_kept_for_good())) {
+        stray.moved_away = kept.get(&stray.of).copied().unwrap_or(stray.moved_away);
     }
     found.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(found)
@@ -180,31 +239,48 @@ fn list(directory: &Path, as_json: bool) -> Result<String, String> {
     let stray_directories =
         stray_directories(directory, &Known::read(directory)?).map_err(|e| format!("{}: {e}", directory.display()))?;
     if as_json {
-        let one = |s: &Stray| json!({ "directory": s.name, "topic": s.of.0, "partition": s.of.1, "old_replica": s.is_old_replica, "segments": s.segments, "bytes": s.bytes });
+        let one = |s: &Stray| {
+            json!({ "directory": s.name, "topic": s.of.0, "partition": s.of.1, "old_replica": s.is_old_replica, "segments": s.segments, "bytes": s.bytes,
+            "moved_away": s.moved_away.is_some(), "kept_because": s.moved_away.and_then(Fate::kept_because) })
+        };
         return Ok(format!("{}\n", json!(stray_directories.iter().map(one).collect::<Vec<_>>())));
     }
-    if stray_directories.is_empty() {
-        return Ok("no stray partition directories found\n".to_owned());
+    Ok(in_words(directory, &stray_directories))
+}
+
+fn in_words(directory: &Path, strays: &[Stray]) -> String {
+    if strays.is_empty() {
+        return "no stray partition directories found\n".to_owned();
     }
     let mut text = String::new();
-    for Stray { name, of: (topic, index), is_old_replica, segments, bytes } in &stray_directories {
+    for Stray { name, of: (topic, index), is_old_replica, moved_away, segments, bytes } in strays {
         let (segments, what) = (counted(segments, "segment"), if *is_old_replica { "an old replica of " } else { "" });
-        text += &format!("{name}: {what}partition {index} of {topic}, {segments}, {} KiB\n", bytes.div_ceil(1024));
+        let fate = moved_away.map(|fate| format!(". The replica has moved to other brokers; {}", fate.in_words()));
+        let (kib, fate) = (bytes.div_ceil(1024), fate.unwrap_or_default());
+        text += &format!("{name}: {what}partition {index} of {topic}, {segments}, {kib} KiB{fate}\n");
     }
-    if stray_directories.iter().any(|stray| stray.is_old_replica) {
+    if strays.iter().any(|stray| stray.moved_away.is_some_and(Fate::is_kept_for_good)) {
+        text += "A replica that has moved away and is kept may have records that its partition has lost. Print them with \
+                 `coreline log dump`, and delete the directory while the broker is stopped.\n";
+    }
+    let others = || strays.iter().filter(|stray| stray.moved_away.is_none());
+    if others().any(|stray| stray.is_old_replica) {
         text += "An old replica may have records that its partition has lost since: by an unclean leader election, a restore \
                  or a replaced disk.\n";
     }
-    if stray_directories.iter().any(|stray| !stray.is_old_replica) {
+    if others().any(|stray| !stray.is_old_replica) {
         text += "The records of directories that are no old replicas belong to no topic.\n";
     }
-    let directory = directory.display();
-    Ok(text
-        + &format!(
-            "To recover the records of a directory, create a topic for them, stop the broker, run `coreline log stray \
-             adopt {directory} NAME`, and start the broker. You can delete directories that you do not need while the \
-             broker is stopped.\n"
-        ))
+    if others().next().is_some() {
+        let which = if others().count() < strays.len() { " whose replica has not moved away" } else { "" };
+        text += &format!(
+            "To recover the records of a directory{which}, create a topic for them, stop the broker, run `coreline log \
+             stray adopt {} NAME`, and start the broker. You can delete directories that you do not need while the \
+             broker is stopped.\n",
+            directory.display()
+        );
+    }
+    text
 }
 
 fn adopt(directory: &Path, stray: &str, partition: Option<&str>, dry_run: DryRun) -> Result<Adopted, String> {
@@ -339,5 +415,25 @@ fn cut_torn_end(segment: &Path, dry_run: DryRun) -> io::Result<i64> {
         }
         dry_run.or_else(|| File::options().write(true).open(segment)?.set_len(position))?;
         return Ok(end);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_has_moved_away_is_named_with_its_fate_and_not_offered_for_adoption() {
+        for (moved_away, words, suggests_adoption) in [
+            (Some(Fate::Freed), "the running broker frees it", false),
+            (Some(Fate::Kept(Kept::NotInSync)), "kept for now", false),
+            (Some(Fate::Kept(Kept::UncleanElection)), "unclean leader election since its newest record", false),
+            (None, "an old replica of partition 0 of t", true),
+        ] {
+            let (name, of) = ("t-0".to_owned(), ("t".to_owned(), 0));
+            let stray = Stray { name, of, is_old_replica: true, moved_away, segments: 1, bytes: 1 };
+            let said = in_words(Path::new("/d"), &[stray]);
+            assert!(said.contains(words) && said.contains("adopt") == suggests_adoption, "{said}");
+        }
     }
 }

@@ -490,6 +490,8 @@ pub enum Command {
         /// The [location](super::object_store::ObjectStoreImage::location) that a broker has found in its object store.
         location: Option<u64>,
     },
+    /// A broker has no files of these [departed replicas](super::departed_replicas). Older versions have none.
+    ForgetDepartures(BrokerId, Vec<super::departed_replicas::Departure>),
 }
 
 /// The result for one topic of a command.
@@ -703,6 +705,9 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::Mirror(name, command) => mirror_lifecycle::evaluate(image, name, command, context),
         Command::IdentifyObjectStore { location } => {
             (Vec::from_iter(super::object_store::identify(image, *location, &mut *context.random)), Outcome::Done)
+        }
+        Command::ForgetDepartures(broker, departures) => {
+            (Vec::from_iter(super::departed_replicas::forget(image, *broker, departures)), Outcome::Done)
         }
         Command::Security(command) => {
             let (mut records, outcome) = acls_scram_quotas_and_tokens::evaluate(image, command);

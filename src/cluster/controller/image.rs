@@ -6,6 +6,7 @@ mod renamed_topics;
 use super::balancing::{BalancingChange, BalancingImage, Mode};
 use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
+use super::departed_replicas::DepartedReplicas;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
 use super::mirrors::MirrorsImage;
 use super::moved_replicas::MovedReplicas;
@@ -274,6 +275,8 @@ pub struct ClusterImage {
     pub mirrors: MirrorsImage,
     /// Which object store is the cluster's, and whose objects may be deleted.
     pub object_store: ObjectStoreImage,
+    /// The replicas that have left brokers which may still have their files.
+    pub departed: DepartedReplicas,
 }
 
 /// Returns the name with `_` for each `.`, because metric names cannot tell the two apart; `None` for a name with
@@ -446,6 +449,7 @@ impl ClusterImage {
                 if let Some(topic) = self.take_topic(*id) {
                     self.core_loads.remove(&topic.partitions);
                     self.mirrors.forget_topic(*id);
+                    self.departed.forget_topic(&topic);
                     if !self.balancing.moves.is_empty() {
                         Arc::make_mut(&mut self.balancing).moves.retain(|partition, _| partition.topic != *id);
                     }
@@ -461,6 +465,7 @@ impl ClusterImage {
             MetadataRecord::Balancing(change) => Arc::make_mut(&mut self.balancing).apply(change),
             MetadataRecord::Mirror(change) => self.mirrors.apply(change),
             MetadataRecord::ObjectStore(change) => self.object_store.apply(change),
+            MetadataRecord::Departures(change) => self.departed.apply(change),
         }
     }
 
@@ -538,6 +543,7 @@ impl ClusterImage {
 
     fn change_partitions(&mut self, topic: TopicId, changed: &[(PartitionIndex, PartitionImage)]) {
         self.note_losses(topic, changed);
+        self.note_departures(topic, changed);
         for (index, after) in changed {
             let id = PartitionId { topic, index: *index };
             if self.balancing.has_ended(id, after) {
@@ -679,6 +685,7 @@ impl ClusterImage {
         records.extend(self.balancing.to_changes().map(MetadataRecord::Balancing));
         records.extend(self.mirrors.to_changes().map(MetadataRecord::Mirror));
         records.extend(self.object_store.to_changes().map(MetadataRecord::ObjectStore));
+        records.extend(self.departed.to_changes().map(MetadataRecord::Departures));
         records
     }
 

@@ -26,6 +26,7 @@
 //! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
 //! | `object_store` | which object store is the cluster's, and whose objects may be deleted |
+//! | `departed_replicas` | which directories of replicas that have moved away may be freed |
 //! | `trash` | deleted topics that can be brought back |
 //! | `records`, `encoding` | records of the log |
 //! | `raft_node` | one node of the quorum |
@@ -48,6 +49,7 @@ pub mod commands;
 pub mod core_balancing;
 mod core_loads;
 pub mod core_placement;
+pub mod departed_replicas;
 pub mod elections;
 mod encoding;
 pub mod feature_updates;

@@ -13,6 +13,7 @@
 //! mixture. For the same reason no id of a producer, epoch of a broker or leader epoch is used again.
 
 use super::core_placement::CORES_UNKNOWN;
+use super::departed_replicas::{DepartedReplicas, ROLLBACK_EPOCHS_MIN};
 use super::encoding::DecodeError;
 use super::image::ClusterImage;
 use super::raft_log::SnapshotFile;
@@ -30,6 +31,7 @@ const SKIPPED: u64 = 1 << 20;
 const PRODUCER_IDS_SKIPPED: i64 = 1 << 40;
 /// How many epochs of each broker are left out. Leader epochs follow from them, and have 31 bits.
 const BROKER_EPOCHS_SKIPPED: i64 = 1 << 16;
+const _: () = assert!(BROKER_EPOCHS_SKIPPED >= 2 * ROLLBACK_EPOCHS_MIN as i64);
 
 /// Returns what to do about a node that has committed changes which the active controller lacks. `data_dir` is its data
 /// directory. Nodes of both histories may give this advice, so it says how to choose.
@@ -93,6 +95,8 @@ impl Remains {
     pub fn with_one_voter(&self, node: BrokerId, directory: Uuid) -> (SnapshotFile, HardState) {
         let id = voter_id(directory);
         let mut image = self.image.clone();
+        // The lost changes may have given these replicas back, or have been unclean elections.
+        image.departed = DepartedReplicas::default();
         // A node that had no vote tells its address when it leads.
         let known = image.voters.values().find(|voter| voter.node == node);
         let voters = known.map(|known| Voter { id, directory, ..known.clone() }).into_iter().collect();

@@ -2,6 +2,7 @@
 //! each.
 
 use super::balancing::BalancingChange;
+use super::departed_replicas::DepartureChange;
 use super::encoding::{DecodeError, Decoder, put_ints, put_option, put_string};
 use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, NamedAddress, PartitionImage, settings};
@@ -154,6 +155,8 @@ pub enum MetadataRecord {
     Mirror(MirrorChange),
     /// The cluster has identified its object store, or given up objects in it.
     ObjectStore(ObjectStoreChange),
+    /// Replicas have left a broker, or it has no files of them any more.
+    Departures(DepartureChange),
 }
 
 /// The highest version of a kind's layout. Records with a higher one are refused with an error that says so.
@@ -191,6 +194,7 @@ impl MetadataRecord {
             Self::Balancing(change) => change.kind(),
             Self::Mirror(_) => MirrorChange::KIND,
             Self::ObjectStore(change) => change.kind(),
+            Self::Departures(_) => DepartureChange::KIND,
         }
     }
 
@@ -298,6 +302,7 @@ impl MetadataRecord {
             Self::Balancing(change) => change.encode(b),
             Self::Mirror(change) => change.encode(b),
             Self::ObjectStore(change) => change.encode(b),
+            Self::Departures(change) => change.encode(b),
         }
     }
 
@@ -366,6 +371,7 @@ impl MetadataRecord {
             kind if SecurityChange::KINDS.contains(&kind) => Self::Security(SecurityChange::decode(kind, d)?),
             kind if BalancingChange::KINDS.contains(&kind) => Self::Balancing(BalancingChange::decode(kind, d)?),
             kind if ObjectStoreChange::KINDS.contains(&kind) => Self::ObjectStore(ObjectStoreChange::decode(kind, d)?),
+            DepartureChange::KIND => Self::Departures(DepartureChange::decode(d)?),
             MirrorChange::KIND => Self::Mirror(MirrorChange::decode(d)?),
             _ => return d.fail_newer("a known kind of metadata record; the log was written by a newer Coreline"),
         })
@@ -659,6 +665,7 @@ pub(super) mod tests {
             crate::controller::security::tests::change().prop_map(MetadataRecord::Security),
             crate::controller::balancing::tests::change().prop_map(MetadataRecord::Balancing),
             crate::controller::object_store::tests::change().prop_map(MetadataRecord::ObjectStore),
+            crate::controller::departed_replicas::tests::change().prop_map(MetadataRecord::Departures),
         ]
     }
 

@@ -25,7 +25,7 @@ pub fn is_protected(image: &ClusterImage, partition: &PartitionImage, broker: Br
     partition.is_candidate(broker) || is_recorded && epoch >= partition.unclean_epoch
 }
 
-fn are_recorded(image: &ClusterImage) -> bool {
+pub(super) fn are_recorded(image: &ClusterImage) -> bool {
     image.features.level(REPLICATION_VERSION) >= 1
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod append;
 mod backup;
 mod cleanup;
 pub(crate) mod disk_failure_alarm;
+mod leftovers;
 pub(crate) mod log;
 pub(crate) mod metrics;
 mod moves;

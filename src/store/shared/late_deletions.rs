@@ -11,7 +11,28 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Debug, Default)]
 pub struct LateDeletions(Arc<Mutex<BTreeSet<(PartitionId, u16)>>>);
 
+/// Stands for the shard of a [`LoadHold`].
+const HOLDER: u16 = u16::MAX;
+
+/// Keeps all shards from loading a partition on one disk, until it is dropped.
+#[derive(Debug)]
+pub struct LoadHold(LateDeletions, PartitionId);
+
+impl Drop for LoadHold {
+    fn drop(&mut self) {
+        self.0.end(self.1, HOLDER);
+    }
+}
+
 impl LateDeletions {
+    /// Begins the deletion of what a replica has left behind. Returns `None` while another deletion of it waits.
+    #[must_use]
+    pub fn hold(&self, id: PartitionId) -> Option<LoadHold> {
+        let mut all = self.all();
+        let is_alone = all.range(on_any_shard(id)).next().is_none();
+        (is_alone && all.insert((id, HOLDER))).then(|| LoadHold(self.clone(), id))
+    }
+
     fn all(&self) -> MutexGuard<'_, BTreeSet<(PartitionId, u16)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -60,5 +81,15 @@ mod tests {
         assert!(late.journaled(id, 3) && late.contains(id), "not before the directory is removed");
         late.end(id, 3);
         assert!(!late.contains(id));
+    }
+
+    #[test]
+    fn a_hold_lasts_until_it_is_dropped_and_yields_to_a_deletion() {
+        let (late, id) = (LateDeletions::default(), PartitionId::default());
+        let hold = late.hold(id);
+        assert!(late.contains(id) && late.hold(id).is_none());
+        drop(hold);
+        assert!(!late.contains(id));
+        assert!(late.begin(id, 0) && late.hold(id).is_none());
     }
 }

@@ -9,6 +9,7 @@ use crate::cut_off;
 use crate::handovers;
 use crate::kills;
 use crate::lost_files;
+use crate::moved_away;
 use crate::older_controller;
 use crate::restore;
 use crate::retention;
@@ -52,6 +53,8 @@ pub(crate) enum Finale {
     OlderController,
     /// See [`returned_disks`].
     ReturnedDisks,
+    /// See [`moved_away`].
+    MovedAway,
 }
 
 /// What seeds choose from. `CORELINE_BIAS` can choose others, too.
@@ -66,6 +69,7 @@ const CHOSEN: &[Finale] = &[
     Finale::Restore,
     Finale::OlderController,
     Finale::ReturnedDisks,
+    Finale::MovedAway,
 ];
 
 impl Finale {
@@ -82,6 +86,7 @@ impl Finale {
             "restore" => Some(Self::Restore),
             "older_controller" => Some(Self::OlderController),
             "returned_disks" => Some(Self::ReturnedDisks),
+            "moved_away" => Some(Self::MovedAway),
             _ => None,
         }
     }
@@ -114,6 +119,10 @@ impl Finale {
                 let is_of_three = |plan: &ClusterPlan| plan.servers.len() == 3 && plan.voters().count() == 3;
                 !scenario.loses_metadata() && scenario.cluster.as_ref().is_some_and(is_of_three)
             }
+            Self::MovedAway => {
+                let are_brokers = |plan: &ClusterPlan| plan.servers.iter().all(|server| server.role.is_broker());
+                Self::OlderController.fits(scenario) && scenario.cluster.as_ref().is_some_and(are_brokers)
+            }
             Self::Handovers | Self::CutOff => scenario.replication().is_some_and(|replication| replication.factor > 1),
             // With `min.insync.replicas=1`, the short replica may be the only one in sync.
             Self::LostFiles => {
@@ -142,7 +151,7 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
 /// Plays a finale that comes after all other checks.
 pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
     // These choose their victims by where the replicas are.
-    if matches!(world.scenario.finale, Some(Finale::Shrinking | Finale::LostFiles)) {
+    if matches!(world.scenario.finale, Some(Finale::Shrinking | Finale::LostFiles | Finale::MovedAway)) {
         balancer::switch_off(world, hosts).await;
     }
     match world.scenario.finale {
@@ -152,6 +161,7 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Restore) => restore::run(world, hosts).await,
         Some(Finale::OlderController) => older_controller::run(world, hosts).await,
         Some(Finale::ReturnedDisks) => returned_disks::run(world, hosts).await,
+        Some(Finale::MovedAway) => moved_away::run(world, hosts).await,
         _ => {}
     }
 }

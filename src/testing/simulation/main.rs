@@ -31,7 +31,7 @@
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
 //! | `broker`, `nemesis` | the machines of the servers, and the faults that happen to them |
-//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `restore`, `older_controller`, `returned_disks` | chains of faults at the end of some seeds |
+//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `restore`, `older_controller`, `returned_disks`, `moved_away` | chains of faults at the end of some seeds |
 //! | `all_logs` | the records that some finales must bring back |
 //! | `probe` | a client that finales use |
 //! | `client`, `links` | a connection, and the way of a client through a cluster |
@@ -81,6 +81,7 @@ mod lost_writes;
 mod mirror;
 mod mirror_reversal;
 mod mirror_source;
+mod moved_away;
 mod mover;
 mod nemesis;
 mod newest_metadata;

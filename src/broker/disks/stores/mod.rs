@@ -6,13 +6,16 @@
 //! | `appends` | appends to several partitions at once |
 //! | `whole_log` | one log, including its part in the object store |
 //! | `assignment` | which partitions the shard has |
+//! | `leftovers` | the files of replicas that moved away while the node or a disk was down |
 //! | `all` | all stores: metrics, corrupt replicas, shutdown |
 
 mod all;
 mod appends;
 mod assignment;
+mod leftovers;
 mod whole_log;
 
+pub(crate) use leftovers::Leftovers;
 pub use whole_log::WholeLog;
 
 use super::shard_disks::ShardDisks;

@@ -57,7 +57,7 @@ impl<R: Runtime> Directories<R> {
             tracing::warn!(
                 directories = found.len(),
                 "ignoring stray directories of partitions that are not assigned to this node: {}{}; `coreline log \
-                 stray list {}` lists them all and explains how to restore their records",
+                 stray list {}` lists them all, and says what becomes of them",
                 found[..found.len().min(NAMED_MAX)].join(", "),
                 if found.len() > NAMED_MAX { ", …" } else { "" },
                 self.options.data_dir.display()
@@ -145,7 +145,7 @@ impl<R: Runtime> Directories<R> {
     }
 
     /// Returns the topic that a partition's directory belongs to, or `None` if its metadata file is corrupt.
-    async fn topic_of(&self, dir: &Path) -> IoResult<Option<TopicId>> {
+    pub(crate) async fn topic_of(&self, dir: &Path) -> IoResult<Option<TopicId>> {
         let text = self.rt.read_file(&dir.join(METADATA_FILE)).await?;
         Ok(std::str::from_utf8(&text).ok().and_then(partition_metadata::decode))
     }

@@ -1,0 +1,263 @@
+//! Frees the directories of [replicas that moved away](coreline_cluster::controller::departed_replicas) while this broker or
+//! their disk was down, and has the controller forget the departures of which nothing is left. The first shard decides.
+//!
+//! The broker may get the partition back at any moment, on any shard. So the steps have this order:
+//!
+//! 1. Keep all shards from loading the partition.
+//! 2. Catch up with the active controller, and judge again. A replica that was assigned before step 1 shows now.
+//! 3. Delete the records that journals still have, and then the directories.
+
+use super::feature_trait::Feature;
+use super::host::ShardHost;
+use crate::Shard;
+use crate::cores::messages::FeatureMessage;
+use crate::disks::Leftovers;
+use crate::net::request_memory::RequestMemory;
+use coreline_cluster::controller::departed_replicas::{Departure, Kept, is_fully_in_sync, judge};
+use coreline_cluster::controller::partition_names::in_words;
+use coreline_cluster::controller::{ClusterImage, Command};
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_host::ShardCall;
+use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::{Job, Kind};
+use coreline_shards::ShardId;
+use coreline_store::LoadHold;
+use futures_util::future::{LocalBoxFuture, select};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time between two rounds.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The most partitions in one step. If the broker gets one of them back, it waits until the step ends.
+const BATCH_MAX: usize = 64;
+const TIMEOUT_MS: i32 = 5_000;
+const STOPPING: &str = "the node is stopping";
+
+/// A request to each shard.
+#[derive(Clone)]
+enum Step {
+    /// Find the leftovers of these partitions, each with the name in its directories.
+    Find(Vec<(PartitionId, Arc<str>)>),
+    /// See [`Stores::remove_leftovers`](crate::disks::Stores::remove_leftovers).
+    Remove((PartitionId, u16, Arc<LoadHold>), Option<Arc<str>>),
+}
+
+impl ShardCall for Step {
+    type Reply = Result<Vec<(PartitionId, Result<Leftovers, String>)>, String>;
+
+    fn is_long(&self) -> bool {
+        true
+    }
+}
+
+/// Departures whose replicas have left something behind.
+type Found = Vec<(Departure, Leftovers)>;
+
+struct Departures<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    /// The departures from before this process. Only their files are removed here: a store deletes the others itself, and a
+    /// disk returns only with a restart.
+    earlier: BTreeSet<Departure>,
+    /// The departures about which this process can do no more.
+    finished: RefCell<BTreeSet<Departure>>,
+}
+
+pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+    let (shard, image) = (Rc::clone(&host.shard), host.shard.image());
+    let earlier = if shard.id.0 == 0 { image.departed.of(shard.node_id()).collect() } else { BTreeSet::new() };
+    Rc::new(Departures { shard, earlier, finished: RefCell::default() })
+}
+
+impl<R: Runtime> Feature<R> for Departures<R> {
+    fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
+        if self.shard.id.0 == 0 {
+            drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "free moved replicas", async move {
+                select(pin!(self.shard.shutdown.requested()), pin!(self.run())).await;
+            }));
+        }
+    }
+
+    fn takes(&self, message: &FeatureMessage) -> bool {
+        message.is::<Step>()
+    }
+
+    fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
+        call.answer(async move |step: Step| self.take(step).await)
+    }
+}
+
+impl<R: Runtime> Departures<R> {
+    async fn take(&self, step: Step) -> <Step as ShardCall>::Reply {
+        let (store, mut found) = (&self.shard.store, Vec::new());
+        match step {
+            Step::Find(partitions) => {
+                for (id, topic) in partitions {
+                    found.push((id, store.find_leftovers(id, &topic).await));
+                }
+            }
+            Step::Remove(held, topic) => store.remove_leftovers(&self.shard.runtime, held, topic).await?,
+        }
+        Ok(found)
+    }
+
+    async fn take_on_all(&self, step: Step) -> <Step as ShardCall>::Reply {
+        let mut found = Vec::new();
+        for to in ShardId::all(self.shard.shards) {
+            found.extend(match to == self.shard.id {
+                true => self.take(step.clone()).await?,
+                false => self.shard.call_feature(to, step.clone()).await.ok_or(STOPPING)??,
+            });
+        }
+        Ok(found)
+    }
+
+    async fn run(&self) {
+        let job = self.shard.jobs.track(Kind::Retention, "replicas that have moved away");
+        loop {
+            while self.shard.controller.look(|image| image.departed.of(self.shard.node_id()).next().is_none()) {
+                job.idle();
+                self.shard.controller.changed().await;
+            }
+            self.shard.runtime.sleep(INTERVAL).await;
+            let mut failure = None;
+            for batch in self.due().await.chunks(BATCH_MAX) {
+                job.working();
+                match Box::pin(self.settle(batch)).await {
+                    Ok(()) if failure.is_none() => job.advanced(),
+                    settled => failure = failure.or(settled.err()),
+                }
+            }
+            report(&job, failure);
+        }
+    }
+
+    /// Returns the departures that can be settled now. Those that wait for other replicas cost no I/O.
+    async fn due(&self) -> Vec<Departure> {
+        let (image, mut due) = (self.shard.image(), Vec::new());
+        for departure in image.departed.of(self.shard.node_id()) {
+            let is_in_sync = || image.partition(departure.0).is_some_and(|found| is_fully_in_sync(&image, found));
+            if !self.finished.borrow().contains(&departure) && is_in_sync() {
+                due.push(departure);
+            }
+            self.shard.runtime.yield_if_due().await;
+        }
+        due
+    }
+
+    /// Frees or keeps what these replicas have left. A partition that fails does not hold up the others.
+    async fn settle(&self, batch: &[Departure]) -> Result<(), String> {
+        let image = self.shard.image();
+        let named = batch.iter().filter_map(|(id, _)| Some((*id, image.topic_by_id(id.topic)?.directory.clone())));
+        let (mut all, mut failed) = (BTreeMap::<PartitionId, Leftovers>::new(), BTreeMap::new());
+        for (id, part) in self.take_on_all(Step::Find(named.collect())).await? {
+            match part {
+                Ok(Leftovers { epochs, disks }) => {
+                    let known = all.entry(id).or_default();
+                    known.epochs.extend(epochs);
+                    known.disks.extend(disks);
+                }
+                Err(why) => drop(failed.insert(id, why)),
+            }
+        }
+        let found = batch.iter().filter(|(id, _)| !failed.contains_key(id));
+        let found = found.filter_map(|departure| Some((*departure, all.remove(&departure.0)?)));
+        let (gone, mut left): (Found, Found) = found.partition(|(_, leftovers)| leftovers.disks.is_empty());
+        left.retain(|(departure, _)| self.earlier.contains(departure));
+        // A directory that is freed now is missing in the next round, which then forgets its departure.
+        let freed = self.free(left).await;
+        self.forget(gone.into_iter().map(|(departure, _)| departure).collect()).await?;
+        failed.pop_first().map_or(freed, |(id, why)| Err(format!("{}: {why}", image.partition_name(id))))
+    }
+
+    fn verdict(&self, image: &ClusterImage, (id, last): Departure, leftovers: &Leftovers) -> Result<(), Kept> {
+        let broker = self.shard.node_id();
+        if image.departed.last_epoch(broker, id) != Some(last) {
+            return Err(Kept::NotRecorded);
+        }
+        // Without a directory, the records are only in a journal, and their epoch is unknown.
+        let unknown = leftovers.epochs.is_empty().then_some(LeaderEpoch(0));
+        leftovers.epochs.iter().copied().chain(unknown).try_for_each(|newest| judge(image, broker, id, newest))
+    }
+
+    async fn free(&self, left: Found) -> Result<(), String> {
+        let (image, mut held, mut kept) = (self.shard.image(), Vec::new(), BTreeMap::<String, Vec<String>>::new());
+        for (departure @ (id, _), leftovers) in left {
+            match self.verdict(&image, departure, &leftovers) {
+                Ok(()) => {
+                    let hold = |disk: &u16| Some((id, *disk, Arc::new(self.shard.store.hold_loads(id, *disk)?)));
+                    let holds: Option<Vec<_>> = leftovers.disks.iter().map(hold).collect();
+                    held.extend(holds.map(|holds| (departure, leftovers, holds)));
+                }
+                // The metadata have changed since the round began.
+                Err(Kept::NotInSync | Kept::NotRecorded) => {}
+                Err(why @ (Kept::Rollback | Kept::UncleanElection)) => {
+                    self.finished.borrow_mut().insert(departure);
+                    kept.entry(why.to_string()).or_default().push(image.partition_name(id));
+                }
+            }
+        }
+        for (why, names) in kept {
+            tracing::warn!(
+                "keeping the directory of each of these replicas that have moved away, because {why}: {}. See `coreline log \
+                 stray list`",
+                in_words(&names)
+            );
+        }
+        if held.is_empty() {
+            return Ok(());
+        }
+        self.shard.controller.catch_up(&self.shard.runtime, TIMEOUT_MS).await.map_err(|error| error.message)?;
+        let (mut freed, mut outcome) = (Vec::new(), Ok(()));
+        for (departure @ (id, _), leftovers, holds) in held {
+            let image = self.shard.image();
+            let topic = image.topic_by_id(id.topic).filter(|_| self.verdict(&image, departure, &leftovers).is_ok());
+            let Some(topic) = topic else { continue };
+            match self.remove(holds, &topic.directory).await {
+                Ok(()) => freed.push(image.partition_name(id)),
+                Err(why) => outcome = Err(format!("{}: {why}", image.partition_name(id))),
+            }
+        }
+        if !freed.is_empty() {
+            tracing::info!(
+                "removed the directories of replicas that have moved to other brokers: {}",
+                in_words(&freed)
+            );
+        }
+        outcome
+    }
+
+    async fn remove(&self, holds: Vec<(PartitionId, u16, Arc<LoadHold>)>, topic: &Arc<str>) -> Result<(), String> {
+        for held in holds {
+            self.take_on_all(Step::Remove(held.clone(), None)).await?;
+            self.take_on_all(Step::Remove(held, Some(Arc::clone(topic)))).await?;
+        }
+        Ok(())
+    }
+
+    async fn forget(&self, gone: Vec<Departure>) -> Result<(), String> {
+        let disks = self.shard.store.several().map(|own| &own.disks);
+        if disks.is_some_and(|disks| disks.configured().any(|(_, dir)| !dir.is_online())) {
+            // The offline disk may have these replicas, and the next process needs their departures.
+            self.finished.borrow_mut().extend(gone);
+        } else if !gone.is_empty() {
+            let command = Command::ForgetDepartures(self.shard.node_id(), gone);
+            let submitted = self.shard.controller.submit_within(&self.shard.runtime, command, TIMEOUT_MS).await;
+            submitted.map_err(|error| error.message)?;
+        }
+        Ok(())
+    }
+}
+
+fn report(job: &Job, failure: Option<String>) {
+    match failure {
+        None => job.idle(),
+        Some(why) => job.waits_for(
+            format_args!("their directories cannot be freed: {}", why.trim_end_matches('.')),
+            "check the disks of this broker, and the controller quorum",
+        ),
+    }
+}
