@@ -49,7 +49,8 @@ pub(crate) fn for_offline(
                 .to_owned()
         }
         (false, _) if in_sync.iter().any(|id| running.contains(id)) => {
-            "An in-sync replica is running, so the active controller should elect it. If not, check that controller's log."
+            "An in-sync replica is running, so the active controller should elect it. If not, check that controller's log. On a \
+             single node, the disk of the partition is offline: see `coreline disk list`."
                 .to_owned()
         }
         (false, true) => format!("It waits for {}, which has all records but is down or fenced.", any_of(complete)),

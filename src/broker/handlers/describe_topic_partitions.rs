@@ -4,7 +4,7 @@
 use super::support::client_view::ClientView;
 use crate::Shard;
 use crate::net::RequestContext;
-use coreline_cluster::controller::{PartitionImage, TopicImage};
+use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
@@ -105,7 +105,7 @@ fn describe<R: Runtime>(
     limit: usize,
 ) -> (DescribeTopicPartitionsResponseTopic, Option<usize>) {
     let end = topic.partitions.len().min(start.saturating_add(limit));
-    let partitions = (start..end).map(|i| partition(view, i, &topic.partitions[i])).collect();
+    let partitions = (start..end).map(|i| partition(view, topic, i)).collect();
     let described = DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(TopicName(text(&topic.name))))
         .with_topic_id(topic.id.0)
@@ -116,11 +116,12 @@ fn describe<R: Runtime>(
 
 fn partition<R: Runtime>(
     view: &ClientView<'_, R>,
+    topic: &TopicImage,
     index: usize,
-    partition: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
+    let (partition, is_offline) = (&topic.partitions[index], view.is_on_offline_disk(topic.partition_id(index)));
     // Unlike in Metadata, a partition without a leader has no error code.
-    let leader = view.leader(partition).map_or(-1, |leader| leader.id.0);
+    let leader = view.leader(partition).ok().filter(|_| !is_offline).map_or(-1, |leader| leader.id.0);
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(i32::try_from(index).expect("indexes are 31 bits"))
         .with_leader_id(leader.into())
@@ -129,5 +130,9 @@ fn partition<R: Runtime>(
         .with_isr_nodes(view.ids(partition, &partition.isr))
         .with_eligible_leader_replicas(Some(view.ids(partition, &partition.eligible)))
         .with_last_known_elr(Some(Vec::new()))
-        .with_offline_replicas(view.offline(partition))
+        .with_offline_replicas(if is_offline {
+            view.ids(partition, &partition.replicas)
+        } else {
+            view.offline(partition)
+        })
 }

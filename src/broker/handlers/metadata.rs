@@ -184,7 +184,9 @@ fn refused_id(version: i16, id: TopicId, error: ErrorCode) -> MetadataResponseTo
 
 fn describe<R: Runtime>(view: &ClientView<'_, R>, version: i16, topic: &TopicImage) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
+        let is_offline = view.is_on_offline_disk(topic.partition_id(index));
         let (error, leader) = match view.leader(partition) {
+            _ if is_offline => (ErrorCode::LeaderNotAvailable, -1),
             Ok(leader) => (ErrorCode::None, leader.id.0),
             Err(ErrorCode::ListenerNotFound) if version < LISTENER_NOT_FOUND => (ErrorCode::LeaderNotAvailable, -1),
             Err(code) => (code, -1),
@@ -202,7 +204,11 @@ fn describe<R: Runtime>(view: &ClientView<'_, R>, version: i16, topic: &TopicIma
             .with_leader_epoch(partition.leader_epoch.0)
             .with_replica_nodes(replicas)
             .with_isr_nodes(in_sync)
-            .with_offline_replicas(view.offline(partition))
+            .with_offline_replicas(if is_offline {
+                view.ids(partition, &partition.replicas)
+            } else {
+                view.offline(partition)
+            })
     });
     MetadataResponseTopic::default()
         .with_name(Some(text(&topic.name).into()))

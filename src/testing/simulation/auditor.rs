@@ -107,7 +107,8 @@ async fn topics(world: &World, connection: &Connection, last: bool) -> Result<Le
     for topic in &answer.topics {
         let name = topic.name.as_ref().map(|n| n.0.to_string()).unwrap_or_default();
         let has_none = |p: &MetadataResponsePartition| {
-            world.is_cluster() && p.leader_id.0 == -1 && p.error_code == ErrorCode::LeaderNotAvailable.code()
+            let may_have_none = world.is_cluster() || world.scenario.log_dirs.len() > 1;
+            may_have_none && p.leader_id.0 == -1 && p.error_code == ErrorCode::LeaderNotAvailable.code()
         };
         if topic.error_code != 0 || topic.partitions.iter().any(|p| p.error_code != 0 && !has_none(p)) {
             fail(format!("{connection:?}: Metadata of {name}: {topic:?}"));

@@ -6,7 +6,7 @@ use crate::advertised_brokers::AdvertisedBroker;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::BrokerId;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use kafka_protocol::messages::BrokerId as CodecId;
 
@@ -36,6 +36,15 @@ impl<'a, R: Runtime> ClientView<'a, R> {
     pub(in crate::handlers) fn leader(&self, partition: &PartitionImage) -> Result<&AdvertisedBroker, ErrorCode> {
         let leader = self.image.leader_of(partition).ok_or(ErrorCode::LeaderNotAvailable)?;
         self.find(partition, leader).ok_or(ErrorCode::ListenerNotFound)
+    }
+
+    /// Returns true for a partition of a single node whose disk is offline. As in Kafka, it is listed without a leader. The
+    /// metadata of a cluster do not know the disks, and all its brokers must name the same leader.
+    pub(in crate::handlers) fn is_on_offline_disk(&self, id: PartitionId) -> bool {
+        let disks = self.shard.store.several().filter(|_| self.shard.config.quorum.is_alone()).map(|own| &own.disks);
+        // The disks first: to find that of a replica takes a lock.
+        let disks = disks.filter(|disks| disks.dirs.iter().any(|dir| !dir.is_online() && dir.replicas() > 0));
+        disks.is_some_and(|disks| disks.disk_of(id).is_some_and(|disk| !disks.dir(disk).is_online()))
     }
 
     /// Returns the ids under which clients know the replicas of a partition.
