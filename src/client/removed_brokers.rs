@@ -5,6 +5,10 @@ use coreline_connection::Client;
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use std::collections::BTreeSet;
 
+/// How to go on without the records of one partition. The other partitions of its topic keep theirs.
+const WITHOUT_RECORDS: &str = "If its records are lost for good, let this partition begin empty on another broker: run `coreline \
+    reassignment start TOPIC-N=BROKER`, and then `kafka-leader-election --election-type unclean` for it";
+
 /// The brokers that were removed from a cluster, and have not come back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemovedBrokers(BTreeSet<i32>);
@@ -29,7 +33,7 @@ impl RemovedBrokers {
                 (format!("its brokers {} were all", ids.join(", ")), "one of them")
             }
         };
-        Some(format!("{brokers} removed from the cluster: start {one} again, or delete the topic"))
+        Some(format!("{brokers} removed from the cluster: start {one} again. {WITHOUT_RECORDS}"))
     }
 }
 
@@ -40,7 +44,7 @@ mod tests {
     #[test]
     fn only_partitions_without_any_broker_are_explained() {
         let removed = RemovedBrokers(BTreeSet::from([4, 5]));
-        let rest = |one: &str| format!("removed from the cluster: start {one} again, or delete the topic");
+        let rest = |one: &str| format!("removed from the cluster: start {one} again. {WITHOUT_RECORDS}");
         for (replicas, expected) in [
             (&[4][..], Some(format!("its only broker, 4, was {}", rest("it")))),
             (&[5, 4], Some(format!("its brokers 5, 4 were all {}", rest("one of them")))),
