@@ -13,7 +13,7 @@ use coreline_client::status::Status;
 use coreline_client::traffic::{Order, Traffic, View};
 use coreline_client::{ClusterAccess, error_reason, str_bytes};
 use coreline_config::Source;
-use coreline_connection::Client;
+use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::describe_diagnostics::DescribeDiagnosticsRequest;
 use coreline_formats::protocol::describe_latency::DescribeLatencyRequest;
 use flate2::Compression;
@@ -22,6 +22,7 @@ use jiff::Timestamp;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -31,6 +32,8 @@ use std::time::Duration;
 
 /// Longer than a stalled node needs to give up on its parts.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// A node that does not complete a new connection within this time is paused or unreachable. No later step waits for it.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The slowest requests of each broker.
 const SLOWEST: i32 = 50;
 /// The settings of this many topics are collected, [`TOPICS_PER_REQUEST`] at a time.
@@ -122,12 +125,21 @@ pub fn run(args: &DebugBundleArgs) -> Result<String, String> {
         file.map_err(|cause| format!("cannot create {}: {cause}; choose another file with --output", path.display()))?;
 
     let mut bundle = Bundle::default();
-    let quorum = collect_cluster(&mut bundle, &access, &mut nodes);
+    let mut silent = silent_nodes(&mut nodes, &access.options);
+    // The measurement of the traffic does not wait for fenced brokers.
+    nodes.iter_mut().for_each(|node| node.is_fenced |= silent.contains_key(&node.id));
+    // The status asks each broker several times.
+    let for_status = if silent.is_empty() { access.options.clone() } else { impatient(&access.options) };
+    let quorum = collect_cluster(&mut bundle, (&access, &for_status), &mut nodes);
     let broker_ids: Vec<i32> = nodes.iter().map(|node| node.id).collect();
     for id in quorum.listeners.keys().filter(|id| !broker_ids.contains(id)) {
         nodes.extend(quorum.address_of(*id).map(|address| NodeClient::new(*id, address, controller_options.clone())));
     }
-    let collected = on_each(&mut nodes, |node| collect_node(node, broker_ids.contains(&node.id)));
+    silent.extend(silent_nodes(&mut nodes[broker_ids.len()..], &controller_options));
+    let collected = on_each(&mut nodes, |node| match silent.get(&node.id) {
+        Some(why) => Err(why.clone()),
+        None => collect_node(node, broker_ids.contains(&node.id)),
+    });
     nodes.iter().zip(collected).for_each(|(node, collected)| bundle.add_node(node.id, collected));
     let ids: Vec<i32> = nodes.iter().map(|node| node.id).collect();
     let mut manifest = json!({ "created": now.to_string(), "version": env!("CARGO_PKG_VERSION"), "nodes": ids,
@@ -148,12 +160,28 @@ pub fn run(args: &DebugBundleArgs) -> Result<String, String> {
     Ok(out)
 }
 
+fn impatient(options: &ConnectOptions) -> ConnectOptions {
+    ConnectOptions { connect_timeout: GREETING_TIMEOUT, response_timeout: GREETING_TIMEOUT, ..options.clone() }
+}
+
+/// Returns the nodes that do not complete a connection, each with the reason. A node with one stalled core gets a second
+/// chance, because another core may accept that.
+fn silent_nodes(nodes: &mut [NodeClient], options: &ConnectOptions) -> BTreeMap<i32, String> {
+    let connect = |node: &NodeClient| Client::connect(&node.address, impatient(options)).map(drop);
+    let greeted = on_each(nodes, |node| Ok(connect(node).or_else(|_| connect(node))?));
+    nodes.iter().zip(greeted).filter_map(|(node, greeted)| Some((node.id, greeted.err()?))).collect()
+}
+
 /// Adds the files about the whole cluster. Returns its controllers, as far as they are known.
-fn collect_cluster(bundle: &mut Bundle, access: &ClusterAccess, brokers: &mut [NodeClient]) -> Quorum {
+fn collect_cluster(
+    bundle: &mut Bundle,
+    (access, for_status): (&ClusterAccess, &ConnectOptions),
+    brokers: &mut [NodeClient],
+) -> Quorum {
     // First, because the other requests are a load themselves.
     let traffic = Traffic::measure(brokers, true, Duration::from_secs(1));
     bundle.add_json("top.json", Ok(top::to_json(&traffic, &View::ALL, Order::Load, usize::MAX)));
-    let status = Status::gather(&access.servers, &access.options, None, true, |_| true, &mut |_| Ok(()));
+    let status = Status::gather(&access.servers, for_status, None, true, |_| true, &mut |_| Ok(()));
     bundle.add_json("status.json", status.as_ref().map(status::to_json).map_err(String::clone));
     bundle.add_json("topics.json", topics(access));
     let unknown = || Err("the status is not known".to_owned());
