@@ -22,6 +22,7 @@ const NOT_CHECKED: &[(&str, &str)] = &[
         "consume",
         "the Read permission on a group, and what its other members take; a share group skips finished records",
     ),
+    ("disk drain", "the Alter permission on the cluster, and whether the replicas can be read and copied"),
     ("group redrive", "whether the partitions have room for the records now"),
     ("group", "the permission to change the group, and subscriptions without assigned partitions"),
     ("import", "the checksums of records, and whether the directories can be written"),

@@ -21,6 +21,7 @@ pub mod consume;
 pub mod debug_bundle;
 #[cfg(feature = "uring")]
 pub mod demo;
+mod disk;
 mod disk_locality;
 mod dry_run;
 mod feature;
@@ -134,6 +135,7 @@ enum Command {
     Status(status::StatusArgs),
     Cluster(balance::cluster::ClusterArgs),
     Broker(balance::broker::BrokerArgs),
+    Disk(disk::DiskArgs),
     Setting(setting::SettingArgs),
     Rack(rack::RackArgs),
     Feature(feature::FeatureArgs),
@@ -253,6 +255,7 @@ fn run(command: Command) -> ExitCode {
         Command::DebugBundle(args) => terminal::with_clock(None, || debug_bundle::run(&args)),
         Command::Cluster(args) => balance::cluster::run(&args),
         Command::Broker(args) => balance::broker::run(&args),
+        Command::Disk(args) => disk::run(&args),
         Command::Setting(args) => setting::run(&args),
         Command::Rack(args) => rack::run(&args),
         Command::Feature(args) => feature::run(&args),

@@ -5,6 +5,7 @@ use crate::cores::pauses::Pauses;
 use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Move, absolute};
 use crate::net::RequestContext;
+use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
@@ -45,6 +46,9 @@ async fn describe_all<R: Runtime>(
         return DescribeLogDirsResponse::default().with_error_code(code.code());
     }
     let image = shard.image();
+    // The encoder of later versions writes no tagged fields.
+    let lists_all =
+        request.unknown_tagged_fields.contains_key(&ALL_REPLICAS_TAG) && context.request.header.api_version < 5;
     let named = request.topics.as_ref().map(|topics| {
         let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         for asked in topics {
@@ -63,7 +67,8 @@ async fn describe_all<R: Runtime>(
     for topic in topics {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let (id, core) = (topic.partition_id(index), shard.core_of(partition));
-            if partition.is_on(shard.node_id()) && wanted(&topic.name, id.index.0) && context.covers(core) {
+            let is_covered = lists_all || context.covers(core);
+            if partition.is_on(shard.node_id()) && wanted(&topic.name, id.index.0) && is_covered {
                 by_shard.entry(core).or_default().push(id);
             }
         }
@@ -74,8 +79,11 @@ async fn describe_all<R: Runtime>(
     let mut by_disk: BTreeMap<u16, ByTopic<'_>> = BTreeMap::new();
     let pauses = Pauses::new(&shard.runtime);
     for (owner, ids) in by_shard {
+        let mut unreadable: BTreeSet<PartitionId> =
+            if lists_all { ids.iter().copied().collect() } else { BTreeSet::new() };
         for (id, size, remote) in shard.log_sizes_on(owner, ids).await {
             pauses.step().await;
+            unreadable.remove(&id);
             let Some(topic) = image.topic_by_id(id.topic) else { continue };
             let mut add = |disk, found| by_disk.entry(disk).or_default().entry(&topic.name).or_default().push(found);
             // The request first: a move that ends in between must not appear on neither disk.
@@ -85,6 +93,15 @@ async fn describe_all<R: Runtime>(
             add(disk, partition(id.index, size).with_unknown_tagged_fields(remote.into_iter().collect()));
             if let Some(Move { to, copied_bytes, lag }) = wish.filter(|wish| wish.to != disk) {
                 add(to, partition(id.index, copied_bytes).with_offset_lag(lag).with_is_future_key(true));
+            }
+        }
+        for id in unreadable {
+            pauses.step().await;
+            // A new replica may have no disk yet.
+            let disk = disks.map_or(Some(0), |disks| disks.disk_of(id));
+            if let Some((disk, topic)) = disk.zip(image.topic_by_id(id.topic)) {
+                let found = partition(id.index, 0).with_partition_size(-1);
+                by_disk.entry(disk).or_default().entry(&topic.name).or_default().push(found);
             }
         }
     }
@@ -102,7 +119,8 @@ async fn describe_all<R: Runtime>(
             vec![describe(0, &absolute(directory), disk_space(&shard.runtime, directory).await)]
         }
     };
-    DescribeLogDirsResponse::default().with_results(results)
+    let tags = lists_all.then(|| (ALL_REPLICAS_TAG, Default::default()));
+    DescribeLogDirsResponse::default().with_results(results).with_unknown_tagged_fields(tags.into_iter().collect())
 }
 
 type ByTopic<'a> = BTreeMap<&'a str, Vec<DescribeLogDirsPartition>>;

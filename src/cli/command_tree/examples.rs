@@ -58,6 +58,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rack lower",
     "rack lower --to 2 --dry-run",
     "rack restore",
+    "disk list",
+    "disk drain /mnt/nvme1 --broker 2 --dry-run",
     "setting list log.retention.ms",
     "setting set log.retention.ms=3d",
     "setting reset log.retention.ms --broker 2",

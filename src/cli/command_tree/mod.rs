@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Work with topics and their clients", &["topic", "produce", "consume", "group", "transaction", "schema"]),
     (
         "Operate the cluster",
-        &["cluster", "broker", "rack", "setting", "feature", "reassignment", "quorum", "partition"],
+        &["cluster", "broker", "rack", "disk", "setting", "feature", "reassignment", "quorum", "partition"],
     ),
     ("Secure it", &["tls", "user", "acl", "quota"]),
     ("Monitor and repair it", &["status", "top", "latency", "log-level", "debug-bundle", "log"]),

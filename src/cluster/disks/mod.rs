@@ -16,3 +16,7 @@ pub mod recognition;
 pub const METADATA_LINK: &str = ".metadata-dir";
 /// The directory, in a log directory, for replicas that are being copied to it.
 pub const FUTURE_DIRECTORY: &str = "future-replicas";
+
+/// An empty tagged field of DescribeLogDirs 2 to 4, with which a client asks for all replicas of the node: also those of other
+/// cores than that of the port, and those that cannot be read, with the size -1. The response then has the field, too.
+pub const ALL_REPLICAS_TAG: i32 = 10_001;

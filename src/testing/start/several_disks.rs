@@ -119,6 +119,11 @@ fn a_disk_is_added_by_a_command_and_its_empty_mount_point_is_not_used() {
     let node = machine.start();
     assert_eq!(node.values("old"), expected(0..20));
     assert_says(&text(&node.run(&["status"], "").stdout), "b: offline");
+    assert_eq!(node.ok(&["topic", "describe", "t"], "").matches("leader -1").count(), 4);
+    assert_says(
+        &text(&node.run(&["disk", "drain", &machine.path("b").display().to_string()], "").stderr),
+        "is offline",
+    );
     node.stop();
     assert_says(&machine.run("log verify a", 0), "was not checked");
     fs::remove_dir(machine.path("b")).expect("nothing was written to it");
@@ -153,6 +158,36 @@ fn a_topic_in_the_trash_leaves_a_cordoned_disk_and_comes_back_without_that_disk(
     node.ok(&["setting", "reset", "cordoned.log.dirs", "--broker", "1"], "");
     node.stop();
     let node = machine.configure(&["a"], trash).start();
+    node.ok(&["topic", "undelete", "t"], "");
+    assert_eq!(node.values("t"), expected(0..20));
+}
+
+#[test]
+fn a_drained_disk_is_removed_as_the_command_says() {
+    let machine = Machine(directory());
+    let more =
+        "coreline.topic.trash.ms=86400000\ncoreline.topic.trash.min.free.percent=0\noffsets.topic.num.partitions=2";
+    let node = machine.configure(&["a", "b"], more).start();
+    fill(&node, "t");
+    node.ok(&["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"], "");
+    node.ok(&["topic", "delete", "t"], "");
+    let (a, b) = (machine.path("a").display().to_string(), machine.path("b").display().to_string());
+    let state = |disk: usize| {
+        let listed = &node.json(&["disk", "list", "--json"])[disk];
+        (listed["state"].as_str().expect("a state").to_owned(), listed["replicas"].as_u64().expect("a number"))
+    };
+    assert_eq!(node.json(&["disk", "drain", &b, "--dry-run", "--json"])["moves"].as_array().map(Vec::len), Some(3));
+    assert_eq!(state(1), ("online".to_owned(), 3));
+    assert_eq!(node.json(&["disk", "drain", &b, "--json"])["status"], "complete");
+    assert_eq!([state(0), state(1)], [("online".to_owned(), 6), ("drained".to_owned(), 0)]);
+    assert_says(&text(&node.run(&["disk", "drain", &a], "").stderr), "no other log directory");
+    node.ok(&["disk", "drain", &b, "--cancel"], "");
+    assert_eq!(state(1), ("online".to_owned(), 0));
+    assert_says(&node.ok(&["disk", "drain", &b], ""), &format!("set log.dirs={a},"));
+    node.stop();
+    fs::remove_dir_all(machine.path("b")).expect("the disk is taken out");
+    let node = machine.configure(&["a"], more).start();
+    node.ok(&["setting", "reset", "cordoned.log.dirs", "--broker", "1"], "");
     node.ok(&["topic", "undelete", "t"], "");
     assert_eq!(node.values("t"), expected(0..20));
 }

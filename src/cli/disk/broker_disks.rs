@@ -1,0 +1,224 @@
+//! The log directories of one broker with their replicas, and the requests that change them.
+
+use crate::kafka::configs::{Kind, settings};
+use crate::table::joined;
+use coreline_client::in_words::not_found;
+use coreline_client::settings::change_settings;
+use coreline_client::topic_changes::Mode;
+use coreline_client::{Trouble, error_reason, grouped, str_bytes, topic_name};
+use coreline_cluster::disks::ALL_REPLICAS_TAG;
+use coreline_config::deletion::MIN_FREE_PERCENT;
+use coreline_config::{CORDONED_KEY, is_same_path};
+use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The most replicas in one AlterReplicaLogDirs request, which the broker handles in one step.
+const MOVES_PER_REQUEST: usize = 1000;
+
+/// A directory of `log.dirs`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Directory {
+    /// The absolute path.
+    pub(super) path: String,
+    /// The path as `log.dirs` has it, which is how `cordoned.log.dirs` must name it.
+    pub(super) configured: String,
+    pub(super) is_online: bool,
+    pub(super) is_cordoned: bool,
+    pub(super) has_metadata: bool,
+    pub(super) free_bytes: u64,
+    pub(super) size_bytes: u64,
+}
+
+/// A replica on a disk that is online. Directories are given by their position in `log.dirs`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Replica {
+    /// For a topic in the trash, its hidden name.
+    pub(super) topic: String,
+    pub(super) index: i32,
+    /// 0 if the broker cannot read it.
+    pub(super) bytes: u64,
+    pub(super) dir: usize,
+    /// The directory to which it is being copied.
+    pub(super) next: Option<usize>,
+    pub(super) copied_bytes: u64,
+}
+
+impl Replica {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.index)
+    }
+
+    pub(super) const fn missing_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.copied_bytes)
+    }
+}
+
+/// A replica, and the directory that it should be in.
+pub(super) type Move<'a> = (&'a Replica, usize);
+
+/// What a broker has said about its disks.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Disks {
+    pub(super) broker: i32,
+    pub(super) dirs: Vec<Directory>,
+    pub(super) replicas: Vec<Replica>,
+    /// False if the broker is too old to list the replicas that it cannot read, or that are in the trash.
+    pub(super) is_complete: bool,
+    /// Below this share of free space, a disk makes the broker purge topics from the trash.
+    pub(super) purge_percent: u64,
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn replicas_of(results: &[DescribeLogDirsResult]) -> Vec<Replica> {
+    let (mut current, mut future) = (Vec::new(), BTreeMap::new());
+    for (dir, result) in results.iter().enumerate() {
+        for (topic, found) in result.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p))) {
+            let (topic, index) = (topic.name.0.to_string(), found.partition_index);
+            let bytes = u64::try_from(found.partition_size).unwrap_or(0);
+            if found.is_future_key {
+                future.insert((topic, index), (dir, bytes));
+            } else {
+                current.push(Replica { topic, index, bytes, dir, ..Replica::default() });
+            }
+        }
+    }
+    for replica in &mut current {
+        if let Some((dir, copied_bytes)) = future.get(&(replica.topic.clone(), replica.index)) {
+            (replica.next, replica.copied_bytes) = (Some(*dir), *copied_bytes);
+        }
+    }
+    current
+}
+
+impl Disks {
+    /// Asks a broker. The cordons are read last, so whoever sees the moves of a cancelled drain end also sees its cordon gone.
+    pub(super) fn read(broker: i32, client: &mut Client) -> Result<Self, Trouble> {
+        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let response = client.call(&request.with_unknown_tagged_field(ALL_REPLICAS_TAG, Default::default()))?;
+        if response.error_code != 0 {
+            return Err(Trouble::with_reason(response.error_code, None));
+        }
+        let all = settings(client, Kind::Broker, &broker.to_string()).map_err(Trouble::Passing)?;
+        let setting = |key: &str| {
+            all.iter().find(|one| one.name.as_str() == key).and_then(|one| one.value.as_deref()).unwrap_or_default()
+        };
+        let mut configured: Vec<&str> = items(setting("log.dirs")).collect();
+        if configured.len() != response.results.len() {
+            configured = response.results.iter().map(|result| result.log_dir.as_str()).collect();
+        }
+        let metadata = setting("metadata.log.dir");
+        let directory = |(at, (result, configured)): (usize, (&DescribeLogDirsResult, &str))| {
+            let is_named = |name: &str| is_same_path(Path::new(name), Path::new(configured));
+            Directory {
+                path: result.log_dir.to_string(),
+                configured: configured.to_owned(),
+                is_online: result.error_code == 0,
+                is_cordoned: items(setting(CORDONED_KEY)).any(|item| item == "*" || is_named(item)),
+                has_metadata: if metadata.is_empty() { at == 0 } else { is_named(metadata) },
+                free_bytes: u64::try_from(result.usable_bytes).unwrap_or(0),
+                size_bytes: u64::try_from(result.total_bytes).unwrap_or(0),
+            }
+        };
+        Ok(Self {
+            broker,
+            dirs: response.results.iter().zip(configured).enumerate().map(directory).collect(),
+            replicas: replicas_of(&response.results),
+            is_complete: response.unknown_tagged_fields.contains_key(&ALL_REPLICAS_TAG),
+            purge_percent: setting(MIN_FREE_PERCENT).parse().unwrap_or(0),
+        })
+    }
+
+    /// Returns the position of the directory that a user has named.
+    pub(super) fn find(&self, path: &Path) -> Result<usize, String> {
+        let is_named =
+            |dir: &Directory| [&dir.path, &dir.configured].iter().any(|own| is_same_path(Path::new(own), path));
+        self.dirs.iter().position(is_named).ok_or_else(|| {
+            let known = joined(self.dirs.iter().map(|dir| &dir.path), ", ");
+            format!("{}: broker {} has {known}", not_found("log directory", path.display()), self.broker)
+        })
+    }
+
+    pub(super) fn on(&self, dir: usize) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(move |replica| replica.dir == dir)
+    }
+
+    pub(super) fn bytes_on(&self, dir: usize) -> u64 {
+        self.on(dir).map(|replica| replica.bytes).sum()
+    }
+
+    /// Returns the value of `cordoned.log.dirs` with or without one directory. It names none that has left `log.dirs`, because
+    /// the broker would refuse that.
+    pub(super) fn cordons(&self, dir: usize, is_cordoned: bool) -> String {
+        let all =
+            self.dirs.iter().enumerate().filter(|(at, each)| if *at == dir { is_cordoned } else { each.is_cordoned });
+        joined(all.map(|(_, each)| &each.configured), ",")
+    }
+
+    /// Sets `cordoned.log.dirs`, or resets it to the value in the broker's file.
+    pub(super) fn set_cordons(&self, client: &mut Client, value: Option<&str>, mode: Mode) -> Result<(), String> {
+        let (name, change) = (self.broker.to_string(), std::iter::once((CORDONED_KEY, value)));
+        match change_settings(client, Kind::Broker.resource(), &name, change, mode)? {
+            None => Ok(()),
+            Some(refused) => Err(error_reason(refused.error_code, refused.error_message.as_deref())),
+        }
+    }
+
+    /// Asks the broker for moves. One to the directory that has the replica cancels an earlier one.
+    pub(super) fn request(&self, client: &mut Client, moves: &[Move<'_>]) -> Result<(), Trouble> {
+        let topic = |replica: &Replica| {
+            AlterReplicaLogDirTopic::default()
+                .with_name(topic_name(&replica.topic))
+                .with_partitions(vec![replica.index])
+        };
+        for some in moves.chunks(MOVES_PER_REQUEST) {
+            let dirs = grouped(some.iter().map(|(replica, to)| (*to, topic(replica)))).into_iter();
+            let dirs = dirs.map(|(to, topics)| {
+                AlterReplicaLogDir::default().with_path(str_bytes(&self.dirs[to].path)).with_topics(topics)
+            });
+            for topic in client.call(&AlterReplicaLogDirsRequest::default().with_dirs(dirs.collect()))?.results {
+                for partition in &topic.partitions {
+                    match ErrorCode::from_code(partition.error_code) {
+                        // The replica may have left the broker meanwhile, or its topic may have been deleted.
+                        Some(ErrorCode::None | ErrorCode::ReplicaNotAvailable | ErrorCode::UnknownTopicOrPartition) => {
+                        }
+                        _ => {
+                            let (name, why) = (topic.topic_name.0.as_str(), error_reason(partition.error_code, None));
+                            let text = format!("failed to move {name}-{}: {why}", partition.partition_index);
+                            return Err(Trouble::Refused(partition.error_code, text));
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+pub(super) mod samples {
+    use super::*;
+
+    /// Returns the directories /0, /1, … of 1,000 bytes with this much free space, and replicas of these sizes in the first.
+    pub(in super::super) fn disks(free_bytes: &[u64], sizes: &[u64]) -> Disks {
+        let directory = |(at, free_bytes): (usize, &u64)| Directory {
+            path: format!("/{at}"),
+            configured: format!("/{at}"),
+            is_online: true,
+            free_bytes: *free_bytes,
+            size_bytes: 1000,
+            ..Directory::default()
+        };
+        let replica =
+            |(index, bytes): (i32, &u64)| Replica { topic: "t".to_owned(), index, bytes: *bytes, ..Replica::default() };
+        let (dirs, replicas) = (free_bytes.iter().enumerate().map(directory), (0..).zip(sizes).map(replica));
+        Disks { broker: 1, dirs: dirs.collect(), replicas: replicas.collect(), is_complete: true, purge_percent: 30 }
+    }
+}
