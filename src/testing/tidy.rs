@@ -80,6 +80,7 @@ const BROKER_EDGES: Edges = &[
     ("lease", &[]),
     ("logging_rate_limit", &[]),
     ("objective", &[]),
+    ("write_refusals", &[]),
     ("disks", &["fatal"]),
     (
         "shard",
@@ -96,6 +97,7 @@ const BROKER_EDGES: Edges = &[
             "objective",
             "peers",
             "security",
+            "write_refusals",
         ],
     ),
     ("advertised_brokers", &["cores/core_brokers", "shard"]),
@@ -194,6 +196,7 @@ const BROKER_EDGES: Edges = &[
             "self_test",
             "shard",
             "features",
+            "write_refusals",
         ],
     ),
 ];
