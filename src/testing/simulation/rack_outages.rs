@@ -78,6 +78,11 @@ fn the_second_rack_stays_in_sync_through_a_short_pause_unless_latency_is_chosen(
 #[test]
 fn a_rack_that_left_the_isr_has_everything_when_the_other_is_lost_and_writes_once_the_minimum_is_lowered() {
     with_two_racks(plan(), async |cluster| {
+        // After a restart it follows. A new leader would not tell its latest offset while the high watermark stands still.
+        cluster.kill(&[B]);
+        cluster.all_tell("it has left the ISR", |partition| !partition.in_sync.contains(&B)).await;
+        cluster.start(&[B]);
+        cluster.all_in_sync().await;
         promise_two_racks(cluster).await;
         cluster.write(2).await;
         cluster.kill(&[B]);
@@ -96,6 +101,7 @@ fn a_rack_that_left_the_isr_has_everything_when_the_other_is_lost_and_writes_onc
         cluster.check(B).await;
 
         cluster.until("restore the minimum", async |world| set(world, None, CAP, "2").await).await;
+        cluster.hosts.pass(ms(100)).await;
         assert!(!cluster.try_write(B, ALL).await, "acknowledged in one rack");
         cluster.start(&RACK_A);
         cluster.write(1).await;
