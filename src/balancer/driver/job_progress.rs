@@ -143,6 +143,7 @@ mod tests {
         let no_room = |_: &TaskProgress, _| vec!["no room".to_owned()];
         assert_eq!(stuck(decommission(), no_room).as_deref(), Some("decommissioning of broker 4: no room"));
         assert_eq!(stuck(Task::Repair, no_room).as_deref(), Some("replicas of missing brokers: no room"));
+        assert_eq!(stuck(Task::DiskRepair, no_room).as_deref(), Some("replicas of offline disks: no room"));
         let plan = |moves: fn(usize) -> usize| {
             move |progress: &TaskProgress, round| {
                 progress.planned(moves(round));

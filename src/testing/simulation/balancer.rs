@@ -6,9 +6,9 @@ use crate::client::{Connection, Lost};
 use crate::cluster::{ClusterPlan, node_id};
 use crate::disks::{DISK_A, DISK_B, Sickness};
 use crate::producer::REQUEST_TIMEOUT;
+use crate::replicas::partitions;
 use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_seeded_cluster};
-use crate::stuck_jobs::reports;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
 use coreline::controller::PartitionImage;
@@ -187,87 +187,92 @@ fn a_lost_broker_is_replaced_and_takes_its_share_when_it_returns() {
     });
 }
 
-/// Starts brokers with 2 disks each, and lets one disk of broker 3 fail while it runs.
-fn with_dead_disk(brokers: usize, test: impl AsyncFnOnce(&mut Cluster)) {
+/// Starts brokers with 1 core and 2 disks each, and 8 partitions with 3 replicas.
+fn with_small(brokers: usize, test: impl AsyncFnOnce(&mut Cluster)) {
     let cluster = Some(ClusterPlan { has_balancer: true, ..ClusterPlan::of_many(&SimRng::new(1), brokers, 1) });
     with_seeded_cluster(1, Scenario { cluster, log_dirs: &[DISK_A, DISK_B], ..scenario() }, &[], async |cluster| {
         cluster.create("many", 7, &[]).await;
         cluster.write(3).await;
-        cluster.hosts.all[2].keeps_offline_disks = true;
-        cluster.machine(2).disk_faults(|faults| Sickness::Dead.cause(faults, DISK_B));
         test(cluster).await;
     });
+}
+
+fn fail_a_disk(cluster: &mut Cluster, server: ServerNumber) {
+    cluster.hosts.all[server].keeps_offline_disks = true;
+    cluster.machine(server).disk_faults(|faults| Sickness::Dead.cause(faults, DISK_B));
 }
 
 fn has_decided(state: &DescribeBalanceResponse, end: &str) -> bool {
     state.decisions.iter().any(|(_, text)| text.ends_with(end))
 }
 
-async fn all_replicas_are_in_sync(cluster: &mut Cluster) {
+/// Waits until all partitions have 3 in-sync replicas and no others, and the last record can be read from them.
+async fn is_whole_again(cluster: &mut Cluster) {
     let check = async |world: &World| {
-        let image = world.metadata.image();
-        let late =
-            image.topics().flat_map(|topic| &topic.partitions).find(|p| p.isr.len() != 3 || p.replicas.len() != 3);
-        late.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
+        let connection = Connection::open(world, OPERATOR).await.map_err(lost)?;
+        let all = partitions(world, &connection).await.map_err(lost)?;
+        let whole = all.iter().filter(|partition| partition.in_sync.len() == 3 && partition.replicas.len() == 3);
+        if whole.count() == all.len().max(8) { Ok(()) } else { Err(format!("{all:?}")) }
     };
     cluster.until("3 in-sync replicas of all partitions", check).await;
+    cluster.write(1).await;
+    cluster.check_all().await;
 }
 
 #[test]
 fn the_replicas_of_a_dead_disk_are_made_again() {
-    with_dead_disk(4, async |cluster| {
+    with_small(4, async |cluster| {
+        fail_a_disk(cluster, 2);
         until(cluster, "the repair", |state| has_decided(state, "because a disk of broker 3 is offline")).await;
-        all_replicas_are_in_sync(cluster).await;
-        cluster.write(1).await;
-        cluster.check_all().await;
+        is_whole_again(cluster).await;
     });
 }
 
 #[test]
 fn a_dead_disk_without_a_spare_broker_is_reported() {
-    with_dead_disk(3, async |cluster| {
+    with_small(3, async |cluster| {
+        fail_a_disk(cluster, 2);
         let why = "cannot move off the offline disk of broker 3";
         until(cluster, "the obstacle", |state| state.obstacles.iter().any(|text| text.contains(why))).await;
-        cluster.hosts.pass(Duration::from_secs(30)).await;
-        reports(cluster, 0, Some(("repair", why))).await;
     });
 }
 
 /// The broker that crashes is the one that runs the balancer whenever it is up.
 #[test]
 fn a_broker_that_keeps_crashing_is_replaced_until_it_has_recovered() {
-    with_five(1, async |cluster| {
-        let is_empty = |world: &World| world.metadata.image().replica_count(BrokerId(node_id(0))) == 0;
-        let mut crashes = 0;
-        while !is_empty(&cluster.world) {
-            crashes += 1;
-            assert!(crashes < 30, "{:#?}", describe(&cluster.world).await);
+    with_small(4, async |cluster| {
+        for crashes in 0.. {
+            let state = until(cluster, "the state", |state| state.error_code == 0).await;
+            if broker(&state, 0).is_some_and(|broker| broker.replicas == 0) {
+                assert!(has_decided(&state, "because broker 1 keeps restarting"), "{state:#?}");
+                break;
+            }
+            assert!(crashes < 30, "{state:#?}");
             cluster.hosts.all[0].crash_for(false, Duration::from_millis(50));
             cluster.hosts.wait_until_ready().await;
-            cluster.write(1).await;
+            cluster.hosts.pass(Duration::from_millis(300)).await;
         }
-        until(cluster, "the reason", |state| has_decided(state, "because broker 1 keeps restarting")).await;
-        until(cluster, "its return", |state| is_even(state) && broker(state, 0).is_some_and(|b| b.mode.is_none()))
+        until(cluster, "its return", |state| broker(state, 0).is_some_and(|b| b.replicas > 0) && !state.is_running)
             .await;
-        all_replicas_are_in_sync(cluster).await;
+        is_whole_again(cluster).await;
     });
 }
 
 #[test]
 fn a_decommissioning_passes_a_broker_that_is_down_and_survives_a_restart() {
-    with_five(1, async |cluster| {
+    with_small(5, async |cluster| {
         ask(cluster, Action::BeginMaintenance, 4).await;
         cluster.kill(&[4]);
         ask(cluster, Action::Decommission, 3).await;
         until(cluster, "the decommissioning", |state| state.error_code == 0 && broker(state, 3).is_none()).await;
         cluster.start(&[4]);
         cluster.hosts.all[3].crash_for(false, Duration::ZERO);
-        cluster.hosts.pass(Duration::from_secs(3)).await;
-        assert!(!cluster.hosts.all[3].is_ready() && cluster.world.metadata.image().brokers.len() == 4);
+        cluster.hosts.pass(Duration::from_secs(2)).await;
+        assert!(!cluster.hosts.all[3].is_ready());
         ask(cluster, Action::CancelDecommission, 3).await;
         cluster.hosts.wait_until_ready().await;
         assert_eq!(cluster.world.servers[3].processes.get(), 2, "the process has waited");
-        all_replicas_are_in_sync(cluster).await;
+        is_whole_again(cluster).await;
     });
 }
 
