@@ -189,11 +189,13 @@ fn start(
     };
     plan.check()?;
     let wanted = plan.replicas();
-    check_running(brokers, wanted.values().flatten())?;
     let now = replicas_of_topics(client, &wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     if let Some(missing) = wanted.keys().find(|at| !now.contains_key(*at)) {
         return Err(not_hosted("partition", in_words(missing)));
     }
+    // A replica that stays may be down.
+    let now_on = &now;
+    check_running(brokers, wanted.iter().flat_map(|(at, ids)| ids.iter().filter(move |id| !now_on[at].contains(id))))?;
     directories::check_exist(brokers, &plan.directories)?;
     let placed =
         plan.directories.iter().map(|((at, id), path)| format!("{} on broker {id} goes to {path}", in_words(at)));
