@@ -204,7 +204,9 @@ async fn check(
     }
 }
 
-fn tell(scenario: Scenario, story: Story) {
+fn tell(mut scenario: Scenario, story: Story) {
+    // The world knows the newest metadata only in random runs, and in those with a trash.
+    scenario.features.trash = true;
     with_cluster_of(scenario, &[], async |cluster| {
         play(&Rc::clone(&cluster.world), &mut cluster.hosts, story, [2, 0, 1]).await
     });
