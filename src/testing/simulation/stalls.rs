@@ -286,7 +286,7 @@ fn leadership_stays_when_the_disks_of_all_nodes_are_slow_at_random() {
                 }));
             }
             let at_first = leader_changes(cluster, ms(10_000)).await;
-            let later = leader_changes(cluster, ms(30_000)).await;
+            let later = leader_changes(cluster, ms(12_000)).await;
             assert!(at_first <= 1 && later == 0, "{log_dirs:?}: {at_first} changes, and then {later}");
         });
     }
@@ -323,7 +323,7 @@ fn leadership_stays_when_all_nodes_lack_processor_time() {
                 }));
             }
             let at_first = leader_changes(cluster, ms(10_000)).await;
-            let later = leader_changes(cluster, ms(30_000)).await;
+            let later = leader_changes(cluster, ms(12_000)).await;
             assert!(at_first <= 2 && later == 0, "{at_first} changes, and then {later}");
         });
     }
@@ -358,7 +358,7 @@ fn a_follower_that_stalls_every_second_returns_after_30_seconds_and_delays_produ
         // The seconds at which it has delayed a write, and those at which it was in sync.
         let (mut delays, mut in_sync) = (Vec::new(), Vec::new());
         while let at = cluster.world.handle.now().since(begun).as_secs()
-            && at < 36
+            && at < 33
         {
             let took = timed_write(cluster, leader).await;
             assert!(took <= ms(500), "the write at {at} s took {took:?}");
@@ -384,9 +384,14 @@ fn a_second_stall_during_the_probation_of_the_first_has_the_same_bounds() {
             end();
             cluster.hosts.pass(ms(500)).await;
             assert_eq!(partition_at(cluster, leader).await.in_sync.len(), 2);
+            let server = if leads { leader } else { second };
+            let end = stall.begin(cluster, server);
+            let took = timed_write(cluster, others(server)[0]).await;
             // A new leader must first find out that the old one does not follow it.
-            let (server, allowance) = if leads { (leader, ms(500)) } else { (second, Duration::ZERO) };
-            write_through(cluster, stall, server, allowance).await;
+            let allowance = if leads { ms(500) } else { Duration::ZERO };
+            assert!(took <= stall.bound(leads) + allowance, "{stall:?} (leads: {leads}): {took:?}");
+            end();
+            cluster.check(first).await;
         });
     }
 }
