@@ -26,6 +26,7 @@
 //! | `log_comparison` | `LogComparison` | elects after a comparison of logs |
 //! | `first_users`, `data_loss_warnings`, `commit` | `Committer` | makes and commits records, while this node leads |
 //! | `submit` | `Submitter` | brings commands to the node that leads, and finds out what became of them |
+//! | `rack_defaults` | | stores the settings about racks in this node's file as the cluster's |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
 //! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status` | [`Controller`] | startup, requests of other nodes, metrics |
@@ -59,6 +60,7 @@ mod outbox;
 mod peer_requests;
 mod published_images;
 mod quorum;
+mod rack_defaults;
 mod registration;
 mod replica;
 mod security_change_log;

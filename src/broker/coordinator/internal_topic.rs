@@ -3,7 +3,7 @@
 
 use crate::Shard;
 use coreline_cluster::controller::replica_placement::candidates;
-use coreline_cluster::controller::{Command, NewTopic, Outcome};
+use coreline_cluster::controller::{Command, NewTopic, Outcome, RackSettings};
 use coreline_config::{self as config, BrokerConfig};
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
@@ -66,7 +66,10 @@ impl InternalTopic {
         if image.topic(self.name).is_some() {
             return Ok(());
         }
-        let topic = self.new_topic(&shard.config, candidates(&image).len());
+        let mut topic = self.new_topic(&shard.config, candidates(&image).len());
+        // With fewer replicas than `min.insync.racks`, the topic would be refused, and no client could ever find a coordinator.
+        let racks = RackSettings::of_node(&shard.config).of_topic(&image, &topic.configs).min;
+        topic.replication_factor = topic.replication_factor.max(i16::try_from(racks).unwrap_or(i16::MAX));
         let command = Command::CreateTopics { topics: vec![topic], validate_only: false };
         let error = match shard.controller.submit(command).await {
             Ok(Outcome::Topics(outcomes)) => match outcomes.into_iter().next().map(|o| o.result) {

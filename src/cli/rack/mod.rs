@@ -66,7 +66,9 @@ fn describe(servers: &str, options: ConnectOptions, named_max: i32) -> Result<De
 /// Runs the command. Returns its output.
 pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
-    let found = describe(&args.common.bootstrap_server, args.common.options(TIMEOUT)?, NAMED_MAX as i32);
+    let options = args.common.options(TIMEOUT)?;
+    let survey = || describe(&args.common.bootstrap_server, options.clone(), NAMED_MAX as i32);
+    let found = survey();
     let (cap, dry_run) = match args.action {
         Action::Lower { to, dry_run } => (Some(to), dry_run),
         Action::Restore { force: true, dry_run } => (None, dry_run),
@@ -81,6 +83,7 @@ pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
             [ErrorCode::RequestTimedOut, ErrorCode::NotController].map(ErrorCode::code).contains(&refused.error_code);
         return Err(if is_outage { format!("{}. {WITHOUT_QUORUM}", why.trim_end_matches('.')) } else { why });
     }
+    let found = if cap.is_some() { survey() } else { found };
     // An outage is no time to fail for want of a permission that only the advice needs.
     let found = found.inspect_err(|why| note(format_args!("Not checked: what else stops writes: {why}"))).ok();
     if args.common.json {
@@ -101,7 +104,16 @@ pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
         }
         None => format!("{} min.insync.racks for all topics.", dry_run.words("Restored", "Would restore")),
     };
-    Ok(lines([done].into_iter().chain(found.iter().flat_map(other_obstacles))))
+    // In a dry run, the brokers still have the earlier value.
+    let lowered = found.iter().filter(|found| cap.is_some_and(|cap| cap == found.lowered_to));
+    let still = lowered.map(|found| &found.refusing).filter(|set| set.count > 0).map(|set| {
+        format!(
+            "That still stops writes to {}: {}. Use a lower --to.",
+            counted(set.count, "partition"),
+            listed(set, NAMED_MAX)
+        )
+    });
+    Ok(lines([done].into_iter().chain(still).chain(found.iter().flat_map(other_obstacles))))
 }
 
 fn check_restore(found: &Result<DescribeRacksResponse, String>) -> Result<(), String> {

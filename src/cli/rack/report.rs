@@ -23,7 +23,7 @@ enum Quorum {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RackReport {
     found: DescribeRacksResponse,
-    /// The voters that do not answer.
+    /// The nodes that do not respond.
     silent: Vec<i32>,
     /// The rack that is to be shown in detail.
     chosen: Option<String>,
@@ -44,7 +44,9 @@ impl RackReport {
         let named_max = if in_full || chosen.is_some() { describe_racks::NAMED_MAX } else { NAMED_MAX as i32 };
         let quorum = status.controllers.as_ref().and_then(|quorum| quorum.as_ref().ok());
         let silent = quorum.iter().flat_map(|quorum| quorum.voters.iter().filter(|voter| quorum.is_silent(voter)));
-        let (silent, chosen) = (silent.map(|voter| voter.id).collect(), chosen.map(str::to_owned));
+        // Without an active controller, the quorum tells nothing about its voters.
+        let down = status.brokers.iter().filter(|broker| !broker.responds).map(|broker| broker.id);
+        let (silent, chosen) = (silent.map(|voter| voter.id).chain(down).collect(), chosen.map(str::to_owned));
         Some(super::describe(&broker.address, options, named_max).map(|found| Self { found, silent, chosen }))
     }
 
@@ -138,10 +140,9 @@ impl RackReport {
         let spread =
             "Run 'coreline cluster balance', raise the replication factor, or lower min.insync.racks for the topic.";
         add("with replicas in fewer racks than min.insync.racks", &found.in_too_few_racks, spread);
-        if found.lowered_to == 0 {
-            let lower = "Writes with acks=all are refused. If a site is down, 'coreline rack lower' accepts them in fewer racks.";
-            add("in sync in fewer racks than min.insync.racks", &found.short_of_racks, lower);
-        }
+        let lower =
+            "Writes with acks=all are refused. If a site is down, 'coreline rack lower' accepts them in fewer racks.";
+        add("in sync in fewer racks than min.insync.racks", &found.refusing, lower);
         for (name, set) in &found.unknown_leader_racks {
             add(
                 &format!("with the preferred rack {name}, which no broker is in"),

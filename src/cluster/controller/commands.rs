@@ -492,6 +492,13 @@ pub enum Command {
     },
     /// A broker has no files of these [departed replicas](super::departed_replicas). Older versions have none.
     ForgetDepartures(BrokerId, Vec<super::departed_replicas::Departure>),
+    /// Sets a default of the cluster, unless it has one with this name. Older versions do not know this command.
+    AddDefault {
+        /// The name of the setting.
+        name: String,
+        /// Its value.
+        value: String,
+    },
 }
 
 /// The result for one topic of a command.
@@ -578,6 +585,7 @@ impl Context<'_> {
             is_active,
             emptied: None,
             may_have_ended,
+            standing_of: self.standing_of,
             settings,
             leader_racks,
             preferred: None,
@@ -624,6 +632,10 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::AlterConfigs { changes, validate_only } => {
             let altered = alter_configs::alter_configs(image, changes, *validate_only, context.elections.racks);
             elect_leaders::follow_settings(image, altered, context)
+        }
+        Command::AddDefault { name, value } => {
+            let added = alter_configs::add_default(image, name, value, context.elections.racks);
+            elect_leaders::follow_settings(image, added, context)
         }
         Command::AllocateProducerIds => producer_ids::allocate(image),
         Command::RegisterBroker { id, host, port, rack, served, member } => {

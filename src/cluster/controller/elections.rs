@@ -41,6 +41,7 @@ use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::leader_racks::LeaderRacks;
 use super::rack_settings::RackSettings;
 use super::records::MetadataRecord;
+use crate::stalls::Standing;
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::ids::{BrokerId, LeaderEpoch};
@@ -120,6 +121,8 @@ pub struct ElectionRules<'a> {
     pub emptied: Option<BrokerId>,
     /// Returns true if the controller has not heard of a broker since an outage, although the image may say that it serves.
     pub may_have_ended: &'a dyn Fn(BrokerId) -> bool,
+    /// Returns whether a broker is slow or stalled. It may be in sync all the same, if the partition needs it.
+    pub standing_of: &'a dyn Fn(BrokerId) -> Standing,
     /// The settings of the topic.
     pub settings: ElectionSettings,
     /// The topic's `coreline.leader.racks`.
@@ -221,8 +224,10 @@ impl ElectionRules<'_> {
             let is_in_sync = |id: &BrokerId| in_sync.contains(id);
             let preferred = self.preferred.filter(is_in_sync);
             let stays = Some(old).filter(is_in_sync);
-            let is_in_maintenance = |id: &BrokerId| self.image.balancing.is_in_maintenance(*id);
-            let next = order.iter().copied().filter(is_in_sync).min_by_key(is_in_maintenance);
+            let objections = |id: &BrokerId| {
+                ((self.standing_of)(*id) >= Standing::Slow, self.image.balancing.is_in_maintenance(*id))
+            };
+            let next = order.iter().copied().filter(is_in_sync).min_by_key(objections);
             partition.leader = preferred.or(stays).or(next).unwrap_or(NO_LEADER);
             partition.isr = in_sync;
             return true;

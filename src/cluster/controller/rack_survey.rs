@@ -64,6 +64,7 @@ struct Survey<'a> {
     in_too_few_racks: Found,
     short_of_replicas: Found,
     short_of_racks: Found,
+    refusing: Found,
     offline: Found,
     unknown_leader_racks: BTreeMap<&'a str, Found>,
     led_elsewhere: Found,
@@ -105,6 +106,7 @@ pub fn survey(
         in_too_few_racks: found.in_too_few_racks.set,
         short_of_replicas: found.short_of_replicas.set,
         short_of_racks: found.short_of_racks.set,
+        refusing: found.refusing.set,
         offline: found.offline.set,
         unknown_leader_racks: found.unknown_leader_racks.into_iter().map(|(name, of)| (name.into(), of.set)).collect(),
         led_elsewhere: found.led_elsewhere.set,
@@ -133,6 +135,8 @@ impl<'a> Survey<'a> {
             let subject = Subject { topic: &topic.name, index, named_max };
             self.add_losses(image, partition, settings, subject);
             self.add_shortfalls(image, partition, configured, subject);
+            let refuses = matches!(settings.refusal(image, partition), Some(Shortfall::Racks { .. }));
+            self.refusing.add_if(refuses && image.leader_of(partition).is_some(), subject);
             for name in &unknown {
                 if self.unknown_leader_racks.len() < UNKNOWN_MAX || self.unknown_leader_racks.contains_key(name) {
                     self.unknown_leader_racks.entry(name).or_default().add_if(true, subject);
@@ -254,7 +258,9 @@ mod tests {
         let found = all(&cluster(&partitions, &[(MIN_RACKS, "2"), (MIN_RACKS_CAP, "1")]));
         assert_eq!((found.lowered_to, indexes(&found.racks[0].lose_writes)), (1, vec![]));
         assert_eq!(indexes(&found.in_too_few_racks), [1]);
-        assert!(indexes(&found.short_of_racks).contains(&2));
+        assert!(indexes(&found.short_of_racks).contains(&2) && found.refusing.count == 0);
+        let found = all(&cluster(&partitions, &[(MIN_RACKS, "3"), (MIN_RACKS_CAP, "2")]));
+        assert_eq!(indexes(&found.refusing), [1, 2], "the cap is still too high for them");
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub struct DescribeRacksResponse {
     pub short_of_replicas: PartitionSet,
     /// The other partitions with a leader whose in-sync replicas are in fewer racks than configured.
     pub short_of_racks: PartitionSet,
+    /// The partitions with a leader and enough in-sync replicas that refuse writes with `acks=all`, also after a lowering.
+    pub refusing: PartitionSet,
     /// The partitions without a leader.
     pub offline: PartitionSet,
     /// The racks of `coreline.leader.racks` in which no broker is registered, each with the partitions that prefer it.
@@ -82,6 +84,7 @@ encoded_as_fields!(DescribeRacksResponse {
     in_too_few_racks,
     short_of_replicas,
     short_of_racks,
+    refusing,
     offline,
     unknown_leader_racks,
     led_elsewhere,

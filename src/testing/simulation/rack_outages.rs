@@ -34,10 +34,10 @@ fn with_two_racks(plan: ClusterPlan, test: impl AsyncFnOnce(&mut Cluster)) {
     });
 }
 
-/// Puts `min.insync.racks=2` into the files of all servers, and has them read.
+/// Puts `min.insync.racks=2` into the file of one broker. The other nodes must get it from there.
 async fn promise_two_racks(cluster: &mut Cluster) {
-    cluster.hosts.all.iter_mut().for_each(|host| host.set(MIN_RACKS, "2"));
-    cluster.hosts.pass(ms(100)).await;
+    cluster.hosts.all[B].set(MIN_RACKS, "2");
+    cluster.hosts.pass(ms(1500)).await;
 }
 
 /// Returns true if a broker of the first rack acknowledges a write with `acks=all`. Each attempt waits for up to 2 s.
@@ -126,9 +126,20 @@ async fn commit_offset(world: &World) -> Result<(), String> {
 fn an_internal_topic_with_one_replica_does_not_escape_the_default() {
     with_two_racks(ClusterPlan { replication: None, ..plan() }, async |cluster| {
         cluster.until("commit an offset", commit_offset).await;
-        promise_two_racks(cluster).await;
+        // The controller would refuse to raise the default above what this topic has.
+        cluster.hosts.all.iter_mut().for_each(|host| host.set(MIN_RACKS, "2"));
+        cluster.hosts.pass(ms(100)).await;
         assert!(commit_offset(&cluster.world).await.is_err(), "acknowledged in one rack");
         cluster.until("lower the minimum", async |world| set(world, None, CAP, "1").await).await;
         cluster.until("commit an offset again", commit_offset).await;
+    });
+}
+
+#[test]
+fn an_internal_topic_is_created_with_as_many_replicas_as_racks_are_promised() {
+    with_two_racks(ClusterPlan { replication: None, ..plan() }, async |cluster| {
+        cluster.hosts.all.iter_mut().for_each(|host| host.set(MIN_RACKS, "2"));
+        cluster.hosts.pass(ms(100)).await;
+        cluster.until("commit an offset", commit_offset).await;
     });
 }

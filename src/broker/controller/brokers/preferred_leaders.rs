@@ -4,13 +4,11 @@
 use super::Brokers;
 use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::Command;
-use coreline_cluster::controller::commands::{ConfigChange, Election, ResourceRef};
+use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::elections::led_in_maintenance;
-use coreline_cluster::controller::leader_racks::LeaderRacks;
 use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::raft_node::RaftNode;
-use coreline_config::racks::LEADER_RACKS;
-use coreline_config::{AlterOperation, DynamicValues};
+use coreline_config::DynamicValues;
 use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,7 +28,6 @@ impl<R: Runtime> Brokers<R> {
             replica.until(RaftNode::may_decide).await;
             let (mut returns, mut elected) = (LeaderReturn::new(interval, self.node.now()), 0);
             while replica.raft(RaftNode::may_decide) {
-                self.store_leader_racks().await;
                 self.hand_over().await;
                 let partitions = {
                     let image = replica.image();
@@ -48,20 +45,6 @@ impl<R: Runtime> Brokers<R> {
                 }
                 self.node.runtime.sleep(PAUSE).await;
             }
-        }
-    }
-
-    /// Makes the `coreline.leader.racks` of this node's file the default of the cluster, if that has none. Elections, the
-    /// balancer and `coreline status` run on different nodes, and must agree.
-    async fn store_leader_racks(&self) {
-        let racks = self.node.config.items(LEADER_RACKS).join(",");
-        if LeaderRacks::new(&racks).is_empty() || LeaderRacks::of_cluster(&self.node.replica().image()).is_some() {
-            return;
-        }
-        let operations = vec![(LEADER_RACKS.to_owned(), AlterOperation::Set, Some(racks.clone()))];
-        let changes = vec![ConfigChange { resource: ResourceRef::Broker(None), operations, replace: false }];
-        if self.commands.commit(Command::AlterConfigs { changes, validate_only: false }, None).await.is_ok() {
-            tracing::info!(target: "coreline_broker::controller::preferred_leaders", "stored {LEADER_RACKS}={racks} from this node's configuration as the cluster default; change it with `coreline setting set`");
         }
     }
 

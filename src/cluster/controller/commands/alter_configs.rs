@@ -7,7 +7,7 @@ use crate::controller::image::ClusterImage;
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{alter, deletion, tiering};
+use coreline_config::{AlterOperation, alter, deletion, tiering};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 
@@ -30,6 +30,16 @@ pub(super) fn alter_configs(
         }));
     }
     (records, Outcome::Configs(results))
+}
+
+/// Sets a default of the cluster if it has none. Only the controller can tell that: the metadata of the sender may be old.
+pub(super) fn add_default(image: &ClusterImage, name: &str, value: &str, racks: RackSettings) -> Evaluated {
+    if image.broker_configs.get(&None).is_some_and(|defaults| defaults.contains_key(name)) {
+        return (Vec::new(), Outcome::Done);
+    }
+    let operations = vec![(name.to_owned(), AlterOperation::Set, Some(value.to_owned()))];
+    let change = ConfigChange { resource: ResourceRef::Broker(None), operations, replace: false };
+    alter_configs(image, &[change], false, racks)
 }
 
 /// Returns the records that change the settings of one resource.

@@ -170,6 +170,7 @@ fn elect_one(
         is_active: &is_active,
         emptied: None,
         may_have_ended,
+        standing_of: context.standing_of,
         settings,
         leader_racks,
         preferred,

@@ -95,6 +95,7 @@ fn demote_in(
         is_active: &is_active,
         emptied: None,
         may_have_ended,
+        standing_of,
         settings,
         leader_racks,
         preferred,

@@ -45,3 +45,10 @@ fn a_stalled_broker_joins_only_an_isr_that_needs_it() {
     cluster.alter_isr(&ids(&[1, 3]));
     assert_eq!(cluster.state(), "1 | 1 3 | ");
 }
+
+#[test]
+fn a_stalled_replica_that_is_in_sync_leads_last() {
+    let mut cluster = cluster(&[1, 2, 3], 2, &[(2, Stalled)]);
+    cluster.fence(&[1]);
+    assert_eq!(cluster.state(), "3 | 2 3 | ");
+}

@@ -1,0 +1,63 @@
+//! Makes the settings about racks in this node's file the defaults of the cluster, where that has none.
+//!
+//! Leaders enforce `min.insync.racks`, and the active controller keeps the eligible replicas for it. If each used its own file,
+//! one file without the setting would end the promise without notice. Elections and the balancer must agree likewise.
+
+use super::node::Node;
+use super::submit::Submitter;
+use coreline_cluster::controller::{Command, CommandError, Outcome, RackSettings};
+use coreline_config::BrokerConfig;
+use coreline_config::racks::{LEADER_RACKS, MIN_RACKS};
+use coreline_io::Runtime;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The pause between two looks. The file can be reloaded, and an operator can remove a default.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Returns the settings that the file does not leave at their defaults.
+fn of_file(config: &BrokerConfig) -> impl Iterator<Item = (&'static str, String)> {
+    let min = Some(RackSettings::of_node(config).min).filter(|min| *min > 1);
+    let leaders = Some(config.items(LEADER_RACKS).join(",")).filter(|racks| !racks.is_empty());
+    min.map(|min| (MIN_RACKS, min.to_string())).into_iter().chain(leaders.map(|racks| (LEADER_RACKS, racks)))
+}
+
+/// Runs on each node of a cluster, and never returns.
+pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
+    let mut logged = BTreeSet::new();
+    loop {
+        node.runtime.sleep(PAUSE).await;
+        for (name, value) in of_file(&node.config) {
+            if node.image().broker_configs.get(&None).is_some_and(|defaults| defaults.contains_key(name)) {
+                continue;
+            }
+            match store(node, submitter, name, &value).await {
+                Ok(true) => tracing::info!(
+                    "stored {name}={value} from this node's file as the cluster default; change it with `coreline setting set`"
+                ),
+                Err(error) if logged.insert((name, error.code.code())) => tracing::warn!(
+                    "failed to store {name}={value} from this node's file as the cluster default; will retry: {}",
+                    error.message
+                ),
+                Ok(false) | Err(_) => {}
+            }
+        }
+    }
+}
+
+/// Returns false if the cluster has a default already, or this node has no metadata yet.
+async fn store<R: Runtime>(
+    node: &Node<R>,
+    submitter: &Submitter<R>,
+    name: &str,
+    value: &str,
+) -> Result<bool, CommandError> {
+    if node.image().brokers.is_empty() {
+        return Ok(false);
+    }
+    node.image().features.require_recorded_decisions(name)?;
+    match submitter.submit(Command::AddDefault { name: name.to_owned(), value: value.to_owned() }).await? {
+        Outcome::Configs(results) => results.into_iter().collect::<Result<(), _>>().map(|()| true),
+        _ => Ok(false),
+    }
+}
