@@ -1,6 +1,9 @@
 //! Frees the directories of [replicas that moved away](coreline_cluster::controller::departed_replicas) while this broker or
 //! their disk was down, and has the controller forget the departures of which nothing is left. The first shard decides.
 //!
+//! The metadata do not show that a last in-sync replica has returned with fewer records, or that its disk is dead. So the
+//! leader must first confirm that it has all records of the directory.
+//!
 //! The broker may get the partition back at any moment, on any shard. So the steps have this order:
 //!
 //! 1. Keep all shards from loading the partition.
@@ -16,13 +19,17 @@ use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::departed_replicas::{Departure, Kept, is_fully_in_sync, judge};
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{ClusterImage, Command};
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_host::ShardCall;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
 use coreline_store::LoadHold;
 use futures_util::future::{LocalBoxFuture, select};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -35,6 +42,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The most partitions in one step. If the broker gets one of them back, it waits until the step ends.
 const BATCH_MAX: usize = 64;
 const TIMEOUT_MS: i32 = 5_000;
+const EPOCH_END_VERSION: i16 = 4;
+const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
 const STOPPING: &str = "the node is stopping";
 
 /// A request to each shard.
@@ -140,7 +149,9 @@ impl<R: Runtime> Departures<R> {
         let (image, mut due) = (self.shard.image(), Vec::new());
         for departure in image.departed.of(self.shard.node_id()) {
             let is_in_sync = || image.partition(departure.0).is_some_and(|found| is_fully_in_sync(&image, found));
-            if !self.finished.borrow().contains(&departure) && is_in_sync() {
+            // No leader answers for a topic in the trash.
+            let is_visible = || image.visible_topic_by_id(departure.0.topic).is_some();
+            if !self.finished.borrow().contains(&departure) && is_in_sync() && is_visible() {
                 due.push(departure);
             }
             self.shard.runtime.yield_if_due().await;
@@ -155,8 +166,9 @@ impl<R: Runtime> Departures<R> {
         let (mut all, mut failed) = (BTreeMap::<PartitionId, Leftovers>::new(), BTreeMap::new());
         for (id, part) in self.take_on_all(Step::Find(named.collect())).await? {
             match part {
-                Ok(Leftovers { epochs, disks }) => {
+                Ok(Leftovers { epochs, end, disks }) => {
                     let known = all.entry(id).or_default();
+                    known.end = known.end.max(end);
                     known.epochs.extend(epochs);
                     known.disks.extend(disks);
                 }
@@ -183,10 +195,41 @@ impl<R: Runtime> Departures<R> {
         leftovers.epochs.iter().copied().chain(unknown).try_for_each(|newest| judge(image, broker, id, newest))
     }
 
+    /// Asks the leader whether its log has the records up to `end`, or has deleted them.
+    async fn is_on_leader(&self, image: &ClusterImage, id: PartitionId, end: Option<LogEnd>) -> Result<bool, String> {
+        let Some(LogEnd { epoch, offset }) = end else { return Ok(true) };
+        let (topic, partition) = image.topic_by_id(id.topic).zip(image.partition(id)).ok_or("it was deleted")?;
+        let leader = self.shard.address_of(partition.leader).ok_or("it has no leader")?;
+        let asked = OffsetForLeaderPartition::default().with_partition(id.index.0).with_leader_epoch(epoch.0);
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(TopicName(topic.name.to_string().into()))
+            .with_partitions(vec![asked.with_current_leader_epoch(partition.leader_epoch.0)]);
+        let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let response = self.shard.peers.call_alone(&leader, EPOCH_END_VERSION, &request, RESPONSE_WITHIN).await;
+        let response = response.map_err(|error| format!("its leader does not respond: {error}"))?;
+        let found =
+            response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("its leader has not named it")?;
+        match ErrorCode::from(found.error_code) {
+            ErrorCode::None => Ok(found.leader_epoch == epoch.0 && found.end_offset >= offset.0),
+            code => Err(format!("its leader cannot confirm the records: {}", code.text())),
+        }
+    }
+
     async fn free(&self, left: Found) -> Result<(), String> {
+        let mut outcome = Ok(());
         let (image, mut held, mut kept) = (self.shard.image(), Vec::new(), BTreeMap::<String, Vec<String>>::new());
         for (departure @ (id, _), leftovers) in left {
-            match self.verdict(&image, departure, &leftovers) {
+            let verdict = match self.verdict(&image, departure, &leftovers) {
+                Ok(()) => match self.is_on_leader(&image, id, leftovers.end).await {
+                    Ok(is_there) => is_there.then_some(()).ok_or(Kept::NotOnLeader),
+                    Err(why) => {
+                        outcome = Err(format!("{}: {why}", image.partition_name(id)));
+                        continue;
+                    }
+                },
+                Err(why) => Err(why),
+            };
+            match verdict {
                 Ok(()) => {
                     let hold = |disk: &u16| Some((id, *disk, Arc::new(self.shard.store.hold_loads(id, *disk)?)));
                     let holds: Option<Vec<_>> = leftovers.disks.iter().map(hold).collect();
@@ -194,7 +237,7 @@ impl<R: Runtime> Departures<R> {
                 }
                 // The metadata have changed since the round began.
                 Err(Kept::NotInSync | Kept::NotRecorded) => {}
-                Err(why @ (Kept::Rollback | Kept::UncleanElection)) => {
+                Err(why @ (Kept::Rollback | Kept::UncleanElection | Kept::NotOnLeader)) => {
                     self.finished.borrow_mut().insert(departure);
                     kept.entry(why.to_string()).or_default().push(image.partition_name(id));
                 }
@@ -208,10 +251,10 @@ impl<R: Runtime> Departures<R> {
             );
         }
         if held.is_empty() {
-            return Ok(());
+            return outcome;
         }
         self.shard.controller.catch_up(&self.shard.runtime, TIMEOUT_MS).await.map_err(|error| error.message)?;
-        let (mut freed, mut outcome) = (Vec::new(), Ok(()));
+        let mut freed = Vec::new();
         for (departure @ (id, _), leftovers, holds) in held {
             let image = self.shard.image();
             let topic = image.topic_by_id(id.topic).filter(|_| self.verdict(&image, departure, &leftovers).is_ok());
@@ -257,7 +300,7 @@ fn report(job: &Job, failure: Option<String>) {
         None => job.idle(),
         Some(why) => job.waits_for(
             format_args!("their directories cannot be freed: {}", why.trim_end_matches('.')),
-            "check the disks of this broker, and the controller quorum",
+            "check the disks of this broker and of that leader, and the controller quorum",
         ),
     }
 }

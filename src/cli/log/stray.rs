@@ -106,7 +106,7 @@ impl Fate {
 
     fn in_words(self) -> String {
         match self {
-            Self::Freed => "the running broker frees it".to_owned(),
+            Self::Freed => "the running broker frees it if the leader has all its records".to_owned(),
             Self::Kept(why @ Kept::NotInSync) => format!("it is kept for now, because {why}"),
             Self::Kept(why) => format!("it is kept, because {why}"),
             Self::SetAside => "it is kept, because it was set aside before the move".to_owned(),

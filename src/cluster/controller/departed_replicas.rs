@@ -147,6 +147,8 @@ pub enum Kept {
     Rollback,
     /// The partition may have given up records that the directory has.
     UncleanElection,
+    /// The leader lacks records that the directory has. Only a running broker can find that out.
+    NotOnLeader,
     /// Only for now: the partition is being reassigned, or has a replica that is out of sync.
     NotInSync,
 }
@@ -159,6 +161,7 @@ impl Kept {
             Self::NotRecorded => "move_not_recorded",
             Self::Rollback => "metadata_rollback",
             Self::UncleanElection => "unclean_election",
+            Self::NotOnLeader => "not_on_leader",
             Self::NotInSync => "not_in_sync",
         }
     }
@@ -174,6 +177,7 @@ impl fmt::Display for Kept {
             }
             Self::Rollback => "the metadata may have been rolled back since its newest record",
             Self::UncleanElection => "the partition may have had an unclean leader election since its newest record",
+            Self::NotOnLeader => "the partition's leader lacks some of its records",
             Self::NotInSync => "the partition is not fully in sync on its new brokers yet",
         })
     }

@@ -2,13 +2,20 @@
 //! records that were [kept aside](LogStore::keep_unknown) in a second one. The caller decides whether they may go.
 
 use crate::file_names::EPOCHS_FILE;
+use crate::files::scan::SCAN_BYTES;
 use crate::partition::Partition;
 use crate::types::{PartitionSpec, Role, StoreError};
 use crate::{LateDeletions, LogStore};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::index::OffsetEntry;
+use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_formats::log::segment::{FileKind, ScanEnd, file_name, parse_file_name, scan};
+use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,13 +27,17 @@ impl<R: Runtime> LogStore<R> {
             .filter(|_| self.options.tidies_directory)
     }
 
-    /// Returns the leader epoch of the newest record in each directory of a partition; 0 where that is unknown. `topic` is
-    /// the name in the topic's directories.
+    /// Returns the leader epoch of the newest record in each directory of a partition, which is 0 where that is unknown, and the
+    /// end of the records in them. `topic` is the name in the topic's directories.
     ///
     /// # Errors
     /// An I/O error.
-    pub async fn leftover_epochs(&self, id: PartitionId, topic: &str) -> Result<Vec<LeaderEpoch>, StoreError> {
-        let mut found = Vec::new();
+    pub async fn leftovers(
+        &self,
+        id: PartitionId,
+        topic: &str,
+    ) -> Result<(Vec<LeaderEpoch>, Option<LogEnd>), StoreError> {
+        let (mut found, mut end) = (Vec::new(), None);
         for name in self.leftover_names(id, topic) {
             let dir = self.options.data_dir.join(format!("{name}-{}", id.index));
             match self.directories.topic_of(&dir).await {
@@ -42,8 +53,46 @@ impl<R: Runtime> LogStore<R> {
             };
             let epochs = LeaderEpochs::decode(&String::from_utf8_lossy(&file));
             found.push(epochs.and_then(|epochs| epochs.latest()).unwrap_or(LeaderEpoch(0)));
+            end = end.max(self.end_in(&dir).await.map_err(StoreError::io("read a segment"))?);
         }
-        Ok(found)
+        Ok((found, end))
+    }
+
+    /// Returns the end of the last intact batch in a directory that no log has loaded; `None` if it has none.
+    async fn end_in(&self, dir: &Path) -> IoResult<Option<LogEnd>> {
+        let files = self.rt.list_dir(dir).await?;
+        let segments =
+            files.iter().filter_map(|file| parse_file_name(&file.name)).filter(|(_, kind)| *kind == FileKind::Log);
+        for base in segments.map(|(base, _)| base).collect::<BTreeSet<_>>().into_iter().rev() {
+            let index = self.rt.read_file(&dir.join(file_name(base, FileKind::OffsetIndex))).await.unwrap_or_default();
+            let options = OpenOptions { read_only: true, ..OpenOptions::default() };
+            let file = self.rt.open(&dir.join(file_name(base, FileKind::Log)), options).await?;
+            // After a crash, the last entry of the index may be beyond the end of the segment.
+            for start in [u64::from(OffsetEntry::lookup(&index, base, i64::MAX)), 0] {
+                if let Some(end) = self.end_after(&file, start, base).await? {
+                    return Ok(Some(end));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn end_after(&self, file: &R::File, mut position: u64, base: i64) -> IoResult<Option<LogEnd>> {
+        let (mut end, mut want) = (None::<LogEnd>, SCAN_BYTES);
+        loop {
+            let bytes = file.read_at(position, want).await?;
+            let (used, stop) = scan(&bytes, end.map_or(base, |end| end.offset.0), |header, _| {
+                end = Some(LogEnd::after(header));
+                ControlFlow::Continue(())
+            });
+            match stop {
+                ScanEnd::More(needed) if bytes.len() == want => {
+                    (position, want) = (position + used as u64, needed.max(SCAN_BYTES))
+                }
+                ScanEnd::More(_) | ScanEnd::Invalid => return Ok(end),
+            }
+            self.rt.yield_if_due().await;
+        }
     }
 
     /// Returns true if this store has records of a partition that it keeps aside.

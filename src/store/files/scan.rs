@@ -12,7 +12,7 @@ use coreline_io::Runtime;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-const SCAN_BYTES: usize = 1 << 20;
+pub(crate) const SCAN_BYTES: usize = 1 << 20;
 /// Bytes that are read at once at a mark: the last batch, and usually everything after it.
 pub(crate) const MARK_READ_BYTES: usize = 64 << 10;
 

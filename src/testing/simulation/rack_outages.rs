@@ -1,6 +1,7 @@
 //! Two brokers in one rack, one in another, and a controller that survives both: a short stall of the second rack, and the
 //! loss of the first.
 
+use crate::admin::raise_level;
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::groups::text;
@@ -12,6 +13,7 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::World;
+use coreline::controller::features::FORMAT_VERSION;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
@@ -36,6 +38,7 @@ fn with_two_racks(plan: ClusterPlan, test: impl AsyncFnOnce(&mut Cluster)) {
 
 /// Puts `min.insync.racks=2` into the file of one broker. The other nodes must get it from there.
 async fn promise_two_racks(cluster: &mut Cluster) {
+    cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
     cluster.hosts.all[B].set(MIN_RACKS, "2");
     cluster.hosts.pass(ms(1500)).await;
 }

@@ -3,6 +3,7 @@
 use super::assignment::patiently;
 use super::{Layout, Stores};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_store::{LateDeletions, LoadHold, LogStore, Patience, StoreError};
 use std::rc::Rc;
@@ -15,6 +16,8 @@ const HANGS: &str = "a log directory hangs or has failed";
 pub(crate) struct Leftovers {
     /// For each directory, the leader epoch of its newest record.
     pub(crate) epochs: Vec<LeaderEpoch>,
+    /// The end of all its records; `None` if there are none.
+    pub(crate) end: Option<LogEnd>,
     /// The disks that have a directory, or records in a journal.
     pub(crate) disks: std::collections::BTreeSet<u16>,
 }
@@ -37,7 +40,13 @@ impl<R: Runtime> Stores<R> {
     pub(crate) async fn find_leftovers(&self, id: PartitionId, topic: &str) -> Result<Leftovers, String> {
         let mut found = Leftovers::default();
         for (disk, store) in self.by_disk() {
-            let epochs = self.unless_hung(disk, store.leftover_epochs(id, topic)).await?;
+            let (epochs, end) = self.unless_hung(disk, store.leftovers(id, topic)).await?;
+            found.end = found.end.max(end);
+            if store.keeps_aside(id) {
+                // These records may be only in the journal.
+                let (end, _) = store.log(id).extent().await.map_err(|error| error.message)?;
+                found.end = found.end.max(Some(end));
+            }
             found.disks.extend((store.keeps_aside(id) || !epochs.is_empty()).then_some(disk));
             found.epochs.extend(epochs);
         }
