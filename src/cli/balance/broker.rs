@@ -91,14 +91,13 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
             state: balancer.describe(Scope::Current, -1, WINDOW)?,
         },
         Command::Decommission { node, cancel: true, task, .. } if task.dry_run.is_on => {
-            alter(balancer, Action::CancelDecommission, *node, true)?;
+            let would_change = alter(balancer, Action::CancelDecommission, *node, true)?;
             let state = current(balancer)?;
-            let is_leaving =
-                find(&state, *node).is_some_and(|broker| broker.mode.as_deref() == Some("decommissioning"));
-            let summary = format!(
-                "broker {node} {} decommissioned",
-                if is_leaving { "would no longer be" } else { "is not being" }
-            );
+            let summary = match (would_change, find(&state, *node)) {
+                (true, None) => format!("broker {node} would be allowed in the cluster"),
+                (true, Some(_)) => format!("broker {node} would no longer be decommissioned"),
+                (false, _) => format!("broker {node} is not being decommissioned"),
+            };
             Report { status: Status::DryRun, summary, state }
         }
         Command::Decommission { node, cancel: true, .. } => {
