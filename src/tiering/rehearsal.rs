@@ -20,6 +20,7 @@ use crate::shard::{Led, Tiers};
 use bytes::Bytes;
 use coreline_cluster::controller::mirrors::{Link, LinkState, MirrorChange};
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord};
+use coreline_config::racks::MIN_RACKS;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
@@ -57,6 +58,12 @@ pub fn convert(image: &mut ClusterImage, number: u32, starts: impl Iterator<Item
         let paused = Box::new(Link { state: LinkState::Paused, ..(*link).clone() });
         let kept = (link.state != LinkState::Promoted).then_some(paused);
         image.apply(&MetadataRecord::Mirror(MirrorChange::Link(name, kept)));
+    }
+    // A rehearsal seldom has the racks of production, and would then serve no group.
+    let with_racks = image.topics().filter(|topic| topic.configs.contains_key(MIN_RACKS));
+    let resources: Vec<_> = with_racks.map(|topic| ConfigResource::Topic(topic.id)).collect();
+    for resource in resources.into_iter().chain([ConfigResource::Broker(None)]) {
+        image.apply(&MetadataRecord::ConfigChanged { resource, name: MIN_RACKS.to_owned(), value: None });
     }
     for (id, start) in starts {
         let (resource, value) = (ConfigResource::Topic(id.topic), Some(start.to_string()));

@@ -7,13 +7,14 @@ use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted, printable};
-use coreline_cluster::controller::TopicImage;
+use coreline_cluster::controller::{PartitionImage, RackSettings, TopicImage};
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_tiering::Bucket;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 #[derive(Default)]
@@ -82,7 +83,27 @@ impl Survey {
             None => survey.add_unknown_defaults(restore, config),
         }
         survey.add_metadata(restore);
+        survey.add_racks(restore, config);
         Ok(survey)
+    }
+
+    fn add_racks(&mut self, Restore { new, plan, .. }: &Restore, config: &BrokerConfig) {
+        let racks = |partition: &PartitionImage| {
+            let known = partition.replicas.iter().filter_map(|id| plan.nodes.brokers.get(id)?.as_ref());
+            known.collect::<BTreeSet<_>>().len().max(1)
+        };
+        let is_short = |topic: &TopicImage| {
+            let min = RackSettings::of_node(config).of_topic(new, &topic.configs).min;
+            topic.partitions.iter().any(|partition| racks(partition) < min)
+        };
+        let short = new.topics().filter(|topic| is_short(topic)).count();
+        if short > 0 {
+            self.warnings.push(format!(
+                "the replicas of {} may be in fewer racks than min.insync.racks, which stops writes and groups. Give \
+                 --brokers ID:RACK, or lower the setting after the start",
+                counted(short, "topic")
+            ));
+        }
     }
 
     fn add_shortfall(&mut self, Restore { new, backup, .. }: &Restore, details: &Details) {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::rehearsal::{OVERDUE_OBJECTS_MAX, convert, production_of};
 use coreline_cluster::controller::mirrors::{Link, LinkState, MirrorChange};
-use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, RackSettings};
 use coreline_io::objects::{Condition, ObjectError};
 
 /// Starts a rehearsal of a backup that has the offsets before `cut`.
@@ -79,14 +79,17 @@ fn a_rehearsal_serves_what_production_has_uploaded_in_a_later_generation() {
 }
 
 #[test]
-fn the_metadata_of_a_rehearsal_have_another_id_and_no_active_mirror() {
+fn the_metadata_of_a_rehearsal_have_another_id_and_neither_active_mirrors_nor_promised_racks() {
     let mut image = ClusterImage::default();
     image.cluster_id = "a-of-b".to_owned();
     for (name, state) in [("active", LinkState::Active), ("promoted", LinkState::Promoted)] {
         let link = Some(Box::new(Link { state, ..Link::default() }));
         image.apply(&MetadataRecord::Mirror(MirrorChange::Link(name.to_owned(), link)));
     }
+    let (resource, name, value) = (ConfigResource::Broker(None), "min.insync.racks".to_owned(), Some("2".to_owned()));
+    image.apply(&MetadataRecord::ConfigChanged { resource, name, value });
     convert(&mut image, 7, std::iter::empty());
+    assert_eq!(RackSettings::default().of_topic(&image, &Default::default()).min, 1);
     assert_eq!(production_of(&image.cluster_id), Some("a-of-b"));
     let states = Vec::from_iter(image.mirrors.links.iter().map(|(name, link)| (name.as_str(), link.state)));
     assert_eq!(states, [("active", LinkState::Paused)]);

@@ -39,7 +39,8 @@ pub(super) fn add_default(image: &ClusterImage, name: &str, value: &str, racks: 
     }
     let operations = vec![(name.to_owned(), AlterOperation::Set, Some(value.to_owned()))];
     let change = ConfigChange { resource: ResourceRef::Broker(None), operations, replace: false };
-    alter_configs(image, &[change], false, racks)
+    // The controller's own file may have the value already. That has bound no other leader, so it is a raise all the same.
+    alter_configs(image, &[change], false, RackSettings { min: 1, ..racks })
 }
 
 /// Returns the records that change the settings of one resource.

@@ -210,3 +210,16 @@ proptest! {
         prop_assert!(left.contains(&history.cluster.partition().leader.0), "{}", history.cluster.state());
     }
 }
+
+#[test]
+fn the_value_in_a_file_becomes_the_default_only_if_there_is_none_and_the_replicas_allow_it() {
+    let add = Command::AddDefault { name: MIN_RACKS.into(), value: "2".into() };
+    for (replicas, earlier, expected) in [([1, 3], None, 2), ([1, 2], None, 1), ([1, 3], Some("1"), 1)] {
+        let mut cluster = Cluster::in_racks("aab", &replicas, 2);
+        cluster.image.features.set(FORMAT_VERSION, 1);
+        earlier.into_iter().for_each(|value| cluster.set(DEFAULT, MIN_RACKS, value));
+        cluster.run(&add);
+        let stored = RackSettings::default().of_topic(&cluster.image, &Default::default()).min;
+        assert_eq!(stored, expected, "replicas {replicas:?}, earlier default {earlier:?}");
+    }
+}
