@@ -94,6 +94,7 @@ async fn topics(world: &World, connection: &Connection, last: bool) -> Result<Le
     let asked = world.oracle.borrow().topics.asking(server);
     // Only this process can answer: the connection ends with it.
     let process = world.servers[server].processes.get();
+    let may_have_none = world.is_cluster() || world.servers[server].has_other_disks.get();
     let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
     let answer = connection.call(12, &request, REQUEST_TIMEOUT).await?;
     for broker in &answer.brokers {
@@ -107,7 +108,6 @@ async fn topics(world: &World, connection: &Connection, last: bool) -> Result<Le
     for topic in &answer.topics {
         let name = topic.name.as_ref().map(|n| n.0.to_string()).unwrap_or_default();
         let has_none = |p: &MetadataResponsePartition| {
-            let may_have_none = world.is_cluster() || world.scenario.log_dirs.len() > 1;
             may_have_none && p.leader_id.0 == -1 && p.error_code == ErrorCode::LeaderNotAvailable.code()
         };
         if topic.error_code != 0 || topic.partitions.iter().any(|p| p.error_code != 0 && !has_none(p)) {

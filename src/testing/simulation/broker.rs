@@ -158,6 +158,7 @@ impl Host {
         let scenario = self.world.scenario.clone();
         let processes = &self.world.servers[self.server].processes;
         processes.set(processes.get() + 1);
+        self.world.servers[self.server].has_other_disks.set(self.other_dirs().next().is_some());
         self.world.trace(|| format!("{} starts with {} shards", self.name(), self.shards));
         self.world.trace(|| format!("files of {}: {:?}", self.name(), self.node().files()));
         let ready = Arc::new(AtomicBool::new(false));

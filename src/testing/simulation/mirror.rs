@@ -53,6 +53,7 @@ fn source_cluster(sim: &SimWorld, beside: &World, has_users: bool) -> Cluster {
         machine: sim.node(&format!("source-{number}")),
         is_broker: number < 4,
         processes: Cell::new(0),
+        has_other_disks: Cell::new(false),
     };
     let scenario = Scenario { cluster: Some(plan), ..scenario() };
     let world =

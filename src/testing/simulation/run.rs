@@ -186,8 +186,12 @@ pub(crate) fn set_up_for(seed: u64, scenario: Scenario, trace: bool, steps_max: 
         None => vec![true],
     };
     // The servers come first: their addresses follow from their numbers.
-    let server =
-        |(number, is_broker)| Server { machine: sim.node(&server_name(number)), is_broker, processes: Cell::new(0) };
+    let server = |(number, is_broker)| Server {
+        machine: sim.node(&server_name(number)),
+        is_broker,
+        processes: Cell::new(0),
+        has_other_disks: Cell::new(false),
+    };
     let servers = roles.into_iter().enumerate().map(server).collect();
     let client = sim.node("client");
     let world = World::new(sim.handle(), client.runtime(), servers, scenario, sim.rng(), trace);

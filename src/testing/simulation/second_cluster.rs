@@ -75,7 +75,12 @@ async fn tier(world: &World) -> Result<(), String> {
 
 impl SecondCluster {
     pub(crate) fn new(sim: &SimWorld, first: &Rc<World>) -> Rc<Self> {
-        let server = Server { machine: sim.node("second"), is_broker: true, processes: Cell::new(0) };
+        let server = Server {
+            machine: sim.node("second"),
+            is_broker: true,
+            processes: Cell::new(0),
+            has_other_disks: Cell::new(false),
+        };
         let scenario = Scenario { cluster: None, shards: 2, ..small_cluster::scenario() };
         let second = World::new(sim.handle(), first.client.clone(), vec![server], scenario, sim.rng(), false);
         Rc::new(Self { first: Rc::clone(first), second, acknowledged: RefCell::default(), is_over: Cell::new(false) })

@@ -47,6 +47,8 @@ pub(crate) struct Server {
     pub(crate) is_broker: bool,
     /// The number of processes that the server has had.
     pub(crate) processes: Cell<u32>,
+    /// Its last process has a log directory beside that of the metadata, so it can serve while one is offline.
+    pub(crate) has_other_disks: Cell<bool>,
 }
 
 impl Server {
