@@ -9,6 +9,7 @@ pub(super) mod cluster;
 pub(super) mod mirror;
 pub(super) mod security;
 pub(super) mod share_groups;
+pub(super) mod source_responses;
 pub(super) mod streams_groups;
 pub(super) mod telemetry;
 

@@ -1,6 +1,6 @@
 //! The API versions that a mirror uses with its source, and the check of the source's responses.
 
-use crate::protocol::schema::mirror::RESPONSES;
+use crate::protocol::schema::source_responses::RESPONSES;
 use crate::protocol::{ApiKey, schema};
 
 /// Returns the one version of an API that is sent to other clusters. Kafka 2.8 to 4.4 and Coreline all have it,
