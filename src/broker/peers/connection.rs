@@ -175,6 +175,11 @@ impl<R: Runtime> Connection<R> {
         Rc::clone(&self.shared.heard)
     }
 
+    /// Resets the connection, and discards what has not been delivered.
+    pub(super) fn give_up(&self) {
+        self.shared.give_up();
+    }
+
     /// Waits until the connection is closed.
     pub(super) async fn closed(&self) {
         while !self.is_closed() {

@@ -217,6 +217,15 @@ impl<R: Runtime> Peers<R> {
         answer
     }
 
+    /// Resets the connection that [`call`](Self::call) uses for an address, as a timeout does. A caller that stops waiting and
+    /// sends its request elsewhere calls this first, so that the request is not delivered later.
+    pub fn give_up(&self, to: &Endpoint) {
+        let open = self.open.borrow_mut().remove(&(to.host.clone(), to.port));
+        if let Some(open) = open {
+            open.give_up();
+        }
+    }
+
     /// Waits until the connection to an address is closed. Returns at once if none is open.
     pub async fn closed(&self, to: &Endpoint) {
         let open = self.open.borrow().get(&(to.host.clone(), to.port)).cloned();
