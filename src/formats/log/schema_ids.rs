@@ -18,6 +18,8 @@ use uuid::Uuid;
 
 /// The topic that has all schemas.
 pub const TOPIC: &str = "_schemas";
+/// The topic that takes all changes of schemas, from the first one that was made while [`TOPIC`] was mirrored.
+pub const LOCAL_TOPIC: &str = "__schemas_local";
 /// The byte before the GUID of a schema.
 const GUID_MAGIC: u8 = 1;
 /// The byte before the id of a schema.
@@ -26,6 +28,12 @@ const MAGIC: u8 = 0;
 pub const PREFIX_LEN: usize = 5;
 /// The most cores and appends that wait for newer ids at a time. Others are told at once that there are none.
 const WAITING_MAX: usize = 1024;
+
+/// Returns true for the topics in which the registry stores schemas.
+#[must_use]
+pub fn is_registry_topic(name: &str) -> bool {
+    name == TOPIC || name == LOCAL_TOPIC
+}
 
 /// How a record names its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
