@@ -3,9 +3,10 @@
 
 use super::groups::TopicPartition;
 use super::in_words::not_hosted;
-use super::{RETRY, Trouble, error_reason};
+use super::{RETRY, Trouble, error_reason, str_bytes};
 use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions, retry};
 use coreline_formats::error_code::ErrorCode;
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -103,6 +104,14 @@ impl Leaders {
     pub fn refresh(&mut self, topics: Option<&[&str]>) -> ClientResult<&Cluster> {
         self.cluster = self.call_any(|client| client.metadata(topics))?;
         Ok(&self.cluster)
+    }
+
+    /// Requests the versions and the feature levels that the cluster has now.
+    pub fn features(&mut self) -> ClientResult<ApiVersionsResponse> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(str_bytes("coreline"))
+            .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
+        self.call_any(|client| client.call(&request))
     }
 
     /// Makes the broker create a missing topic if `auto.create.topics.enable` is set.

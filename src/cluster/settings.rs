@@ -32,7 +32,7 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
         // elsewhere, nor records of a transaction that it does not know, and never ends.
         log.durability = Durability::Durable;
     }
-    if topic.internal || &*topic.name == schema_ids::TOPIC {
+    if topic.internal || schema_ids::is_registry_topic(&topic.name) {
         // Their records have formats of their own, whatever the broker's defaults are.
         (log.validate_key_schemas, log.validate_value_schemas) = (false, false);
     }

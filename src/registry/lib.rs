@@ -17,7 +17,7 @@
 //! | `subject` | names of subjects and contexts |
 //! | `contract` | metadata and rule sets |
 //! | `guid` | the GUID of a schema |
-//! | `state` | all subjects and schemas |
+//! | `state` | all subjects and schemas, and their merge with the local log of a cluster that mirrors `_schemas` |
 //! | `requests` | what each request leads to |
 //! | `wire` | how a record's key or value names its schema |
 //! | `formats` | Avro, JSON Schema and Protobuf: what is valid, and which schemas can read each other's records |
@@ -45,4 +45,4 @@ pub use records::TopicRecord;
 pub use requests::Decision;
 pub use schema::{Compatibility, Mode, Reference, RestError, SchemaId, SchemaType};
 pub use schema_memory_limit::{Budget, Counted};
-pub use state::{Registry, SchemaKey};
+pub use state::{Log, Registry, SchemaKey};

@@ -13,6 +13,7 @@ use super::acl_matching::{Acls, Verdict, address};
 use super::principal::{Identity, Principal};
 use core::net::IpAddr;
 use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::log::schema_ids;
 use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
@@ -47,8 +48,10 @@ pub enum Resource<'a> {
 impl<'a> Resource<'a> {
     /// Returns kind and name, as ACLs have them.
     #[must_use]
-    pub const fn parts(self) -> (ResourceKind, &'a str) {
+    pub fn parts(self) -> (ResourceKind, &'a str) {
         match self {
+            // Both topics hold schemas, so the second one must not open them to anybody else.
+            Self::Topic(schema_ids::LOCAL_TOPIC) => (ResourceKind::Topic, schema_ids::TOPIC),
             Self::Topic(name) => (ResourceKind::Topic, name),
             Self::Group(name) => (ResourceKind::Group, name),
             Self::Cluster => (ResourceKind::Cluster, CLUSTER_NAME),
@@ -323,6 +326,24 @@ mod tests {
         assert!(alice.take_refused().is_empty());
         assert!(!alice.may(Operation::Read, Resource::Group(&"é".repeat(16_000))));
         assert_eq!(alice.take_refused()[0].name, "é".repeat(124), "the log does not grow with the names");
+    }
+
+    #[test]
+    fn the_local_log_of_schemas_has_the_acls_of_their_topic() {
+        let acl = Acl {
+            resource: ResourceKind::Topic,
+            pattern: PatternKind::Literal,
+            name: schema_ids::TOPIC.to_owned(),
+            principal: Principal::user("alice"),
+            host: "*".to_owned(),
+            operation: Operation::Write,
+            permission: Permission::Allow,
+        };
+        let mut acls = Acls::default();
+        acls.set(&acl, true);
+        let may =
+            |user| with_acls(user, true, acls.clone()).may(Operation::Write, Resource::Topic(schema_ids::LOCAL_TOPIC));
+        assert_eq!(["alice", "bob"].map(may), [true, false]);
     }
 
     #[test]

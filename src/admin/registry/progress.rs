@@ -1,6 +1,7 @@
 //! How far the topic with all schemas is read, and who waits for more.
 
 use super::change::Epoch;
+use coreline_registry::Log;
 use flume::{Receiver, Sender, bounded};
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,16 +10,42 @@ use uuid::Uuid;
 /// Changes that are remembered, to recognise one whose answer was lost.
 const CHANGES_MAX: usize = 64;
 
-/// A place in the topic. The topic may be deleted and made again: then another one begins.
+/// A place in a topic. The topic may be deleted and made again: then another one begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct Place {
     /// The id of the topic; `None` while there is none.
     pub topic: Option<Uuid>,
     /// The offset after the last record.
     pub next: i64,
 }
 
-/// Who has written the records.
+/// A place in `_schemas`, and one in the local log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    pub main: Place,
+    pub local: Place,
+}
+
+impl Position {
+    pub(super) fn of(&mut self, log: Log) -> &mut Place {
+        match log {
+            Log::Main => &mut self.main,
+            Log::Local => &mut self.local,
+        }
+    }
+
+    /// Returns the log that takes changes.
+    pub(super) fn written(self) -> Log {
+        if self.local.topic.is_some() { Log::Local } else { Log::Main }
+    }
+
+    /// Returns true if both have the same topics.
+    pub(super) fn is_comparable(self, other: Self) -> bool {
+        (self.main.topic, self.local.topic) == (other.main.topic, other.local.topic)
+    }
+}
+
+/// Who has written the records of the log that takes changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writers {
     /// The epoch of the newest record.
@@ -71,7 +98,9 @@ impl Reading {
         match (self.at, goal) {
             (None, _) => false,
             (Some(_), None) => true,
-            (Some(at), Some(goal)) => at.topic == goal.topic && at.next >= goal.next,
+            (Some(at), Some(goal)) => {
+                at.is_comparable(goal) && at.main.next >= goal.main.next && at.local.next >= goal.local.next
+            }
         }
     }
 }
@@ -118,6 +147,14 @@ impl Progress {
         when_done
     }
 
+    /// Returns true if somebody waits for a place in another topic than those that are being read.
+    pub(super) fn is_other_topic_awaited(&self) -> bool {
+        let reading = self.lock();
+        let mut goals =
+            reading.waiting.iter().filter(|(_, done)| !done.is_disconnected()).filter_map(|(goal, _)| *goal);
+        goals.any(|goal| reading.at.is_some_and(|at| !at.is_comparable(goal)))
+    }
+
     /// Returns how far the topic is applied; `None` while the beginning is read.
     pub(super) fn position(&self) -> Option<Position> {
         self.lock().at
@@ -145,7 +182,7 @@ mod tests {
     use super::*;
 
     fn at(topic: u128, next: i64) -> Position {
-        Position { topic: Some(Uuid::from_u128(topic)), next }
+        Position { main: Place { topic: Some(Uuid::from_u128(topic)), next }, local: Place::default() }
     }
 
     #[test]
@@ -164,6 +201,19 @@ mod tests {
             [false, false, false, true],
             "the topic was made again, so nobody gets further in the old one"
         );
+    }
+
+    #[test]
+    fn a_place_in_the_local_log_is_not_reached_without_it() {
+        let progress = Progress::default();
+        let with_local = |next| Position { local: at(2, next).main, ..at(1, 4) };
+        progress.advance(at(1, 4), Writers::default());
+        let waiting = progress.when(Some(with_local(2)));
+        assert!(progress.is_other_topic_awaited());
+        progress.advance(with_local(1), Writers::default());
+        assert!(waiting.is_empty() && !progress.is_other_topic_awaited());
+        progress.advance(with_local(2), Writers::default());
+        assert!(waiting.try_recv().is_ok());
     }
 
     #[test]

@@ -5,18 +5,18 @@
 
 use super::change::{Epoch, is_change};
 use super::progress::{Position, Progress, Writers};
-use super::schemas_topic::{end_of_topic, find_topic, look_up};
+use super::schemas_topic::{end_of_topics, find_topics, look_up, name_of};
 use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
 use coreline_formats::log::batch::{RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_formats::log::schema_ids::{KnownSchemas, SchemaIds};
+use coreline_formats::log::schema_ids::{KnownSchemas, LOCAL_TOPIC, SchemaIds, TOPIC};
 use coreline_io::give_way;
-use coreline_registry::access::TOPIC;
-use coreline_registry::{Budget, Registry};
+use coreline_registry::{Budget, Log, Registry};
 use flume::{Receiver, Sender, bounded};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
@@ -24,6 +24,8 @@ use tokio::time::timeout;
 
 /// How long a broker may wait for the next record.
 const POLL: Duration = Duration::from_secs(2);
+/// The same while there is a local log. The two leaders are asked in turn, so this delays each record.
+const POLL_OF_TWO: Duration = Duration::from_millis(200);
 /// How long the first reading goes on while no broker answers.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// The pause before the topic is looked for again.
@@ -50,52 +52,82 @@ struct Cursor {
     ids: SchemaIds,
 }
 
+fn partition(log: Log) -> (String, i32) {
+    (name_of(log).to_owned(), 0)
+}
+
 impl Cursor {
     fn at(at: Position) -> Self {
         Self { at, writers: Writers::default(), refused: 0, ids: SchemaIds::default() }
     }
 
+    /// Reads one log up to an offset.
+    fn read_to(&mut self, reader: &mut Reader, log: Log, end: i64, registry: &mut Registry) -> Result<(), String> {
+        reader.assign(vec![partition(log)], Start::Offset(self.at.of(log).next));
+        while self.at.of(log).next < end {
+            let from = self.at.of(log).next;
+            match reader.poll_batches(POLL)?.pop() {
+                Some(fetched) => {
+                    self.apply(&fetched, registry);
+                    if self.at.of(log).next == from && fetched.high_watermark >= end {
+                        // Compaction has removed the last records.
+                        self.at.of(log).next = end;
+                        reader.assign(vec![partition(log)], Start::Offset(end));
+                    }
+                }
+                None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".to_owned()),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Applies whole batches, and moves behind them.
     fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) {
+        let log = if fetched.topic == LOCAL_TOPIC { Log::Local } else { Log::Main };
         for FetchedBatch { header, range, is_hidden } in fetched.complete().map_while(Result::ok) {
             if !is_hidden {
-                self.apply_batch(&header, &fetched.batches[range], registry);
+                self.apply_batch(log, &header, &fetched.batches[range], registry);
             }
-            self.at.next = self.at.next.max(header.next_offset().0);
+            let place = self.at.of(log);
+            place.next = place.next.max(header.next_offset().0);
         }
     }
 
-    fn apply_batch(&mut self, header: &RecordBatchHeader, batch: &[u8], registry: &mut Registry) {
-        let (from, epoch) = (self.at.next, Epoch { producer: header.producer_id.0, number: header.producer_epoch.0 });
+    fn apply_batch(&mut self, log: Log, header: &RecordBatchHeader, batch: &[u8], registry: &mut Registry) {
+        let from = self.at.of(log).next;
+        let epoch = Epoch { producer: header.producer_id.0, number: header.producer_epoch.0 };
         let read = check_crc(header, batch).and_then(|()| {
             for_each_record(header, batch, DECOMPRESSED_BYTES_MAX, |record| {
                 if record.offset.0 < from {
                     return;
                 }
-                match registry.apply_record(record.key, record.value, Some(record.timestamp)) {
+                match registry.apply_from(log, record.key, record.value, Some(record.timestamp)) {
                     Ok(None) => {}
-                    Ok(Some(why)) => self.ignore_part(record.offset.0, &why),
-                    Err(why) => self.refuse(record.offset.0, &why),
+                    Ok(Some(why)) => self.ignore_part(log, record.offset.0, &why),
+                    Err(why) => self.refuse(log, record.offset.0, &why),
                 }
-                self.writers.note(epoch, is_change(record.key));
+                if log == self.at.written() {
+                    self.writers.note(epoch, is_change(record.key));
+                }
             })
         });
         if let Err(why) = read {
-            self.refuse(header.base_offset.0, &why.to_string());
+            self.refuse(log, header.base_offset.0, &why.to_string());
         }
     }
 
-    fn refuse(&mut self, offset: i64, why: &str) {
+    fn refuse(&mut self, log: Log, offset: i64, why: &str) {
         self.refused += 1;
         if self.refused <= REFUSED_NAMED_MAX {
-            tracing::warn!("{TOPIC}: skipping the record at offset {offset}: {why}");
+            tracing::warn!("{}: skipping the record at offset {offset}: {why}", name_of(log));
         }
     }
 
-    fn ignore_part(&mut self, offset: i64, why: &str) {
+    fn ignore_part(&mut self, log: Log, offset: i64, why: &str) {
         self.refused += 1;
         if self.refused <= REFUSED_NAMED_MAX {
-            tracing::warn!("{TOPIC}: ignoring a part of the record at offset {offset}: {why}");
+            tracing::warn!("{}: ignoring a part of the record at offset {offset}: {why}", name_of(log));
         }
     }
 
@@ -105,7 +137,7 @@ impl Cursor {
         if unnamed > 0 {
             tracing::warn!(
                 "{TOPIC}: {unnamed} more records before offset {} were skipped or partly ignored",
-                self.at.next
+                self.at.main.next
             );
         }
     }
@@ -179,7 +211,7 @@ impl Replica {
     /// Waits until everything is applied that is in the topic now. It asks a broker: call it on a thread that may block.
     pub(super) fn catch_up(self: &Arc<Self>) -> Result<(), String> {
         self.begin();
-        let end = end_of_topic(&mut Leaders::connect(&self.access.servers, &self.access.options)?)?;
+        let end = end_of_topics(&mut Leaders::connect(&self.access.servers, &self.access.options)?)?;
         let reached = self.progress.when(Some(end)).recv_timeout(CATCH_UP_MAX);
         reached.map_err(|_| self.progress.why_not_yet())
     }
@@ -233,50 +265,46 @@ impl Replica {
         }
     }
 
-    /// Reads the topic from its beginning until it is another one.
+    /// Reads the topics from their beginning until one is created or deleted.
     fn read(&self, outage: &mut Outage) -> Result<(), String> {
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
-        let end = end_of_topic(&mut leaders)?;
-        let (mut cursor, mut registry) =
-            (Cursor::at(Position { next: 0, ..end }), Registry::within(self.budget.clone()));
+        let mut end = end_of_topics(&mut leaders)?;
+        let (mut cursor, mut registry) = (Cursor::at(end), Registry::within(self.budget.clone()));
+        if end.written() == Log::Local {
+            registry = registry.with_local_log();
+        }
         if let Some(id) = &leaders.cluster().id {
             registry.set_cluster_id(id.as_str());
         }
-        if end.topic.is_none() {
+        // The merge is defined in this order.
+        let logs: Vec<Log> = [Log::Local, Log::Main].into_iter().filter(|log| end.of(*log).topic.is_some()).collect();
+        if logs.is_empty() {
             if self.progress.position() != Some(cursor.at) {
                 self.replace(registry, &mut cursor);
             }
             outage.end();
             return Ok(());
         }
-        cursor.at.next = look_up(&mut leaders, OffsetSpec::Earliest)?;
+        for log in &logs {
+            cursor.at.of(*log).next = look_up(&mut leaders, *log, OffsetSpec::Earliest)?;
+        }
         let options = ReadOptions {
             isolation_level: IsolationLevel::ReadCommitted,
             reset: None,
             partition_bytes: PARTITION_BYTES,
         };
         let mut reader = Reader::new(leaders, options);
-        let seek = |reader: &mut Reader, offset| reader.assign(vec![(TOPIC.to_owned(), 0)], Start::Offset(offset));
-        seek(&mut reader, cursor.at.next);
         // Until the end is reached, requests see what was there before.
-        while cursor.at.next < end.next {
-            let from = cursor.at.next;
-            match reader.poll_batches(POLL)?.pop() {
-                Some(fetched) => {
-                    cursor.apply(&fetched, &mut registry);
-                    if cursor.at.next == from && fetched.high_watermark >= end.next {
-                        // Compaction has removed the last records.
-                        cursor.at.next = end.next;
-                        seek(&mut reader, end.next);
-                    }
-                }
-                None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".to_owned()),
-                None => {}
-            }
+        for log in &logs {
+            cursor.read_to(&mut reader, *log, end.of(*log).next, &mut registry)?;
+        }
+        if logs.len() > 1 {
+            let offsets: BTreeMap<_, _> = logs.iter().map(|log| (partition(*log), cursor.at.of(*log).next)).collect();
+            reader.resume(offsets.keys().cloned().collect(), offsets, OffsetSpec::Earliest)?;
         }
         self.replace(registry, &mut cursor);
         outage.end();
-        self.read_on(reader, cursor)
+        self.read_on(reader, cursor, if logs.len() > 1 { POLL_OF_TWO } else { POLL })
     }
 
     fn replace(&self, mut registry: Registry, cursor: &mut Cursor) {
@@ -287,36 +315,45 @@ impl Replica {
         self.progress.advance(cursor.at, cursor.writers.clone());
     }
 
-    /// Applies new records. Nothing here may take longer with more subjects.
-    fn apply(&self, fetched: &FetchedBatches, cursor: &mut Cursor) {
+    /// Applies new records. Nothing here may take longer with more subjects. Returns false if all must be read again.
+    fn apply(&self, fetched: &FetchedBatches, cursor: &mut Cursor) -> bool {
         let mut registry = self.state_mut();
         cursor.apply(fetched, &mut registry);
+        if registry.needs_replay() {
+            return false;
+        }
         if registry.update_ids(&mut cursor.ids) {
             self.known.publish(cursor.ids.clone());
         }
         drop(registry);
         self.progress.advance(cursor.at, cursor.writers.clone());
+        true
     }
 
-    fn read_on(&self, mut reader: Reader, mut cursor: Cursor) -> Result<(), String> {
+    fn read_on(&self, mut reader: Reader, mut cursor: Cursor, poll: Duration) -> Result<(), String> {
+        let has_other_topics =
+            |reader: &mut Reader, at| find_topics(reader.leaders()).is_ok_and(|found| !found.is_comparable(at));
         let mut look_at = Instant::now() + LOOK;
         loop {
-            let fetched = match reader.poll_batches(POLL) {
+            let fetched = match reader.poll_batches(poll) {
                 // The reader gives up a deleted topic. That leaves no schemas, and is no failure.
-                Err(_) if find_topic(reader.leaders()) == Ok(None) => return Ok(()),
-                fetched => fetched?.pop(),
+                Err(_) if has_other_topics(&mut reader, cursor.at) => break,
+                fetched => fetched?,
             };
-            if let Some(fetched) = fetched.filter(|fetched| !fetched.batches.is_empty()) {
-                self.apply(&fetched, &mut cursor);
+            if !fetched.iter().filter(|part| !part.batches.is_empty()).all(|part| self.apply(part, &mut cursor)) {
+                break;
             }
-            if look_at <= Instant::now() {
+            if look_at <= Instant::now() || self.progress.is_other_topic_awaited() {
                 look_at = Instant::now() + LOOK;
                 cursor.summarize();
-                if matches!(find_topic(reader.leaders()), Ok(Some(found)) if cursor.at.topic != Some(found)) {
-                    return Ok(());
+                if has_other_topics(&mut reader, cursor.at) {
+                    break;
                 }
             }
         }
+        // Somebody may wait, so the next reading begins without a pause.
+        let _ = self.wake.0.try_send(());
+        Ok(())
     }
 }
 
@@ -353,7 +390,7 @@ mod tests {
         let (mut cursor, mut registry) = (Cursor::at(Position::default()), Registry::default());
         cursor.apply(&fetched(&all, vec![(2, 8)]), &mut registry);
         let known = (1..9).filter(|id| !registry.subjects_of(SchemaId(*id)).is_empty()).collect::<Vec<_>>();
-        assert_eq!((known, cursor.at.next, cursor.refused), (vec![1, 4], 4, 1));
+        assert_eq!((known, cursor.at.main.next, cursor.refused), (vec![1, 4], 4, 1));
         assert_eq!(cursor.writers.changes_in(Epoch { producer: 7, number: 2 }), 2);
     }
 

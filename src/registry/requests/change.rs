@@ -1,13 +1,14 @@
 //! The records that a request leads to.
 
 use super::{Decided, Decision};
-use crate::records::{self, HighestId, Key, SubjectVersion, TopicRecord};
+use crate::records::{self, ContextValue, HighestId, Key, SubjectVersion, TopicRecord};
 use crate::rest::RestAnswer;
 use crate::schema::SchemaId;
 use crate::state::{Definition, Registry};
 use crate::subject;
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// See the [module](self).
@@ -16,11 +17,13 @@ pub(super) struct Change<'a> {
     records: Vec<TopicRecord>,
     /// The context whose highest id could be forgotten.
     keeps_highest_id: Option<Arc<str>>,
+    /// The keys that the change copies from `_schemas` to the local log.
+    copied: BTreeSet<Key>,
 }
 
 impl<'a> Change<'a> {
     pub(super) fn new(registry: &'a Registry) -> Self {
-        Self { registry, records: Vec::new(), keeps_highest_id: None }
+        Self { registry, records: Vec::new(), keeps_highest_id: None, copied: BTreeSet::new() }
     }
 
     /// Writes a value, and returns its length.
@@ -39,8 +42,42 @@ impl<'a> Change<'a> {
         definition: &Definition,
         is_deleted: bool,
     ) -> usize {
+        // The source deletes a context when it has no subjects there.
+        let context = subject::context_of(&of.subject);
+        if self.registry.contexts.contains(context) && self.needs_copy(Key::Context(context.into())) {
+            self.put(&Key::Context(context.into()), &ContextValue::new(context));
+        }
         let value = self.registry.schemas.value_of(of, id, definition, is_deleted);
         self.put(&Key::Schema(of.clone()), &value)
+    }
+
+    /// Returns true once for a key that the registry's local log does not have.
+    fn needs_copy(&mut self, key: Key) -> bool {
+        self.registry.local.as_ref().is_some_and(|local| !local.has(&key)) && self.copied.insert(key)
+    }
+
+    /// Copies the versions that a new schema refers to, directly or not, from `_schemas` to the local log. The source does not
+    /// know that they are in use, and would allow their deletion.
+    pub(super) fn keep_references(&mut self, within: &str, definition: &Definition) {
+        let registry = self.registry;
+        if !registry.has_local_log() {
+            return;
+        }
+        let (mut holders, mut seen) = (vec![(within.to_owned(), definition)], BTreeSet::new());
+        while let Some((within, holder)) = holders.pop() {
+            for reference in &holder.references {
+                let name = subject::qualify(&within, &reference.subject);
+                let Some((number, version)) = registry.referenced(&within, reference) else { continue };
+                let Some(schema) = registry.schemas.get(&name, version.id) else { continue };
+                let of = SubjectVersion::new(&name, number);
+                if self.needs_copy(Key::Schema(of.clone())) {
+                    self.put_version(&of, version.id, &schema.definition, version.is_deleted);
+                }
+                if seen.insert(of) {
+                    holders.push((name, &schema.definition));
+                }
+            }
+        }
     }
 
     /// Deletes what has a key, in all forms that the key has in the topic.
@@ -53,7 +90,8 @@ impl<'a> Change<'a> {
     /// Deletes a version of a subject for ever.
     pub(super) fn remove_version(&mut self, of: &SubjectVersion) {
         let highest = self.registry.schemas.highest_id(&of.subject);
-        if self.registry.version(of).is_some_and(|version| version.id == highest) {
+        // With a local log, the highest id may be one that the source deletes later.
+        if self.registry.has_local_log() || self.registry.version(of).is_some_and(|version| version.id == highest) {
             self.keeps_highest_id = Some(subject::context_of(&of.subject).into());
         }
         self.remove(&Key::Schema(of.clone()));

@@ -94,6 +94,12 @@ pub(super) fn subject(registry: &Registry, request: &RestRequest, subject: &str)
         for number in numbers.iter().rev() {
             change.remove_version(&SubjectVersion::new(subject, *number));
         }
+    } else if registry.has_local_log() {
+        // One record for the subject would not reach the versions of `_schemas`.
+        for (number, version) in registry.versions(subject, Which::Active).rev() {
+            let schema = registry.schemas.get(subject, version.id).ok_or_else(|| version_not_found(number))?;
+            change.put_version(&SubjectVersion::new(subject, number), version.id, &schema.definition, true);
+        }
     } else {
         // Up to the very last version. Compaction forgets an earlier deletion, and this one must stand for it.
         let deletion = Deletion { subject: subject.to_owned(), version: last };

@@ -51,9 +51,10 @@ pub(super) fn register(registry: &Registry, request: &RestRequest, subject: &str
     }
     registry.check_references(subject, &candidate.definition.references)?;
     check_memory(registry)?;
-    let next = last
+    let before = registry.number_before_next(subject);
+    let next = before
         .checked_add(1)
-        .ok_or_else(|| RestError::new(42202, format!("no version number is available after {last}")))?;
+        .ok_or_else(|| RestError::new(42202, format!("no version number is available after {before}")))?;
     let mut change = Change::new(registry);
     contexts::create(registry, &mut change, subject)?;
     let (of, id, definition) = match candidate.id {
@@ -86,7 +87,7 @@ fn add(candidate: &Candidate<'_>, change: &mut Change<'_>, next: i32, force: boo
         candidate.version.is_some() || candidate.wants_latest || candidate.completed.stated_version().is_some();
     let definition =
         if states_version { candidate.completed.stating_version(next) } else { candidate.completed.clone() };
-    let SchemaId(highest) = registry.schemas.highest_id(subject);
+    let SchemaId(highest) = registry.id_before_next(subject);
     let known = candidate.known_id(&definition);
     let id = known.or_else(|| highest.checked_add(1).map(SchemaId));
     let id = id.ok_or_else(|| RestError::new(507, format!("no schema id is available after {highest}")))?;
@@ -123,7 +124,8 @@ fn import(
         in_the_way.insert(of.clone());
     }
     for old in &in_the_way {
-        let is_active = registry.version(old).is_some_and(|version| !version.is_deleted);
+        // A version that the local log hides is unknown, and cannot give way.
+        let is_active = registry.version(old).is_none_or(|version| !version.is_deleted);
         if is_active || !registry.users_of(old, Which::All, None).is_empty() {
             let why = format!("{of} cannot have the id {}: {old} uses it for another schema", id.0);
             return Err(not_permitted(why));
@@ -136,5 +138,6 @@ fn import(
 }
 
 fn put(change: &mut Change<'_>, of: &SubjectVersion, id: SchemaId, definition: &Definition) -> Result<(), RestError> {
+    change.keep_references(&of.subject, definition);
     check_length(change.put_version(of, id, definition, false))
 }

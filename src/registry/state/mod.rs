@@ -4,12 +4,14 @@
 //! answers.
 
 mod definition;
+mod local_log;
 mod references;
 mod schemas;
 mod settings;
 mod topics;
 
 pub(super) use definition::Definition;
+pub use local_log::Log;
 pub use schemas::SchemaKey;
 pub(super) use schemas::{Schema, Schemas};
 
@@ -17,6 +19,7 @@ use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaVa
 use super::schema::SchemaId;
 use super::schema_memory_limit::Budget;
 use super::subject;
+use local_log::LocalLog;
 use settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -78,6 +81,8 @@ pub struct Registry {
     /// See [`Self::set_cluster_id`].
     pub(super) cluster_id: Option<String>,
     pub(super) budget: Budget,
+    /// See [`Self::with_local_log`].
+    pub(super) local: Option<LocalLog>,
 }
 
 impl Registry {
@@ -105,6 +110,23 @@ impl Registry {
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
+        self.apply_from(Log::Main, key, value, timestamp_ms)
+    }
+
+    /// As [`Self::apply_record`], for a record of either topic.
+    ///
+    /// # Errors
+    /// See [`Self::apply`].
+    ///
+    /// # Panics
+    /// The record is from the local log, and the registry was created without one.
+    pub fn apply_from(
+        &mut self,
+        log: Log,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        timestamp_ms: Option<i64>,
+    ) -> Result<Warning, String> {
         let bytes = key.ok_or("the record has no key")?;
         if records::is_noop(bytes) {
             return Ok(None);
@@ -112,7 +134,7 @@ impl Registry {
         let key = Key::parse(bytes)?;
         // Some registries write an empty value to delete a key.
         let value = value.filter(|value| !value.is_empty());
-        let applied = self.apply_value(&key, value, timestamp_ms);
+        let applied = self.merge(log, &key, value, timestamp_ms);
         if let Key::Schema(of) = &key {
             self.reserve(of, value.filter(|_| applied.is_err()));
         }
@@ -144,7 +166,13 @@ impl Registry {
         }
     }
 
-    fn apply_value(&mut self, key: &Key, value: Option<&[u8]>, timestamp_ms: Option<i64>) -> Result<Warning, String> {
+    fn apply_value(
+        &mut self,
+        log: Log,
+        key: &Key,
+        value: Option<&[u8]>,
+        timestamp_ms: Option<i64>,
+    ) -> Result<Warning, String> {
         match (key, value) {
             (Key::Schema(of), Some(value)) => return self.set_version(of, records::parse_value(value)?, timestamp_ms),
             (Key::Schema(of), None) => self.remove_version(of),
@@ -166,11 +194,9 @@ impl Registry {
             }
             (Key::DeleteSubject(subject), Some(value)) => {
                 let Deletion { version: last, .. } = records::parse_value(value)?;
-                let versions =
-                    self.subjects.get_mut(subject).into_iter().flat_map(|versions| versions.range_mut(..=last));
-                versions.for_each(|(_, version)| version.is_deleted = true);
+                self.delete_up_to(log, subject, last);
             }
-            (Key::ClearSubject(subject), Some(_)) => self.clear(subject),
+            (Key::ClearSubject(subject), Some(_)) => self.clear(log, subject),
             (Key::Context(context), Some(_)) => self.add_context(context),
             (Key::Context(context), None) => {
                 if self.subjects_in(context).next().is_none() {
@@ -199,21 +225,8 @@ impl Registry {
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
         let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, unknown, .. } = value;
-        if id.0 < 0 {
-            return Err(format!("{of} has the id {}: expected a positive one", id.0));
-        }
         let definition = Definition::new(schema_type, schema.into(), references, metadata, rule_set);
-        let warning = match self.schemas.conflict(of, id, &definition) {
-            Some((other, known)) if known.text != definition.text => {
-                return Err(format!("the id {} belongs to another schema, that of {other}", id.0));
-            }
-            Some((other, _)) => {
-                Some(format!("{of} gets the type, references, metadata and rules of {other}, which has the same id"))
-            }
-            None => definition
-                .property(ENCRYPTED_PROPERTY)
-                .map(|_| format!("the sensitive properties of {of} stay encrypted")),
-        };
+        let warning = self.check_id(of, id, &definition)?;
         let is_known = |known: Version| {
             known.id == id && self.schemas.get(&of.subject, id).is_some_and(|schema| *schema.definition == definition)
         };
@@ -233,6 +246,33 @@ impl Registry {
         Ok(warning)
     }
 
+    /// Checks that a version may have an id: other versions with that id must have the same text.
+    fn check_id(&mut self, of: &SubjectVersion, id: SchemaId, definition: &Definition) -> Result<Warning, String> {
+        if id.0 < 0 {
+            return Err(format!("{of} has the id {}: expected a positive one", id.0));
+        }
+        let Some((other, known)) = self.schemas.conflict(of, id, definition) else {
+            let encrypted = definition.property(ENCRYPTED_PROPERTY);
+            return Ok(encrypted.map(|_| format!("the sensitive properties of {of} stay encrypted")));
+        };
+        if let Some(local) = &mut self.local {
+            local.has_conflict = true;
+        }
+        if known.text != definition.text {
+            return Err(format!("the id {} belongs to another schema, that of {other}", id.0));
+        }
+        Ok(Some(format!("{of} gets the type, references, metadata and rules of {other}, which has the same id")))
+    }
+
+    /// Marks the versions of a subject that are in a log as deleted, up to a number.
+    fn delete_up_to(&mut self, log: Log, subject: &str, last: i32) {
+        let Some((name, mut versions)) = self.subjects.remove_entry(subject) else { return };
+        for (number, version) in versions.range_mut(..=last) {
+            version.is_deleted |= self.is_in(log, &SubjectVersion { subject: Arc::clone(&name), version: *number });
+        }
+        self.subjects.insert(name, versions);
+    }
+
     fn remove_version(&mut self, of: &SubjectVersion) {
         let Some(versions) = self.subjects.get_mut(&of.subject) else { return };
         let removed = versions.remove(&of.version);
@@ -245,12 +285,13 @@ impl Registry {
     }
 
     /// Removes the deleted versions of a subject, or of all subjects of a context.
-    fn clear(&mut self, scope: &str) {
+    fn clear(&mut self, log: Log, scope: &str) {
         let deleted: Vec<_> = self
             .subjects_in(scope)
             .flat_map(|name| {
                 self.versions(name, Which::Deleted).map(move |(version, _)| SubjectVersion::new(name, version))
             })
+            .filter(|of| self.is_in(log, of))
             .collect();
         for of in &deleted {
             self.remove_version(of);

@@ -2,13 +2,14 @@
 
 mod contexts;
 mod contracts;
+mod local_log;
 mod replay;
 mod requests;
 mod topics;
 
 use super::formats::Parsed;
 use super::rest::{RestAnswer, RestMethod, RestRequest};
-use super::{Decision, Registry, SchemaType, TopicRecord};
+use super::{Decision, Log, Registry, SchemaType, TopicRecord};
 use coreline_formats::log::schema_ids::SchemaIds;
 use serde_json::{Value, json};
 
@@ -65,7 +66,8 @@ fn request(line: &str, body: &Value) -> RestRequest {
 impl TestBed {
     fn apply(&mut self, records: Vec<TopicRecord>) {
         for record in records {
-            let applied = self.registry.apply(Some(&record.key), record.value.as_deref());
+            let log = if self.registry.has_local_log() { Log::Local } else { Log::Main };
+            let applied = self.registry.apply_from(log, Some(&record.key), record.value.as_deref(), None).map(drop);
             assert_eq!(applied, Ok(()), "{record:?}");
             self.registry.update_ids(&mut self.ids);
             self.topic.push(record);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const SUBJECTS: [&str; 5] = ["a", "b-value", "c-key", ":.x:a", ":.x:b-value"];
 
 /// Returns what compaction leaves of a topic: the last record of each key, if it has a value.
-fn compacted(topic: &[TopicRecord]) -> Vec<TopicRecord> {
+pub(super) fn compacted(topic: &[TopicRecord]) -> Vec<TopicRecord> {
     let last: BTreeMap<&[u8], usize> = topic.iter().enumerate().map(|(at, record)| (&*record.key, at)).collect();
     let kept = topic.iter().enumerate().filter(|(at, record)| last[&*record.key] == *at && record.value.is_some());
     kept.map(|(_, record)| record.clone()).collect()
@@ -25,7 +25,7 @@ fn read(topic: &[TopicRecord]) -> Registry {
 }
 
 /// Asks a registry for everything that it knows.
-fn answers(registry: &Registry) -> Vec<Decision> {
+pub(super) fn answers(registry: &Registry) -> Vec<Decision> {
     let of_subjects = SUBJECTS.iter().flat_map(|subject| {
         ["config", "mode", "subjects"].map(|kind| match kind {
             "subjects" => format!("GET /subjects/{subject}/versions?deleted=true"),
@@ -53,7 +53,7 @@ fn answers(registry: &Registry) -> Vec<Decision> {
 }
 
 /// Returns a request that may change something.
-fn change() -> impl Strategy<Value = (String, Value)> {
+pub(super) fn change() -> impl Strategy<Value = (String, Value)> {
     let records = [avro_record(&[A]), avro_record(&[A, B_WITH_DEFAULT])];
     let schemas: Vec<String> = records.into_iter().chain(["\"string\"", "\"int\""].map(str::to_owned)).collect();
     let place = || prop::option::weighted(0.3, 1..9_i32);

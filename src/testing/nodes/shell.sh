@@ -15,3 +15,10 @@ find_binary() { # exports CORELINE_BIN; by default it is a release build
 # reserve_ports COUNT [DISTANCE]: prints the first of so many ports in a row, which no other test takes until this script has ended.
 # For scripts/cluster, whose controllers listen 1000 higher, that is the distance.
 reserve_ports() { python3 -I -B "$top/src/testing/nodes/ports.py" $$ "$@"; }
+
+python_clients() { # puts confluent-kafka with its Avro serializers, and requests, on PYTHONPATH
+  local packages=$top/target/case-python
+  [ -d "$packages/fastavro" ] || PIP_ROOT_USER_ACTION=ignore python3 -m pip install -q --disable-pip-version-check \
+    --no-compile --target "$packages" 'confluent-kafka[avro]==2.16.1' requests
+  PYTHONPATH=$PYTHONPATH:$packages
+}

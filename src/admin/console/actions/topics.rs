@@ -17,7 +17,7 @@ use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{topic_key, validate_topic};
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
-use coreline_registry::access::TOPIC as SCHEMAS;
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::html;
@@ -230,7 +230,7 @@ fn in_words(Volume { bytes: local, remote_bytes, records }: Volume) -> String {
 /// Rejects the removal of records on which the cluster itself depends. A preview could not tell what would be lost.
 fn check_not_system(topic: &TopicImage) -> Result<(), Refusal> {
     let holds = match &*topic.name {
-        SCHEMAS => "all schemas of the registry",
+        name if is_registry_topic(name) => "the schemas of the registry",
         _ if topic.internal => "the state of groups or transactions",
         _ => return Ok(()),
     };

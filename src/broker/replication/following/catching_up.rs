@@ -15,6 +15,7 @@ use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_cluster::replication::following::LogEnd;
 use coreline_cluster::replication::long_link::Link;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::replica_fetch::{ONLY_LIGHT, STREAMING};
 use coreline_io::Runtime;
 use coreline_store::LeadingGap;
@@ -29,8 +30,6 @@ use std::time::Duration;
 const SESSIONS_FROM: i32 = 1 << 16;
 /// The longest time for which the leader may wait with an answer. Partitions that join meanwhile wait, too.
 const WAIT_MS_MAX: i32 = 100;
-/// The topic of a schema registry. Kafka does not know it as an internal one.
-const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Who limits the bytes of a partition that this broker fetches.
 #[derive(Clone, Copy, Default)]
@@ -273,7 +272,7 @@ impl<R: Runtime> Follower<R> {
         }
         let image = self.shard.image();
         let topic = image.topic_by_id(id.topic);
-        let is_internal = topic.is_some_and(|topic| topic.internal || &*topic.name == SCHEMAS_TOPIC);
+        let is_internal = topic.is_some_and(|topic| topic.internal || is_registry_topic(&topic.name));
         if is_internal { Urgency::Internal } else { Urgency::Other }
     }
 

@@ -5,11 +5,13 @@ use super::new_replica_assignment::replicas_of_new_topic;
 use super::{CommandError, Context, Evaluated, NewTopic, Outcome, ResourceRef, TopicOutcome, rack_checks};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage};
+use crate::controller::mirrors::{LinkState, read_only_message};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::trash::Naming;
 use coreline_config as config;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionIndex, TopicId};
+use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name;
 use uuid::Uuid;
 
@@ -38,7 +40,7 @@ pub(super) fn create_topics(
         } else if times[topic.name.as_str()] > 1 {
             Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
         } else {
-            create_topic(&working, topic, context)
+            check_not_awaited(&working, &topic.name).and_then(|()| create_topic(&working, topic, context))
         };
         let mut outcome = TopicOutcome { name: Some(topic.name.clone()), id: TopicId::default(), result: Ok((-1, -1)) };
         match checked {
@@ -58,6 +60,18 @@ pub(super) fn create_topics(
         outcomes.push(outcome);
     }
     (all, Outcome::Topics(outcomes))
+}
+
+/// Keeps the name `_schemas` free for a mirror that copies schemas, even if its source has none yet. Otherwise, both clusters would
+/// assign the same ids. The registry then uses its local log.
+fn check_not_awaited(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
+    if name != schema_ids::TOPIC || image.topic(name).is_some() || !image.features.has_recorded_decisions() {
+        return Ok(());
+    }
+    match image.mirrors.links.iter().find(|(_, link)| link.extras.schemas && link.state != LinkState::Promoted) {
+        Some((link, _)) => Err(CommandError::new(ErrorCode::PolicyViolation, read_only_message(name, link))),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn create_topic(

@@ -1,0 +1,272 @@
+//! Two registries change at the same time: the source's, which writes `_schemas`, and that of a cluster which mirrors it.
+
+use super::replay::{answers, change, compacted};
+use super::{A, B, B_WITH_DEFAULT, C_WITH_DEFAULT, NOTHING, TestBed, avro_record, request, schema};
+use crate::{Decision, Log, Registry, SchemaId, TopicRecord};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const FIRST_ID: i32 = 10_000_001;
+const FIRST_NUMBER: i32 = 100_001;
+
+fn apply(registry: &mut Registry, log: Log, records: &[TopicRecord]) {
+    for TopicRecord { key, value } in records {
+        // A record whose id is in use is refused.
+        let _ = registry.apply_from(log, Some(key), value.as_deref(), None);
+    }
+}
+
+/// Returns the registry of a node that has just started.
+fn read(main: &[TopicRecord], local: &[TopicRecord]) -> Registry {
+    let mut registry = Registry::default().with_local_log();
+    apply(&mut registry, Log::Local, local);
+    apply(&mut registry, Log::Main, main);
+    assert!(!registry.needs_replay());
+    registry
+}
+
+/// Returns what compaction leaves of the local log: the last record of each key.
+fn compacted_with_tombstones(log: &[TopicRecord]) -> Vec<TopicRecord> {
+    let is_last = |at: usize| log[at + 1..].iter().all(|later| later.key != log[at].key);
+    (0..log.len()).filter(|at| is_last(*at)).map(|at| log[at].clone()).collect()
+}
+
+fn text_of(registry: &Registry, within: &str, id: i32) -> Option<String> {
+    registry.schemas.get(within, SchemaId(id)).map(|schema| schema.definition.text.to_string())
+}
+
+struct Sides {
+    source: TestBed,
+    /// Its topic is the local log.
+    here: TestBed,
+    /// The number of the source's records that were mirrored.
+    mirrored: usize,
+}
+
+impl Sides {
+    fn new() -> Self {
+        let here = TestBed { registry: read(&[], &[]), ..TestBed::default() };
+        Self { source: TestBed::default(), here, mirrored: 0 }
+    }
+
+    fn mirror(&mut self) {
+        apply(&mut self.here.registry, Log::Main, &self.source.topic[self.mirrored..]);
+        self.mirrored = self.source.topic.len();
+    }
+
+    /// Changes the source, and mirrors that.
+    fn there(&mut self, steps: &[(&str, Value, Value)]) {
+        self.source.expect(steps);
+        self.mirror();
+    }
+
+    /// Checks the answers of the running node, and of one that starts after compaction.
+    fn expect_everywhere(&mut self, steps: &[(&str, Value, Value)]) {
+        self.here.expect(steps);
+        let registry = read(&compacted(&self.source.topic), &compacted_with_tombstones(&self.here.topic));
+        TestBed { registry, ..TestBed::default() }.expect(steps);
+    }
+}
+
+fn registered(id: i32, version: i32) -> Value {
+    json!({ "id": id, "version": version })
+}
+
+#[test]
+fn both_sides_add_versions_to_one_subject() {
+    let mut sides = Sides::new();
+    let [first, there, here] =
+        [&[A][..], &[A, B_WITH_DEFAULT], &[A, C_WITH_DEFAULT]].map(|fields| schema(&avro_record(fields)));
+    sides.there(&[("POST /subjects/a/versions", first.clone(), registered(1, 1))]);
+    sides.here.expect(&[
+        ("POST /subjects/a/versions", first.clone(), registered(1, 1)),
+        ("POST /subjects/b/versions", first, registered(1, FIRST_NUMBER)),
+        ("POST /subjects/a/versions", schema(&avro_record(&[A, B])), json!(40901)),
+        ("POST /subjects/a/versions", here.clone(), registered(FIRST_ID, FIRST_NUMBER)),
+    ]);
+    sides.there(&[
+        ("POST /subjects/a/versions", there.clone(), registered(2, 2)),
+        ("POST /subjects/a/versions", here.clone(), registered(3, 3)),
+    ]);
+    sides.expect_everywhere(&[
+        ("GET /subjects/a/versions", NOTHING, json!([1, 2, 3, FIRST_NUMBER])),
+        ("POST /subjects/a/versions", there, registered(2, 2)),
+        ("POST /subjects/a/versions", here, registered(FIRST_ID, FIRST_NUMBER)),
+        ("GET /schemas/ids/3/subjects", NOTHING, json!(["a"])),
+    ]);
+}
+
+#[test]
+fn a_deletion_affects_only_what_its_side_knew() {
+    let mut sides = Sides::new();
+    let register = |subject: &str| format!("POST /subjects/{subject}/versions");
+    for subject in ["a", "b"] {
+        sides.there(&[(&register(subject), schema("\"int\""), registered(1, 1))]);
+        sides.here.expect(&[(&register(subject), schema("\"long\""), registered(FIRST_ID, FIRST_NUMBER))]);
+    }
+    sides.there(&[("DELETE /subjects/a", NOTHING, json!([1]))]);
+    sides.here.expect(&[
+        ("DELETE /subjects/b", NOTHING, json!([1, FIRST_NUMBER])),
+        ("DELETE /subjects/b?permanent=true", NOTHING, json!([1, FIRST_NUMBER])),
+    ]);
+    sides.there(&[(&register("b"), schema("\"double\""), registered(2, 2))]);
+    sides.expect_everywhere(&[
+        ("GET /subjects/a/versions", NOTHING, json!([FIRST_NUMBER])),
+        ("GET /subjects/b/versions?deleted=true", NOTHING, json!([2])),
+        ("GET /subjects/b/versions", NOTHING, json!([2])),
+    ]);
+}
+
+#[test]
+fn a_setting_follows_the_source_until_it_is_changed_here() {
+    let mut sides = Sides::new();
+    let set = |line, level| (line, json!({ "compatibility": level }), json!({ "compatibility": level }));
+    let level = |level| json!({ "compatibilityLevel": level });
+    sides.there(&[set("PUT /config/a", "FULL"), set("PUT /config/b", "FULL"), set("PUT /config/c", "FULL")]);
+    sides.here.expect(&[set("PUT /config/a", "NONE"), ("DELETE /config/b", NOTHING, level("FULL"))]);
+    sides.there(&[set("PUT /config/a", "FORWARD"), set("PUT /config/b", "FORWARD"), set("PUT /config/c", "FORWARD")]);
+    sides.expect_everywhere(&[
+        ("GET /config/a", NOTHING, level("NONE")),
+        ("GET /config/b", NOTHING, json!(40408)),
+        ("GET /config/c", NOTHING, level("FORWARD")),
+    ]);
+}
+
+#[test]
+fn a_local_schema_keeps_its_references_when_the_source_replaces_them() {
+    let mut sides = Sides::new();
+    let holder = |name: &str, of: &str, subject: &str| {
+        let text = json!({ "type": "record", "name": name, "fields": [{ "name": "f", "type": of }] }).to_string();
+        json!({ "schema": text, "references": [{ "name": of, "subject": subject, "version": 1 }] })
+    };
+    sides.there(&[
+        ("POST /subjects/r/versions", schema(&avro_record(&[A])), registered(1, 1)),
+        ("POST /subjects/m/versions", holder("M", "R", "r"), registered(2, 1)),
+    ]);
+    sides.here.expect(&[("POST /subjects/t/versions", holder("T", "M", "m"), registered(FIRST_ID, FIRST_NUMBER))]);
+    sides.there(&[
+        ("DELETE /subjects/m", NOTHING, json!([1])),
+        ("DELETE /subjects/m?permanent=true", NOTHING, json!([1])),
+        ("DELETE /subjects/r", NOTHING, json!([1])),
+        ("DELETE /subjects/r?permanent=true", NOTHING, json!([1])),
+        ("POST /subjects/r/versions", schema("\"string\""), registered(3, 1)),
+    ]);
+    for registry in [&sides.here.registry, &read(&compacted(&sides.source.topic), &sides.here.topic)] {
+        let decode = |id, bytes: &[u8]| registry.parsed(SchemaId(id)).expect("it resolves").decode(bytes);
+        assert_eq!(decode(FIRST_ID, &[14]), Ok(json!({ "f": { "f": { "a": 7 } } })));
+        assert_eq!(decode(3, b"\x04hi"), Ok(json!("hi")));
+    }
+}
+
+#[test]
+fn local_numbers_keep_away_from_the_source_and_win_if_it_reaches_them() {
+    let mut sides = Sides::new();
+    let import = |text: &str, id: i32, version: i32| json!({ "schema": text, "id": id, "version": version });
+    let mode = json!({ "mode": "IMPORT" });
+    sides.here.expect(&[("POST /subjects/a/versions", schema("\"int\""), registered(FIRST_ID, FIRST_NUMBER))]);
+    // A rollback imports it there, after which the source continues with the next numbers.
+    sides.there(&[
+        ("PUT /mode/a", mode.clone(), mode.clone()),
+        ("POST /subjects/a/versions", import("\"int\"", FIRST_ID, FIRST_NUMBER), registered(FIRST_ID, FIRST_NUMBER)),
+        ("DELETE /mode/a", NOTHING, mode.clone()),
+    ]);
+    sides.here.expect(&[("POST /subjects/a/versions", schema("\"long\""), registered(20_000_001, 200_001))]);
+
+    sides.source.expect(&[
+        ("PUT /mode/b", mode.clone(), mode),
+        ("POST /subjects/b/versions", import("\"string\"", 20_000_001, 1), registered(20_000_001, 1)),
+    ]);
+    let mut late = read(&sides.source.topic, &sides.here.topic[..1]);
+    apply(&mut late, Log::Local, &sides.here.topic[1..]);
+    assert!(late.needs_replay(), "this node has seen the source's schema first");
+    sides.mirror();
+    sides.expect_everywhere(&[("GET /schemas/ids/20000001/subjects", NOTHING, json!(["a"]))]);
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    There(String, Value),
+    Here(String, Value),
+    Mirror,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let here = (change(), any::<bool>()).prop_map(|((line, body), is_local)| {
+        // The numbers in paths are below 10.
+        let line = if is_local && body.is_null() { line.replace("/versions/", "/versions/10000") } else { line };
+        Step::Here(line, body)
+    });
+    prop_oneof![change().prop_map(|(line, body)| Step::There(line, body)), here, Just(Step::Mirror)]
+}
+
+fn all_answers(registry: &Registry) -> Vec<Decision> {
+    let of_id = |id| registry.decide(&request(&format!("GET /schemas/ids/{id}"), &NOTHING));
+    answers(registry).into_iter().chain((FIRST_ID..FIRST_ID + 8).map(of_id)).collect()
+}
+
+fn run(steps: &[Step], mut after_each: impl FnMut(&Sides)) -> Sides {
+    let mut sides = Sides::new();
+    for step in steps.iter().chain([&Step::Mirror]) {
+        match step {
+            Step::There(line, body) => drop(sides.source.send(line, body)),
+            Step::Here(line, body) => drop(sides.here.send(line, body)),
+            Step::Mirror => sides.mirror(),
+        }
+        if sides.here.registry.needs_replay() {
+            sides.here.registry = read(&sides.source.topic[..sides.mirrored], &sides.here.topic);
+        }
+        after_each(&sides);
+    }
+    sides
+}
+
+fn without_imports(steps: Vec<Step>) -> Vec<Step> {
+    let imports = |step: &Step| matches!(step, Step::There(_, body) | Step::Here(_, body) if body["mode"] == "IMPORT");
+    steps.into_iter().filter(|step| !imports(step)).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    #[test]
+    fn every_node_knows_the_same(
+        steps in prop::collection::vec(step(), 1..60).prop_map(without_imports),
+        order in prop::collection::vec(any::<bool>(), 0..80),
+    ) {
+        let sides = run(&steps, |_| {});
+        let (main, local) = (&sides.source.topic, &sides.here.topic);
+        let (mut other, mut at) = (read(&[], &[]), [0, 0]);
+        for is_local in order.into_iter().chain(main.iter().map(|_| false)).chain(local.iter().map(|_| true)) {
+            let (log, records) = if is_local { (Log::Local, local) } else { (Log::Main, main) };
+            let Some(next) = records.get(at[usize::from(is_local)]) else { continue };
+            at[usize::from(is_local)] += 1;
+            apply(&mut other, log, std::slice::from_ref(next));
+            if other.needs_replay() {
+                other = read(&main[..at[0]], &local[..at[1]]);
+            }
+        }
+        let expected = all_answers(&sides.here.registry);
+        for node in [&other, &read(main, local), &read(&compacted(main), &compacted_with_tombstones(local))] {
+            prop_assert_eq!(&all_answers(node), &expected);
+            prop_assert_eq!(node.ids(), sides.here.registry.ids());
+            prop_assert_eq!(node.bytes(), sides.here.registry.bytes());
+        }
+    }
+
+    #[test]
+    fn an_id_never_changes_its_schema(steps in prop::collection::vec(step(), 1..60).prop_map(without_imports)) {
+        let mut seen = BTreeMap::new();
+        let ids = || ["", ":.x:"].into_iter().flat_map(|within| (1..30).chain(FIRST_ID..FIRST_ID + 30).map(move |id| (within, id)));
+        let sides = run(&steps, |sides| {
+            for (within, id) in ids() {
+                for text in [&sides.source, &sides.here].iter().filter_map(|side| text_of(&side.registry, within, id)) {
+                    assert_eq!(*seen.entry((within, id)).or_insert_with(|| text.clone()), text, "{within}{id}");
+                }
+            }
+        });
+        for (within, id) in ids().filter(|(within, id)| text_of(&sides.source.registry, within, *id).is_some()) {
+            prop_assert!(text_of(&sides.here.registry, within, id).is_some(), "the source's {}{} resolves here", within, id);
+        }
+    }
+}
