@@ -6,6 +6,7 @@ use super::route::Route;
 use super::security::Security;
 use super::socket::Socket;
 use coreline_formats::protocol::client_frame::encode_request;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, TransactionalId};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::HashMap;
@@ -102,13 +103,23 @@ impl Client {
             committed: false,
             transactional_id: None,
         };
+        let response = client.ask_for_versions()?;
+        client.versions = response.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect();
+        Ok(client)
+    }
+
+    fn ask_for_versions(&mut self) -> ClientResult<ApiVersionsResponse> {
         let name = StrBytes::from_static_str("coreline");
         let version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
         let request =
             ApiVersionsRequest::default().with_client_software_name(name).with_client_software_version(version);
-        let response: ApiVersionsResponse = client.call_version(&request, 3)?;
-        client.versions = response.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect();
-        Ok(client)
+        self.send_only(&request, 3)?;
+        let frame = self.socket.read_frame().map_err(|cause| self.io_error(ApiKey::ApiVersions, cause))?;
+        // A broker before Kafka 2.4 refuses in the format of version 0. The error code follows the correlation id in both.
+        if frame.get(4..6) == Some(&ResponseError::UnsupportedVersion.code().to_be_bytes()[..]) {
+            return self.call_version(&ApiVersionsRequest::default(), 0);
+        }
+        decode_response(frame, 3, self.correlation_id).map_err(|what| self.malformed(ApiKey::ApiVersions, what))
     }
 
     /// Returns the broker's `host:port`, as the caller of [`Client::connect`] gave it.

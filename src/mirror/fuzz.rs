@@ -1,23 +1,24 @@
-//! The fuzz target for what a source sends. An input is the low byte of the key of an API, and then a response.
+//! The fuzz target for what a source sends. An input is the low byte of the key of an API, a version, and then a response.
 
 use super::copied_acls_and_quotas::Copies;
-use super::next_offset_and_batches::{Cursor, LocalEnd};
+use super::next_offset_and_batches::{Cursor, LocalEnd, check_witness};
 use super::source_response_parsing::{Cluster, Settings, read_acls, read_quotas};
 use super::verify::checked_headers;
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::client_frame::decode_answer;
-use coreline_formats::protocol::mirror::{
-    Appended, DescribeMirrorRequest, DescribeMirrorResponse, Origin, check_source_response, source_version,
-};
+use coreline_formats::protocol::mirror::{Appended, DescribeMirrorRequest, DescribeMirrorResponse, Origin};
+use coreline_formats::protocol::source_versions::{SourceVersions, check_response, usable_versions};
+use coreline_formats::protocol::streams_group as streams;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 fn decode<Q: Request>(input: &[u8]) -> Option<Q::Response> {
-    let (_, response) = input.split_first().filter(|(key, _)| **key == Q::KEY as u8)?;
-    check_source_response(Q::KEY, response).ok()?;
-    decode_answer(&mut Bytes::copy_from_slice(response), source_version(Q::KEY)?).ok()
+    let ([_, version], response) = input.split_first_chunk().filter(|([key, _], _)| *key == Q::KEY as u8)?;
+    let version = Some(i16::from(*version)).filter(|v| usable_versions(Q::KEY).is_some_and(|all| all.contains(v)))?;
+    check_response(Q::KEY, version, response).ok()?;
+    decode_answer(&mut Bytes::copy_from_slice(response), version).ok()
 }
 
 /// Decodes a response, and uses it as a mirror does. Returns true if it could be decoded.
@@ -30,6 +31,15 @@ pub(super) fn uses(input: &[u8]) -> bool {
             .map(|response| response.results.iter().for_each(|r| drop(Settings::of(&r.configs)))),
         decode::<m::DescribeAclsRequest>(input).map(|response| drop(read_acls(&response))),
         decode::<m::DescribeClientQuotasRequest>(input).map(|response| drop(read_quotas(&response))),
+        decode::<m::ApiVersionsRequest>(input).map(|response| drop(SourceVersions::of(&response))),
+        decode::<m::SaslAuthenticateRequest>(input).map(drop),
+        decode::<m::DescribeGroupsRequest>(input).map(drop),
+        decode::<m::ConsumerGroupDescribeRequest>(input).map(drop),
+        decode::<m::ShareGroupDescribeRequest>(input).map(drop),
+        decode::<m::DescribeProducersRequest>(input).map(drop),
+        decode::<m::ListTransactionsRequest>(input).map(drop),
+        decode::<m::DescribeTransactionsRequest>(input).map(drop),
+        decode::<streams::DescribeRequest>(input).map(drop),
         decode::<m::ListOffsetsRequest>(input).map(drop),
         decode::<m::ListGroupsRequest>(input).map(drop),
         decode::<m::OffsetFetchRequest>(input).map(drop),
@@ -62,19 +72,22 @@ fn copy(data: &m::fetch_response::PartitionData) {
             "{header:?} after {end}"
         );
         assert_eq!(checked_headers(&bytes).ok(), Some(vec![header]));
+        drop(check_witness(&header, records));
         end = header.next_offset().0;
     }
 }
 
-fn seed<Q: Request>(response: &Q::Response) -> Vec<u8> {
-    let (version, mut input) = (source_version(Q::KEY).expect("it is sent to sources"), BytesMut::new());
-    input.put_u8(Q::KEY as u8);
-    input.put_bytes(0, 4 + Q::Response::header_version(version) as usize);
-    response.encode(&mut input, version).expect("its fields exist in this version");
-    input.into()
+fn seed<Q: Request>(response: &Q::Response) -> Vec<Vec<u8>> {
+    let in_version = |version: i16| {
+        let mut input = BytesMut::from(&[Q::KEY as u8, version as u8][..]);
+        input.put_bytes(0, 4 + Q::Response::header_version(version) as usize);
+        response.encode(&mut input, version).expect("its fields exist in this version");
+        input.into()
+    };
+    usable_versions(Q::KEY).expect("it is sent to sources").map(in_version).collect()
 }
 
-/// Returns a valid input for each API, with one element in each array.
+/// Returns a valid input for each version of each API, with one element in each array.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     fn one<T: Default>(fill: impl FnOnce(T) -> T) -> Vec<T> {
@@ -83,18 +96,23 @@ pub fn seeds() -> Vec<Vec<u8>> {
     fn plain<T: Default>() -> Vec<T> {
         vec![T::default()]
     }
+    use m::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
     use m::describe_acls_response::DescribeAclsResource;
     use m::describe_client_quotas_response::EntryData;
     use m::describe_configs_response::{DescribeConfigsResourceResult as Config, DescribeConfigsResult};
+    use m::describe_groups_response::DescribedGroup as ClassicGroup;
     use m::describe_log_dirs_response::{DescribeLogDirsResult, DescribeLogDirsTopic};
+    use m::describe_producers_response::{PartitionResponse, TopicResponse};
     use m::describe_share_group_offsets_response::{
         DescribeShareGroupOffsetsResponseGroup as ShareGroup, DescribeShareGroupOffsetsResponseTopic as ShareTopic,
     };
+    use m::describe_transactions_response::{TopicData, TransactionState};
     use m::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as ScramUser;
     use m::fetch_response::{FetchableTopicResponse, PartitionData};
     use m::list_offsets_response::ListOffsetsTopicResponse;
     use m::metadata_response::MetadataResponseTopic;
     use m::offset_fetch_response::OffsetFetchResponseTopic;
+    use m::share_group_describe_response as share;
     let batch = BatchBuilder::default().push(1, None, Some(b"value")).build(Offset(7), LeaderEpoch(3));
     let fetched = one(|p: PartitionData| {
         p.with_log_start_offset(7)
@@ -106,7 +124,45 @@ pub fn seeds() -> Vec<Vec<u8>> {
         config.with_name("retention.ms".into()).with_value(Some("1".into())).with_synonyms(plain())
     });
     let logs = one(|topic: DescribeLogDirsTopic| topic.with_partitions(plain()));
-    vec![
+    let assigned = Assignment::default().with_topic_partitions(one(|t: TopicPartitions| t.with_partitions(plain())));
+    let consumers = one(|member: Member| {
+        member.with_subscribed_topic_names(plain()).with_assignment(assigned.clone()).with_target_assignment(assigned)
+    });
+    let shared = one(|t: share::TopicPartitions| t.with_partitions(plain()));
+    let workers = one(|member: share::Member| {
+        member
+            .with_subscribed_topic_names(plain())
+            .with_assignment(share::Assignment::default().with_topic_partitions(shared))
+    });
+    let producers = one(|partition: PartitionResponse| partition.with_active_producers(plain()));
+    let written = one(|topic: TopicData| topic.with_partitions(plain()));
+    [
+        seed::<m::ApiVersionsRequest>(&m::ApiVersionsResponse::default().with_api_keys(plain())),
+        seed::<m::SaslAuthenticateRequest>(&m::SaslAuthenticateResponse::default()),
+        seed::<m::DescribeGroupsRequest>(
+            &m::DescribeGroupsResponse::default().with_groups(one(|g: ClassicGroup| g.with_members(plain()))),
+        ),
+        seed::<m::ConsumerGroupDescribeRequest>(
+            &m::ConsumerGroupDescribeResponse::default()
+                .with_groups(one(|g: DescribedGroup| g.with_members(consumers))),
+        ),
+        seed::<m::ShareGroupDescribeRequest>(
+            &m::ShareGroupDescribeResponse::default()
+                .with_groups(one(|g: share::DescribedGroup| g.with_members(workers))),
+        ),
+        seed::<m::DescribeProducersRequest>(
+            &m::DescribeProducersResponse::default().with_topics(one(|t: TopicResponse| t.with_partitions(producers))),
+        ),
+        seed::<m::ListTransactionsRequest>(
+            &m::ListTransactionsResponse::default()
+                .with_unknown_state_filters(plain())
+                .with_transaction_states(plain()),
+        ),
+        seed::<m::DescribeTransactionsRequest>(
+            &m::DescribeTransactionsResponse::default()
+                .with_transaction_states(one(|state: TransactionState| state.with_topics(written))),
+        ),
+        seed::<streams::DescribeRequest>(&streams::DescribeResponse { groups: plain() }),
         seed::<m::FetchRequest>(
             &m::FetchResponse::default().with_responses(one(|t: FetchableTopicResponse| t.with_partitions(fetched))),
         ),
@@ -152,4 +208,5 @@ pub fn seeds() -> Vec<Vec<u8>> {
             ..DescribeMirrorResponse::default()
         }),
     ]
+    .concat()
 }

@@ -4,6 +4,7 @@ use coreline_config::Endpoint;
 use coreline_coordinators::groups::{Client, Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::{LogHost, NoResponse};
 use coreline_io::Monotonic;
 use coreline_security::settings::ClientSecurity;
@@ -11,6 +12,7 @@ use coreline_store::{AppendError, Appended, MirroredBatches, ProducerInfo, ReadE
 use kafka_protocol::protocol::Request as Api;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,6 +75,13 @@ pub trait Connections: 'static {
     /// A connection that its user does not share.
     type Own: Connection;
 
+    /// Returns the versions that a broker has offered on the shared connection to it, which is opened if necessary.
+    fn versions(
+        &self,
+        to: &Endpoint,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Rc<SourceVersions>, NoResponse>>;
+
     /// Sends a request on the shared connection to a broker.
     fn call<Q: Api>(
         &self,
@@ -88,6 +97,9 @@ pub trait Connections: 'static {
 
 /// The connection of a fetcher.
 pub trait Connection: 'static {
+    /// Returns the versions that the broker has offered on this connection.
+    fn versions(&self) -> Rc<SourceVersions>;
+
     /// Sends a request. The connection is closed after `timeout`, and at a response of more than `bytes_max`.
     fn fetch<Q: Api>(
         &self,
@@ -97,8 +109,8 @@ pub trait Connection: 'static {
         bytes_max: usize,
     ) -> impl Future<Output = Result<Q::Response, FetchFailure>>;
 
-    /// Returns true if the next request needs another connection.
-    fn is_used_up(&self) -> bool;
+    /// Returns true if the connection is open, and the broker will soon close it unless the client authenticates again.
+    fn needs_new_login(&self) -> bool;
 }
 
 /// Why a fetch has no response.

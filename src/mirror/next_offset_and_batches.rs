@@ -9,6 +9,9 @@
 //! source  [200 ‥ 400)   stop if it lasts: the source was truncated or created again
 //! source  [700 ‥ 900)   stop: 500 to 699 have expired; during the first copy, skip them
 //! ```
+//! A source without topic ids or leader epochs can be created again or truncated between two fetches, and then serve the next one
+//! without an error. After a pause, the last batch before it is therefore [compared](check_witness) once more.
+//!
 //! Batches get the leader epoch of this cluster, which the checksum does not cover. Everything else stays as it is.
 
 use super::own_batches::{Batch, SPAN_MAX, end_markers, fillers};
@@ -62,6 +65,8 @@ pub struct Cursor {
     end: i64,
     /// The last batch here, until the source has returned it.
     unconfirmed: Option<RecordBatchHeader>,
+    /// The last batch that the source has returned.
+    last_fetched: Option<RecordBatchHeader>,
     /// The source's log start, if it is beyond `end`, and the transactions whose markers may have expired.
     skip: Option<(i64, Vec<ProducerId>)>,
     /// The log end when the cursor began. A gap there is filled, so that the leader epoch begins at that offset: a follower
@@ -73,6 +78,19 @@ fn diverged(offset: i64) -> Fault {
     Fault::Stop(format!(
         "the source has other records at offset {offset} than were mirrored: it was truncated, or the topic was created again"
     ))
+}
+
+/// Compares a batch that was mirrored with the records that the source returns for its last offset now. If the source has deleted
+/// or compacted it, nothing can be told.
+///
+/// # Errors
+/// The source has another batch at that offset.
+pub fn check_witness(witness: &RecordBatchHeader, records: &[u8]) -> Result<(), Fault> {
+    let Some(Ok((found, range))) = batch::batches(records).next() else { return Ok(()) };
+    let is_there = (found.base_offset..=found.last_offset()).contains(&witness.last_offset());
+    // The cleaner may leave one empty batch in place of several.
+    let is_evidence = is_there && found.record_count > 0 && batch::check_crc(&found, &records[range]).is_ok();
+    if is_evidence && !is_same_batch(witness, &found) { Err(diverged(witness.base_offset.0)) } else { Ok(()) }
 }
 
 impl Cursor {
@@ -107,7 +125,7 @@ impl Cursor {
         let unconfirmed =
             last.filter(|last| last.next_offset().0 == end && source.start < end && last.record_count > 0);
         let skip = (source.start > end).then_some((source.start, open));
-        Ok(Self { epoch, is_compacted, end, unconfirmed, skip, began_at: end })
+        Ok(Self { epoch, is_compacted, end, unconfirmed, last_fetched: None, skip, began_at: end })
     }
 
     /// Returns the offset to fetch from.
@@ -120,6 +138,12 @@ impl Cursor {
     #[must_use]
     pub const fn end(&self) -> i64 {
         self.end
+    }
+
+    /// Returns the last batch that the source has returned, and that is in the log here.
+    #[must_use]
+    pub const fn last_fetched(&self) -> Option<RecordBatchHeader> {
+        self.last_fetched
     }
 
     /// Returns true if the log here is known to be a prefix of the source's.
@@ -155,6 +179,7 @@ impl Cursor {
             if next > source_end || next <= self.fetch_offset() || next - base > SPAN_MAX {
                 return Err(Fault::Retry(format!("the source sent offsets {base} to {} out of place", next - 1)));
             }
+            self.last_fetched = Some(header);
             if let Some(last) = self.unconfirmed.take() {
                 if is_same_batch(&last, &header) {
                     continue;

@@ -11,6 +11,8 @@ use uuid::Uuid;
 
 /// The most brokers of a source. Each may cost a connection on every core.
 const BROKERS_MAX: usize = 1000;
+/// What stands before the address of a source in place of the cluster id that it does not have.
+const WITHOUT_ID: &str = "without-id@";
 /// The `config_source` of a setting that nobody has set.
 const DEFAULT_CONFIG: i8 = 5;
 /// Settings that decide which records exist. They are copied even if they have Kafka's default, because the brokers of this
@@ -34,8 +36,16 @@ const LOCAL: [&str; 9] = [
 pub struct Leader {
     /// Its node id; -1 if there is none.
     pub broker: i32,
-    /// Its leader epoch.
+    /// Its leader epoch; -1 if the source does not tell it.
     pub epoch: i32,
+}
+
+impl Leader {
+    /// Returns true if this leader has replaced a known one. Without epochs, any other broker may have.
+    #[must_use]
+    pub const fn succeeds(self, known: Self) -> bool {
+        self.epoch > known.epoch || self.epoch < 0 && self.broker != known.broker
+    }
 }
 
 /// A topic in the metadata of a source.
@@ -45,6 +55,8 @@ pub struct Topic {
     pub id: Uuid,
     /// Kafka's error code.
     pub error_code: i16,
+    /// True for a topic of the brokers themselves.
+    pub is_internal: bool,
     /// Its leaders, by partition.
     pub leaders: Vec<Leader>,
     /// Its replication factor.
@@ -93,7 +105,8 @@ impl Cluster {
             let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(1);
             let (id, error_code, operations) = (topic.topic_id, topic.error_code, topic.topic_authorized_operations);
             let replicas = i16::try_from(replicas).unwrap_or(i16::MAX);
-            Some((topic.name.as_ref()?.to_string(), Topic { id, error_code, leaders, replicas, operations }))
+            let found = Topic { id, error_code, is_internal: topic.is_internal, leaders, replicas, operations };
+            Some((topic.name.as_ref()?.to_string(), found))
         });
         Self {
             id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
@@ -108,6 +121,18 @@ impl Cluster {
     pub fn leader(&self, topic: &str, index: i32) -> Option<Leader> {
         let leader = self.topics.get(topic)?.leaders.get(usize::try_from(index).ok()?)?;
         self.brokers.contains_key(&leader.broker).then_some(*leader)
+    }
+}
+
+/// Returns the id under which a source is known. `reported` is the one in its metadata, which may be empty, and `known` that of
+/// the link, which is empty for a new one. A source without an id is named after its first address, so that the copied ACLs of
+/// two such sources stay apart.
+#[must_use]
+pub fn cluster_id_of(reported: &str, known: &str, bootstrap: &str) -> String {
+    match reported {
+        "" if known.starts_with(WITHOUT_ID) => known.to_owned(),
+        "" => format!("{WITHOUT_ID}{bootstrap}"),
+        _ => reported.to_owned(),
     }
 }
 

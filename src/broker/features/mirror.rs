@@ -14,6 +14,7 @@ use coreline_coordinators::groups::{self, Client};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::NoResponse;
 use coreline_io::Runtime;
 use coreline_mirror::driver::{Caller, MirrorCall, Mirrors};
@@ -151,6 +152,10 @@ impl<R: Runtime> Source<R> {
 impl<R: Runtime> Connections for Source<R> {
     type Own = peers::Connection<R>;
 
+    async fn versions(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<SourceVersions>, NoResponse> {
+        Ok(self.peers()?.source_versions(to, timeout).await?)
+    }
+
     async fn call<Q: Request>(
         &self,
         to: &Endpoint,
@@ -167,6 +172,10 @@ impl<R: Runtime> Connections for Source<R> {
 }
 
 impl<R: Runtime> Connection for peers::Connection<R> {
+    fn versions(&self) -> Rc<SourceVersions> {
+        self.source_versions()
+    }
+
     async fn fetch<Q: Request>(
         &self,
         version: i16,
@@ -182,7 +191,7 @@ impl<R: Runtime> Connection for peers::Connection<R> {
         })
     }
 
-    fn is_used_up(&self) -> bool {
-        self.is_used_up()
+    fn needs_new_login(&self) -> bool {
+        self.is_used_up() && !self.is_closed()
     }
 }

@@ -5,11 +5,12 @@ use crate::security::outgoing::{Outgoing, Secured, refused_certificate};
 use crate::security::transport::Transport;
 use bytes::{Bytes, BytesMut};
 use coreline_formats::protocol::client_frame::{decode_answer, encode_request, next_answer};
-use coreline_formats::protocol::mirror::check_source_response;
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
+use coreline_formats::protocol::source_versions::{API_VERSIONS_VERSION, SourceVersions, check_response};
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Permit, oneshot};
 use coreline_io::{Monotonic, Runtime, Stream, TaskGroup};
 use futures_util::future::{Either, select};
+use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -93,6 +94,8 @@ pub struct Connection<R: Runtime> {
     until: Option<Monotonic>,
     /// Counts the bytes of answers to ReplicaFetch.
     fetched_bytes: Rc<Cell<u64>>,
+    /// What the other node offers, if it belongs to another cluster.
+    source_versions: Option<Rc<SourceVersions>>,
     /// Its place among the connections that the shard may have.
     pub(super) place: Option<Permit>,
 }
@@ -136,13 +139,31 @@ impl<R: Runtime> Connection<R> {
         drop(runtime.spawn(group, "peer-reader", read(runtime.clone(), Rc::clone(&shared), Rc::clone(security))));
         let client_id = StrBytes::from_string(client_id.to_owned());
         let until = lifetime.map(|lifetime| runtime.now().plus(lifetime));
-        Self { runtime: runtime.clone(), shared, client_id, group, until, fetched_bytes, place: None }
+        Self {
+            runtime: runtime.clone(),
+            shared,
+            client_id,
+            group,
+            until,
+            fetched_bytes,
+            source_versions: None,
+            place: None,
+        }
     }
 
-    /// Notes that the other node belongs to another cluster. Call this before the first request.
-    pub(super) fn set_foreign(&self, is_foreign: bool) {
-        self.shared.is_foreign.set(is_foreign);
-        self.limit_responses(if is_foreign { FOREIGN_BYTES_MAX } else { ANSWER_BYTES_MAX });
+    /// Notes that the other node belongs to another cluster, and asks for its versions. Call this before the first request.
+    pub(super) async fn begin_foreign(&mut self, timeout: Duration) -> Result<(), PeerError> {
+        self.shared.is_foreign.set(true);
+        self.limit_responses(FOREIGN_BYTES_MAX);
+        let response = self.call(API_VERSIONS_VERSION, &ApiVersionsRequest::default(), timeout).await?;
+        self.source_versions = Some(Rc::new(SourceVersions::of(&response).map_err(PeerError::NoConnection)?));
+        Ok(())
+    }
+
+    /// Returns the versions of a broker of another cluster. A node of this cluster is not asked, and seems to have none.
+    #[must_use]
+    pub fn source_versions(&self) -> Rc<SourceVersions> {
+        self.source_versions.clone().unwrap_or_default()
     }
 
     /// Closes the connection at a response that announces more than `bytes`, before any memory is taken for it.
@@ -222,7 +243,7 @@ impl<R: Runtime> Connection<R> {
         if has_records {
             self.fetched_bytes.set(self.fetched_bytes.get().wrapping_add(answer.len() as u64));
         }
-        let checked = if self.shared.is_foreign.get() { check_source_response(Q::KEY, &answer) } else { Ok(()) };
+        let checked = if self.shared.is_foreign.get() { check_response(Q::KEY, version, &answer) } else { Ok(()) };
         checked.and_then(|()| decode_answer(&mut answer, version).map_err(|error| error.to_string())).map_err(|error| {
             self.shared.close();
             PeerError::Lost(format!("failed to decode the response: {error}"))

@@ -8,6 +8,7 @@ mod tests;
 use crate::security::outgoing::Outgoing;
 pub use connection::Connection;
 use coreline_config::Endpoint;
+use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{IoError, Monotonic, Runtime, TaskGroup};
 use coreline_security::settings::ClientSecurity;
@@ -176,10 +177,10 @@ impl<R: Runtime> Peers<R> {
     }
 
     /// Creates an empty set of connections to the brokers of another cluster. Their responses are checked before they are
-    /// decoded, so only requests with a [`source_version`](coreline_formats::protocol::mirror::source_version) can be sent.
+    /// decoded, so only the versions that [`Self::source_versions`] chooses can be sent.
     #[must_use]
     pub fn foreign(runtime: R, helpers: Blocking, security: ClientSecurity, client_id: String) -> Rc<Self> {
-        let (security, names) = (Outgoing::new(security, helpers.clone()), NameLookups::new(helpers));
+        let (security, names) = (Outgoing::foreign(security, helpers.clone()), NameLookups::new(helpers));
         let peers = Self::secure(runtime, names, security, client_id, TaskGroup::Replication);
         peers.is_foreign.set(true);
         peers
@@ -215,6 +216,14 @@ impl<R: Runtime> Peers<R> {
             self.forget(to, &connection);
         }
         answer
+    }
+
+    /// Returns the versions of a broker of another cluster, as it has told them on the connection that [`call`](Self::call) uses.
+    ///
+    /// # Errors
+    /// See [`PeerError`].
+    pub async fn source_versions(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<SourceVersions>, PeerError> {
+        Ok(self.connection(to, timeout).await?.source_versions())
     }
 
     /// Resets the connection that [`call`](Self::call) uses for an address, as a timeout does. A caller that stops waiting and
@@ -341,7 +350,15 @@ impl<R: Runtime> Peers<R> {
     /// # Errors
     /// See [`PeerError`].
     pub async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Connection<R>, PeerError> {
-        // Another cluster may be far away, and TLS and SASL take five more round trips.
+        let mut connection = self.connect(to, timeout).await?;
+        if self.is_foreign.get() {
+            Box::pin(connection.begin_foreign(timeout)).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn connect(&self, to: &Endpoint, timeout: Duration) -> Result<Connection<R>, PeerError> {
+        // Another cluster may be far away, and TLS and SASL take six more round trips.
         let rest = if self.is_foreign.get() { timeout.saturating_sub(OPEN_WITHIN) } else { Duration::ZERO };
         let (timeout, accepted) = (timeout.min(OPEN_WITHIN), Cell::new(None));
         let too_long = async {
@@ -354,7 +371,6 @@ impl<R: Runtime> Peers<R> {
         let opening = async {
             let mut connection = self.open_first(to, self.resolve(to).await?, &accepted).await?;
             connection.place = Some(place);
-            connection.set_foreign(self.is_foreign.get());
             Ok(connection)
         };
         match select(pin!(opening), pin!(too_long)).await {

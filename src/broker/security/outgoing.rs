@@ -43,6 +43,8 @@ struct Distrust {
 #[derive(Debug)]
 pub struct Outgoing {
     settings: ClientSecurity,
+    /// True if the nodes belong to another cluster, whose versions are not known.
+    is_foreign: bool,
     /// Threads for handshakes.
     helpers: Blocking,
     /// Read with the first connection.
@@ -61,9 +63,19 @@ impl Outgoing {
     /// Creates the client's side of these settings.
     #[must_use]
     pub fn new(settings: ClientSecurity, helpers: Blocking) -> Rc<Self> {
+        Self::to(false, settings, helpers)
+    }
+
+    /// Does the same for the brokers of another cluster.
+    #[must_use]
+    pub fn foreign(settings: ClientSecurity, helpers: Blocking) -> Rc<Self> {
+        Self::to(true, settings, helpers)
+    }
+
+    fn to(is_foreign: bool, settings: ClientSecurity, helpers: Blocking) -> Rc<Self> {
         let (tls, loading, distrust) = (OnceCell::new(), Semaphore::new(1), RefCell::default());
         let login = settings.login.clone().map(|login| Arc::new(OwnLogin::new(login)));
-        Rc::new(Self { settings, helpers, tls, loading, login, asker: OnceCell::new(), distrust })
+        Rc::new(Self { settings, is_foreign, helpers, tls, loading, login, asker: OnceCell::new(), distrust })
     }
 
     /// Checks that the node at an address may be asked now.
@@ -129,7 +141,7 @@ impl Outgoing {
             None => None,
             Some(login) => {
                 let begun = self.begin(runtime, login, host).await?;
-                log_in(&self.helpers, &stream, login.settings(), begun).await?
+                log_in(&self.helpers, &stream, login.settings(), self.is_foreign, begun).await?
             }
         };
         Ok(Secured { stream, lifetime })

@@ -5,19 +5,19 @@ use super::transport::Transport;
 use bytes::BytesMut;
 use coreline_formats::protocol::client_frame::{decode_answer, encode_request, next_answer};
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::mirror::check_source_response;
+use coreline_formats::protocol::source_versions::{API_VERSIONS_VERSION, SourceVersions, check_response};
 use coreline_io::{IoError, Stream};
 use coreline_security::Mechanism;
 use coreline_security::client_login::ClientExchange;
 use coreline_security::settings::ClientLogin;
 use coreline_security::tls_errors;
 use coreline_shards::Blocking;
-use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The version of both requests: tokens have headers, and the other node says when it wants another login.
+/// The version of both requests within a cluster: tokens have headers, and the other node says when it wants another login.
 const VERSION: i16 = 1;
 /// The largest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -43,21 +43,19 @@ struct Dialog<'a, S> {
 }
 
 impl<S: Stream> Dialog<'_, S> {
-    async fn ask<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, String> {
+    async fn ask<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, String> {
         let id = self.next_id;
         self.next_id += 1;
         let client_id = StrBytes::from_static_str("coreline");
-        let frame = encode_request(&client_id, id, VERSION, request).map_err(|error| error.to_string())?;
+        let frame = encode_request(&client_id, id, version, request).map_err(|error| error.to_string())?;
         self.stream.write_all(&mut VecDeque::from([frame])).await.map_err(in_words)?;
         loop {
             match next_answer(&mut self.received, ANSWER_BYTES_MAX) {
                 Some(Some(mut answer)) if answer[..4] == id.to_be_bytes() => {
-                    if Q::KEY == SaslHandshakeRequest::KEY {
-                        // It has an array, and may come from another cluster.
-                        check_source_response(Q::KEY, &answer)
-                            .map_err(|why| format!("failed to decode the authentication response: {why}"))?;
-                    }
-                    let decoded = decode_answer(&mut answer, VERSION);
+                    // It may come from another cluster.
+                    check_response(Q::KEY, version, &answer)
+                        .map_err(|why| format!("failed to decode the authentication response: {why}"))?;
+                    let decoded = decode_answer(&mut answer, version);
                     return decoded.map_err(|error| format!("failed to decode the authentication response: {error}"));
                 }
                 Some(_) => {
@@ -100,7 +98,7 @@ fn refused(login: &ClientLogin, why: &str) -> String {
 }
 
 /// Completes a login, of which the exchange and the first token are there. Returns how long the connection can be used;
-/// `None` for ever. Heavy work is done by `helpers`.
+/// `None` for ever. Heavy work is done by `helpers`. With `is_foreign`, the versions are negotiated first.
 ///
 /// # Errors
 /// Says why the other node does not let this one in, or must not be trusted, and which setting to look at.
@@ -108,11 +106,20 @@ pub(super) async fn log_in<S: Stream>(
     helpers: &Blocking,
     stream: &Transport<S>,
     login: &ClientLogin,
+    is_foreign: bool,
     (mut exchange, mut token): (ClientExchange, Vec<u8>),
 ) -> Result<Option<Duration>, String> {
     let mechanism = login.mechanism.name();
     let mut dialog = Dialog { stream, received: BytesMut::new(), next_id: 0 };
-    let answer = dialog.ask(&SaslHandshakeRequest::default().with_mechanism(text(mechanism))).await?;
+    let (mut handshake_version, mut token_version) = (VERSION, VERSION);
+    if is_foreign {
+        let versions = SourceVersions::of(&dialog.ask(API_VERSIONS_VERSION, &ApiVersionsRequest::default()).await?)?;
+        let choose = |key| versions.choose(key).map_err(|missing| format!("cannot authenticate with SASL: {missing}"));
+        (handshake_version, token_version) =
+            (choose(SaslHandshakeRequest::KEY)?, choose(SaslAuthenticateRequest::KEY)?);
+    }
+    let answer =
+        dialog.ask(handshake_version, &SaslHandshakeRequest::default().with_mechanism(text(mechanism))).await?;
     if answer.error_code != 0 {
         let allowed: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
         if allowed.is_empty() {
@@ -127,7 +134,8 @@ pub(super) async fn log_in<S: Stream>(
         ));
     }
     for _ in 0..TOKENS_MAX {
-        let answer = dialog.ask(&SaslAuthenticateRequest::default().with_auth_bytes(token.into())).await?;
+        let answer =
+            dialog.ask(token_version, &SaslAuthenticateRequest::default().with_auth_bytes(token.into())).await?;
         if answer.error_code != 0 {
             let why = answer.error_message.as_ref().map_or("no reason was given", |message| message.as_str());
             return Err(refused(login, why));

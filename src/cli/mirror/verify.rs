@@ -10,6 +10,7 @@ use coreline_connection::OffsetSpec::{self, Earliest, Latest};
 use coreline_connection::{Client, ClientResult, FetchLimits, Positions};
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_mirror::source_response_parsing::cluster_id_of;
 use coreline_mirror::verify::{Comparison, checked_headers};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -179,7 +180,8 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
     }
     let mut source = Leaders::connect(&mirror.source, options_of_file(args.source_config.as_deref(), TIMEOUT.into())?)?;
     let mut here = Leaders::connect(&common.bootstrap_server, common.options(TIMEOUT)?)?;
-    if source.refresh(None)?.id.as_deref() != Some(&mirror.source_cluster_id) {
+    let reported = source.refresh(None)?.id.clone().unwrap_or_default();
+    if cluster_id_of(&reported, &mirror.source_cluster_id, &mirror.source) != mirror.source_cluster_id {
         return Err(format!(
             "{} does not lead to cluster {} from this machine",
             mirror.source, mirror.source_cluster_id

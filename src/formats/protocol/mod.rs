@@ -44,6 +44,7 @@ pub mod retriable_errors;
 pub mod schema;
 pub mod self_test;
 pub mod share;
+pub mod source_versions;
 pub mod streams_group;
 pub mod throttle_time;
 pub mod topic_name;

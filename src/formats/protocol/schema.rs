@@ -38,6 +38,8 @@ enum Kind {
     Text,
     /// Nullable bytes or records.
     Blob,
+    /// One structure.
+    Struct(Schema),
     /// A nullable array of structures.
     Structs(Schema),
     /// An array of strings.
@@ -150,6 +152,7 @@ impl Walk<'_> {
             Kind::Blob => {
                 self.reader.nullable_bytes(self.flexible, name)?;
             }
+            Kind::Struct(schema) => self.structure(schema)?,
             Kind::Structs(schema) => {
                 for _ in 0..self.count(name)? {
                     self.structure(schema)?;
@@ -237,6 +240,7 @@ pub fn put_example(
             Kind::Text => put_string(buf, flexible, text),
             // Without content. Many fields of this kind must not be null.
             Kind::Blob => put_length(buf, flexible, 0),
+            Kind::Struct(schema) => put_example(buf, schema, (version, flexible), (text, byte)),
             Kind::Structs(schema) => {
                 put_length(buf, flexible, 1);
                 put_example(buf, schema, (version, flexible), (text, byte));

@@ -2,15 +2,16 @@
 
 use super::Mirrors;
 use super::source_client::{EARLIEST, Source};
-use super::source_error::{SourceError, check};
+use super::source_error::{CallError, SourceError, check};
 use super::topic_and_settings_sync::{TOPICS_AT_ONCE, notes};
 use crate::fetch_session::Key;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{Selection, Surveyor, missing_permissions};
-use coreline_cluster::controller::mirrors::Link;
+use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_formats::log::batch::{self, BatchError};
+use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use coreline_io::{Clock, Monotonic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -45,15 +46,20 @@ impl<H: MirrorHost> Mirrors<H> {
         ];
         let rate = if link.throttle > 0 { link.throttle } else { ASSUMED_RATE };
         lines.push(match size(source, cluster, &names.iter().copied().collect()).await? {
-            Some(bytes) => format!(
+            Ok(bytes) => format!(
                 "First copy: {:.1} MiB for each replica, about {} s at {:.1} MiB/s",
                 bytes as f64 / MIB,
                 bytes.div_ceil(rate),
                 rate as f64 / MIB
             ),
-            None => "First copy: the size is unknown without DESCRIBE on the source cluster".to_owned(),
+            Err(why) => format!("First copy: the size is unknown {why}"),
         });
-        match source.security(link.extras).await {
+        let readable = Extras {
+            acls: link.extras.acls && source.lacks(ApiKey::DescribeAcls).is_none(),
+            quotas: link.extras.quotas && source.lacks(ApiKey::DescribeClientQuotas).is_none(),
+            ..link.extras
+        };
+        match source.security(readable).await {
             Ok(security) => {
                 let (acls, quotas) =
                     (security.acls.map_or(0, |acls| acls.len()), security.quotas.map_or(0, |all| all.len()));
@@ -74,6 +80,9 @@ impl<H: MirrorHost> Mirrors<H> {
                 .iter()
                 .map(|missing| format!("Missing permission: {missing}")),
         );
+        lines.extend(source.cannot_copy(link.extras).iter().map(|what| format!("Cannot be copied: {what}")));
+        lines.extend(source.note_on_settings().map(|note| format!("Left out: {note}")));
+        lines.extend(source.notes_on_versions());
         lines.extend(notes(&survey.conflicts, &unsupported).iter().map(|note| format!("Left out: {note}")));
         lines.extend(self.old_formats(source, cluster, &names).await);
         lines.extend(scram_users(source).await);
@@ -167,17 +176,20 @@ async fn scram_users<H: MirrorHost>(source: &Source<H>) -> Option<String> {
     })
 }
 
-/// Returns the size of the leaders' logs of some topics; `None` if the source does not tell it.
+/// Returns the size of the leaders' logs of some topics, or why the source does not tell it.
 async fn size<H: MirrorHost>(
     source: &Source<H>,
     cluster: &Cluster,
     names: &BTreeSet<&str>,
-) -> Result<Option<u64>, String> {
+) -> Result<Result<u64, String>, String> {
     let mut bytes = 0u64;
     for broker in cluster.brokers.keys() {
-        let dirs = source.call(*broker, &DescribeLogDirsRequest::default().with_topics(None)).await?.results;
+        let dirs = match source.try_call(*broker, &DescribeLogDirsRequest::default().with_topics(None)).await {
+            Err(CallError::Missing(missing)) => return Ok(Err(format!("because {missing}"))),
+            response => response?.results,
+        };
         if dirs.is_empty() {
-            return Ok(None);
+            return Ok(Err("without DESCRIBE on the source cluster".to_owned()));
         }
         for topic in dirs.iter().flat_map(|dir| &dir.topics).filter(|topic| names.contains(topic.name.as_str())) {
             let leads = |index| cluster.leader(&topic.name, index).is_some_and(|leader| leader.broker == *broker);
@@ -186,5 +198,5 @@ async fn size<H: MirrorHost>(
             }
         }
     }
-    Ok(Some(bytes))
+    Ok(Ok(bytes))
 }

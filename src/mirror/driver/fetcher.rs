@@ -4,7 +4,7 @@
 use super::fetch_memory::Share;
 use super::mirror_on_shard::Running;
 use super::partition::{Partition, SourceOffsets, Step};
-use super::source_client::{EARLIEST, LATEST, version};
+use super::source_client::{EARLIEST, LATEST};
 use super::source_error::{SourceError, check};
 use crate::fetch_session::{FetchSession, Key, Position};
 use crate::fetch_size_and_throttle::FETCH_BYTES_MIN;
@@ -23,6 +23,7 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::stream::{self, StreamExt};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -42,6 +43,9 @@ const THROTTLE_STEP: Duration = Duration::from_millis(500);
 /// The least time of a round without records, in case the source does not wait for any.
 const IDLE_ROUND_MIN: Duration = Duration::from_millis(20);
 
+/// With more time between two fetches, a topic may have been replaced at the source, and have grown beyond the fetch offset.
+const UNWATCHED_MAX: Duration = Duration::from_secs(1);
+
 /// A partition, and the attempt for which a request was sent.
 type Asked = (Rc<Partition>, u64);
 /// Resolves when an append is committed or has failed.
@@ -52,6 +56,8 @@ pub(super) struct Fetcher<H: MirrorHost> {
     broker: i32,
     connection: Option<<H::Connections as Connections>::Own>,
     session: FetchSession,
+    /// When the last fetch was sent.
+    last_sent: Monotonic,
     memory: Share,
     /// The largest batch that a mirrored topic allows, and the index of the metadata that says so.
     largest_batch: Option<(u64, usize)>,
@@ -74,7 +80,8 @@ pub(super) fn is_routine(code: ErrorCode) -> bool {
 impl<H: MirrorHost> Fetcher<H> {
     pub(super) fn new(mirror: Rc<Running<H>>, broker: i32) -> Self {
         let memory = mirror.memory.share();
-        Self { mirror, broker, connection: None, session: FetchSession::default(), memory, largest_batch: None }
+        let (session, last_sent) = (FetchSession::default(), mirror.host.runtime().now());
+        Self { mirror, broker, connection: None, session, last_sent, memory, largest_batch: None }
     }
 
     /// Returns the size of the largest acceptable response. A source sends its first batch whole, whatever it was asked for.
@@ -124,6 +131,8 @@ impl<H: MirrorHost> Fetcher<H> {
             return Ok(());
         }
         let (mut asked, mut wanted) = (BTreeMap::new(), BTreeMap::new());
+        let has_paused = runtime.now().since(self.last_sent) > UNWATCHED_MAX;
+        self.last_sent = runtime.now();
         for partition in partitions {
             if let Step::Fetching(leader, cursor) = &*partition.step.borrow()
                 && leader.broker == self.broker
@@ -133,6 +142,9 @@ impl<H: MirrorHost> Fetcher<H> {
                     Position { offset: cursor.fetch_offset(), leader_epoch: leader.epoch },
                 );
                 asked.insert(partition.key.clone(), (Rc::clone(partition), partition.attempt()));
+                if has_paused && partition.witness.get().is_none() {
+                    partition.witness.set(cursor.last_fetched());
+                }
             }
             runtime.yield_if_due().await;
         }
@@ -150,7 +162,9 @@ impl<H: MirrorHost> Fetcher<H> {
         wanted: BTreeMap<Key, Position>,
     ) -> Result<FetchResponse, String> {
         let mirror = Rc::clone(&self.mirror);
-        let connection = match self.connection.take().filter(|connection| !connection.is_used_up()) {
+        // One that was closed makes the fetch fail, so that all partitions compare their last batch: the broker may have restarted
+        // with other versions, or with shorter logs and no leader epoch to tell that.
+        let connection = match self.connection.take().filter(|connection| !connection.needs_new_login()) {
             Some(connection) => connection,
             None => mirror.source.open(self.broker).await?,
         };
@@ -159,8 +173,9 @@ impl<H: MirrorHost> Fetcher<H> {
         // The other half is for the lists of aborted transactions, and for the copies of batches that the log has not taken yet.
         let max_bytes = (self.memory.bytes() as u64 / 2).min(pace.bytes).min(throttled);
         let bytes_max = self.response_bytes_max(asked);
+        let version = connection.versions().choose(FetchRequest::KEY).map_err(|missing| missing.to_string())?;
         let request = self.session.request(wanted, max_bytes as i32);
-        let response = connection.fetch(version::<FetchRequest>(), &request, pace.timeout, bytes_max).await;
+        let response = connection.fetch(version, &request, pace.timeout, bytes_max).await;
         let took = mirror.host.runtime().now().since(began);
         let response = response.map_err(|FetchFailure { error, last_heard, is_oversize }| {
             if took >= pace.timeout && last_heard > began.plus(pace.timeout / 2) {
@@ -258,7 +273,14 @@ impl<H: MirrorHost> Fetcher<H> {
 
     /// Handles one partition of a response.
     fn receive(&self, partition: &Rc<Partition>, data: &PartitionData) -> Option<Append> {
-        if let Err(SourceError { why, .. }) = check(&format!("a fetch of topic {}", partition.key.0), data.error_code) {
+        if let Err(SourceError { mut why, .. }) =
+            check(&format!("a fetch of topic {}", partition.key.0), data.error_code)
+        {
+            if data.error_code == ErrorCode::UnsupportedCompressionType.code() {
+                why.push_str(
+                    "; zstd needs Fetch version 10, so upgrade the source or change the topic's compression.type there",
+                );
+            }
             if !is_routine(ErrorCode::from(data.error_code)) {
                 self.mirror.note_problem(why.clone());
             }
@@ -270,7 +292,9 @@ impl<H: MirrorHost> Fetcher<H> {
             Step::Fetching(_, cursor) => data.log_start_offset.min(cursor.fetch_offset()),
             _ => return None,
         };
-        partition.source.set(SourceOffsets { start, last_stable: data.last_stable_offset, end: data.high_watermark });
+        // A source without transactions may not tell it.
+        let last_stable = if data.last_stable_offset < 0 { data.high_watermark } else { data.last_stable_offset };
+        partition.source.set(SourceOffsets { start, last_stable, end: data.high_watermark });
         self.append(partition, data.records.as_deref().unwrap_or_default())
     }
 

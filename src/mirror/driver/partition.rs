@@ -5,6 +5,7 @@ use crate::lag::Lag;
 use crate::next_offset_and_batches::Cursor;
 use crate::source_response_parsing::Leader;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{PartitionRow, partition_state};
 use coreline_io::Monotonic;
 use coreline_store::EndOffsets;
@@ -66,6 +67,8 @@ pub(super) struct Partition {
     pub(super) uncompacted_ms: Cell<i64>,
     /// Since when the source has been ending before this log.
     pub(super) short_since: Cell<Option<Monotonic>>,
+    /// The last batch before a pause between two fetches, until it has been compared with the source again.
+    pub(super) witness: Cell<Option<RecordBatchHeader>>,
 }
 
 impl Partition {
@@ -84,6 +87,7 @@ impl Partition {
             failure: RefCell::default(),
             uncompacted_ms: Cell::new(since_ms),
             short_since: Cell::new(None),
+            witness: Cell::new(None),
         }
     }
 
@@ -143,6 +147,8 @@ impl Partition {
         let has_changed = self.duty.replace(duty) != duty;
         if has_changed {
             self.advance(now);
+            // A reversal may remove it from the log here.
+            self.witness.set(self.witness.get().filter(|_| duty != Duty::Rewind));
             self.begin_again();
         }
         has_changed

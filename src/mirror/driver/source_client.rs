@@ -1,17 +1,22 @@
 //! Requests to the source of a mirror, other than fetches. All of them only read.
 
-use super::source_error::{SourceError, check};
+mod missing_apis;
+
+use super::source_error::{CallError, SourceError, check};
 use crate::access;
 use crate::fetch_session::Key;
 use crate::host::Connections;
 use crate::host::MirrorHost;
-use crate::source_response_parsing::{Cluster, Settings, read_acls, read_quotas};
+use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls, read_quotas};
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
 use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, source_version};
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
+use coreline_formats::protocol::source_versions::SourceVersions;
+use coreline_host::NoResponse;
 use coreline_security::settings::ClientSecurity;
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -19,11 +24,14 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
+    OffsetFetchRequest,
     TopicName,
 };
 use kafka_protocol::protocol::Request;
+use missing_apis::{PERMISSIONS_FROM, STABLE_OFFSETS_FROM, too_old};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,10 +66,12 @@ pub(super) struct Source<H: MirrorHost> {
     /// Selects the broker for requests that any can answer. It moves on after each failure.
     turn: Cell<usize>,
     is_coreline: Cell<Option<bool>>,
+    /// Those of the broker that has last sent metadata. Requests go by the versions of their own connection.
+    versions: RefCell<Rc<SourceVersions>>,
 }
 
-pub(super) fn version<Q: Request>() -> i16 {
-    source_version(Q::KEY).expect("each request to a source has a schema for its response")
+fn failed(to: &Endpoint, error: &NoResponse) -> CallError {
+    CallError::Failed(format!("the request to the source at {to} failed: {error}"))
 }
 
 fn all_settings_of(topic: &str) -> DescribeConfigsResource {
@@ -82,10 +92,10 @@ pub(super) fn all_acls() -> DescribeAclsRequest {
 }
 
 /// The request must not create a topic: a mirror never changes its source.
-fn metadata_request(listing: Listing<'_>) -> MetadataRequest {
+fn metadata_request(listing: Listing<'_>, version: i16) -> MetadataRequest {
     let topic = |name: &Arc<str>| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
     let topics = if let Listing::Named(names) = listing { Some(names.iter().map(topic).collect()) } else { None };
-    let has_permissions = matches!(listing, Listing::WithPermissions);
+    let has_permissions = matches!(listing, Listing::WithPermissions) && version >= PERMISSIONS_FROM;
     MetadataRequest::default()
         .with_topics(topics)
         .with_allow_auto_topic_creation(false)
@@ -120,6 +130,7 @@ impl<H: MirrorHost> Source<H> {
             brokers: RefCell::default(),
             turn: Cell::new(0),
             is_coreline: Cell::new(None),
+            versions: RefCell::default(),
         })
     }
 
@@ -143,47 +154,88 @@ impl<H: MirrorHost> Source<H> {
         self.peers.open(&to, TIMEOUT).await.map_err(|error| format!("cannot reach the source: {error}"))
     }
 
+    /// Sends a request in the highest version that a broker has. It must not set fields that older versions lack.
     pub(super) async fn call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, String> {
-        self.call_at(&self.address(broker)?, request).await
+        Ok(self.try_call(broker, request).await?)
     }
 
-    async fn call_at<Q: Request>(&self, to: &Endpoint, request: &Q) -> Result<Q::Response, String> {
-        let called = self.peers.call(to, version::<Q>(), request, TIMEOUT).await;
-        called.map_err(|error| format!("the request to the source at {to} failed: {error}"))
+    /// As [`Self::call`], for a caller that can do without the API.
+    pub(super) async fn try_call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, CallError> {
+        self.call_at(&self.address(broker).map_err(CallError::Failed)?, request).await
     }
 
+    async fn versions_at(&self, to: &Endpoint) -> Result<Rc<SourceVersions>, CallError> {
+        self.peers.versions(to, TIMEOUT).await.map_err(|error| failed(to, &error))
+    }
+
+    async fn call_at<Q: Request>(&self, to: &Endpoint, request: &Q) -> Result<Q::Response, CallError> {
+        let version = self.versions_at(to).await?.choose(Q::KEY).map_err(CallError::Missing)?;
+        self.peers.call(to, version, request, TIMEOUT).await.map_err(|error| failed(to, &error))
+    }
+
+    /// As [`Self::call`], to any broker.
     pub(super) async fn call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, String> {
+        Ok(self.try_call_any(request).await?)
+    }
+
+    /// As [`Self::try_call`], to any broker.
+    pub(super) async fn try_call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, CallError> {
+        self.at_any(async |to| self.call_at(to, request).await).await
+    }
+
+    /// Tries some brokers in turn. During an upgrade, the next one may have an API that the first one lacks.
+    async fn at_any<T>(&self, ask: impl AsyncFn(&Endpoint) -> Result<T, CallError>) -> Result<T, CallError> {
         let all: Vec<Endpoint> = self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect();
         let mut failure = None;
         for turn in (self.turn.get()..).take(all.len().min(ATTEMPTS_MAX)) {
-            match self.call_at(&all[turn % all.len()], request).await {
+            match ask(&all[turn % all.len()]).await {
                 Ok(response) => return Ok(response),
-                Err(why) => drop(failure.get_or_insert(why)),
+                // What a broker has said counts more than the silence of another one.
+                Err(missing @ CallError::Missing(_)) => failure = Some(missing),
+                Err(error) => drop(failure.get_or_insert(error)),
             }
             self.turn.set(turn + 1);
         }
         Err(failure.expect("there is a bootstrap server"))
     }
 
+    /// Returns true if a broker can be asked for only those group offsets that no open transaction is about to change.
+    pub(super) async fn has_stable_offsets(&self, broker: i32) -> Result<bool, String> {
+        let versions = self.versions_at(&self.address(broker)?).await?;
+        Ok(versions.choose(OffsetFetchRequest::KEY).is_ok_and(|version| version >= STABLE_OFFSETS_FROM))
+    }
+
     /// Returns what one broker knows about some topics.
     pub(super) async fn metadata_from(&self, broker: i32, names: &[Arc<str>]) -> Result<Cluster, String> {
-        Ok(Cluster::of(&self.call(broker, &metadata_request(Listing::Named(names))).await?))
+        Ok(self.metadata_at(&self.address(broker)?, Listing::Named(names)).await?.0)
+    }
+
+    /// A broker from which no records can be copied does not count.
+    async fn metadata_at(&self, to: &Endpoint, listing: Listing<'_>) -> Result<(Cluster, Rc<SourceVersions>), CallError> {
+        let versions = self.versions_at(to).await?;
+        let choose = |api: ApiKey| versions.choose(api as i16).map_err(CallError::Missing);
+        let version = choose(ApiKey::Fetch).and(choose(ApiKey::ListOffsets)).and(choose(ApiKey::Metadata))?;
+        let response = self.call_at(to, &metadata_request(listing, version)).await?;
+        Ok((Cluster::of(&response), versions))
     }
 
     pub(super) async fn metadata(&self, listing: Listing<'_>) -> Result<Cluster, String> {
-        let cluster = Cluster::of(&self.call_any(&metadata_request(listing)).await?);
-        if cluster.brokers.is_empty()
-            || cluster.id.is_empty()
-            || !self.cluster_id.is_empty() && cluster.id != self.cluster_id
-        {
+        let (mut cluster, versions) = match self.at_any(async |to| self.metadata_at(to, listing).await).await {
+            Ok(found) => found,
+            Err(CallError::Missing(missing)) => return Err(too_old(&missing)),
+            Err(CallError::Failed(why)) => return Err(why),
+        };
+        cluster.id = cluster_id_of(&cluster.id, &self.cluster_id, &self.access.bootstrap);
+        if cluster.brokers.is_empty() || !self.cluster_id.is_empty() && cluster.id != self.cluster_id {
             self.ask_next();
-            return Err(if cluster.brokers.is_empty() || cluster.id.is_empty() {
+            return Err(if cluster.brokers.is_empty() {
                 "the source has no brokers online".to_owned()
             } else {
                 format!("the address of the source leads to cluster {}, expected {}", cluster.id, self.cluster_id)
             });
         }
         self.brokers.replace(cluster.brokers.clone());
+        self.versions.replace(versions);
         Ok(cluster)
     }
 
@@ -201,7 +253,11 @@ impl<H: MirrorHost> Source<H> {
     ) -> Result<Option<DescribeMirrorResponse>, SourceError> {
         if self.is_coreline.get().is_none() && !topics.is_empty() {
             let resources = topics.iter().copied().map(all_settings_of).collect();
-            let described = self.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
+            let described = match self.try_call_any(&DescribeConfigsRequest::default().with_resources(resources)).await {
+                // Coreline has always had it.
+                Err(CallError::Missing(_)) => return Ok(None),
+                response => response?.results,
+            };
             let best =
                 described.iter().min_by_key(|result| result.error_code != 0).ok_or("the source described no topic")?;
             check(&format!("DescribeConfigs of topic {}", best.resource_name), best.error_code)?;
@@ -270,14 +326,20 @@ impl<H: MirrorHost> Source<H> {
         Ok(ends)
     }
 
-    /// Returns the settings of topics, or why they cannot be read.
+    /// Returns the settings of topics, or why they cannot be read. A source without DescribeConfigs tells none, so none changes.
     pub(super) async fn settings(
         &self,
         names: &[&str],
     ) -> Result<BTreeMap<String, Result<Settings, SourceError>>, String> {
         let request =
             DescribeConfigsRequest::default().with_resources(names.iter().copied().map(all_settings_of).collect());
-        let results = self.call_any(&request).await?.results.into_iter().map(|result| {
+        let response = match self.try_call_any(&request).await {
+            Err(CallError::Missing(_)) => {
+                return Ok(names.iter().map(|name| ((*name).to_owned(), Ok(Settings::default()))).collect());
+            }
+            response => response?,
+        };
+        let results = response.results.into_iter().map(|result| {
             let name = result.resource_name.to_string();
             let checked = check(&format!("DescribeConfigs of topic {name}"), result.error_code);
             (name, checked.map(|()| Settings::of(&result.configs)))
@@ -285,18 +347,18 @@ impl<H: MirrorHost> Source<H> {
         Ok(results.collect())
     }
 
-    /// Returns the ACLs and the quotas, as far as a link copies them.
+    /// Returns the ACLs and the quotas, as far as a link copies them. A missing API is an error: an empty list would remove the copies.
     pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, SourceError> {
         let mut security = SourceSecurity::default();
         if extras.acls {
-            let response = self.call_any(&all_acls()).await?;
+            let response = self.try_call_any(&all_acls()).await?;
             if response.error_code != ErrorCode::SecurityDisabled.code() {
                 check("DescribeAcls", response.error_code)?;
                 security.acls = Some(read_acls(&response)?);
             }
         }
         if extras.quotas {
-            let response = self.call_any(&DescribeClientQuotasRequest::default()).await?;
+            let response = self.try_call_any(&DescribeClientQuotasRequest::default()).await?;
             check("DescribeClientQuotas", response.error_code)?;
             security.quotas = Some(read_quotas(&response));
         }

@@ -2,6 +2,7 @@
 
 use super::stuck_partitions::see_describe;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::source_versions::MissingApi;
 use coreline_jobs::Job;
 use std::fmt;
 
@@ -9,7 +10,7 @@ use std::fmt;
 #[derive(Debug)]
 pub(super) struct SourceError {
     pub(super) why: String,
-    /// True if the mirror lacks a permission at the source, which only an operator can grant.
+    /// True if the mirror lacks a permission or an API at the source, which only an operator can change.
     pub(super) is_forbidden: bool,
 }
 
@@ -45,6 +46,30 @@ impl From<&str> for SourceError {
 impl From<SourceError> for String {
     fn from(error: SourceError) -> Self {
         error.why
+    }
+}
+
+/// Why a request to the source has no response.
+#[derive(Debug)]
+pub(super) enum CallError {
+    /// The broker does not have the API, so the request was not sent.
+    Missing(MissingApi),
+    /// Another attempt may succeed.
+    Failed(String),
+}
+
+impl From<CallError> for SourceError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Missing(missing) => Self { why: missing.to_string(), is_forbidden: true },
+            CallError::Failed(why) => why.into(),
+        }
+    }
+}
+
+impl From<CallError> for String {
+    fn from(error: CallError) -> Self {
+        SourceError::from(error).why
     }
 }
 

@@ -1,4 +1,5 @@
-//! Finds the leader of each mirrored partition at the source, and starts a fetcher for each such broker.
+//! Finds the leader of each mirrored partition at the source, starts a fetcher for each such broker, and checks from time to time
+//! that it still is the leader of the same log.
 
 use super::commands::submit;
 use super::fetcher::Fetcher;
@@ -7,12 +8,17 @@ use super::partition::{Duty, Partition, Step};
 use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use crate::host::MirrorHost;
-use crate::source_response_parsing::Cluster;
+use crate::next_offset_and_batches::{Fault, check_witness};
+use crate::source_response_parsing::{Cluster, Leader};
 use crate::topic_selection::CREATED_AGAIN;
 use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Clock;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::{Either, select};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{FetchRequest, TopicName};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
@@ -58,13 +64,70 @@ impl<H: MirrorHost> Running<H> {
             self.source.ask_next();
             // If the source is down, the fetchers report it.
             let Ok(cluster) = self.metadata_of(&routed).await else { continue };
-            for partition in routed {
+            for partition in &routed {
                 let leaders = partition.leader().zip(cluster.leader(&partition.key.0, partition.key.1));
-                if leaders.is_some_and(|(known, listed)| listed.epoch > known.epoch) {
-                    self.begin_again(&partition);
+                if leaders.is_some_and(|(known, listed)| listed.succeeds(known)) {
+                    self.begin_again(partition);
+                }
+            }
+            let mut silent = BTreeSet::new();
+            for partition in &routed {
+                let Some(leader) = cluster.leader(&partition.key.0, partition.key.1) else { continue };
+                if self.has_id_and_epoch(partition, &cluster, leader) {
+                    partition.witness.set(None);
+                } else if !silent.contains(&leader.broker) && self.compare_witness(partition, leader).await.is_err() {
+                    // The fetchers report it, and the witnesses stay for the next round.
+                    silent.insert(leader.broker);
                 }
             }
         }
+    }
+
+    /// Returns true if the source's metadata tell when the log of a partition is replaced or truncated.
+    fn has_id_and_epoch(&self, partition: &Partition, cluster: &Cluster, leader: Leader) -> bool {
+        let known = self.host.image().mirrors.topic(partition.id.topic).map(|mirrored| mirrored.source_id);
+        let listed = cluster.topics.get(&*partition.key.0).map(|topic| topic.id);
+        leader.epoch >= 0 && [known, listed].iter().all(|id| id.is_some_and(|id| !id.is_nil()))
+    }
+
+    /// Fetches the witness of a partition again, if it has one, and stops the topic if the source has another batch there.
+    async fn compare_witness(&self, partition: &Partition, leader: Leader) -> Result<(), String> {
+        let Some(witness) = partition.witness.get() else { return Ok(()) };
+        // As long as nothing follows it, the log here has no wrong records. This keeps idle partitions from costing anything.
+        if partition.confirmed_end() == Some(witness.next_offset().0) {
+            return Ok(());
+        }
+        let ((name, index), id) = (&partition.key, partition.id.topic);
+        let wanted = FetchPartition::default().with_partition(*index).with_fetch_offset(witness.last_offset().0);
+        let topic = FetchTopic::default().with_topic(TopicName(text(name)));
+        // The first batch of a response is whole, whatever the limit.
+        let topic = topic.with_partitions(vec![wanted.with_partition_max_bytes(1)]);
+        let response = self
+            .source
+            .call(leader.broker, &FetchRequest::default().with_max_bytes(1).with_topics(vec![topic]))
+            .await?;
+        let data = response.responses.first().and_then(|topic| topic.partitions.first());
+        let data = data.ok_or("the source throttles the mirror")?;
+        let is_told = matches!(ErrorCode::from(data.error_code), ErrorCode::None | ErrorCode::OffsetOutOfRange);
+        if !is_told || partition.witness.get() != Some(witness) {
+            return Ok(());
+        }
+        match check_witness(&witness, data.records.as_deref().unwrap_or_default()) {
+            // The witness stays, in case the verdict is lost.
+            Err(Fault::Stop(why)) => {
+                let why = format!(
+                    "partition {index}: {why}; its later records here belong to the new log, so delete the topic here to copy it again"
+                );
+                // The last batch is the same in both clusters, so only a warning outlasts `resume` and a restart.
+                submit(&*self.host, &self.name, MirrorCommand::Warn(id, why.clone()))
+                    .await
+                    .map_err(|error| error.message)?;
+                self.verdicts.borrow_mut().insert(id, MirrorCommand::Stop(id, why.clone()));
+                self.retry(partition, why);
+            }
+            _ => partition.witness.set(None),
+        }
+        Ok(())
     }
 
     async fn metadata_of(&self, partitions: &[Rc<Partition>]) -> Result<Cluster, String> {

@@ -1,13 +1,16 @@
 mod metadata;
 mod records;
 mod rights;
+mod versions;
 
 use super::fetch_session::{FetchSession, Key, Position};
 use super::reversal::{Next, next_step};
 use super::{access, fuzz, promotion};
 use coreline_cluster::controller::mirrors::{Rewind, SetAside, SourceAccess};
 use coreline_formats::ids::BrokerId;
-use coreline_formats::protocol::mirror::{PartitionRow, TopicRow, check_source_response};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::mirror::{PartitionRow, TopicRow};
+use coreline_formats::protocol::source_versions::check_response;
 use coreline_security::Secret;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -15,9 +18,11 @@ use std::collections::BTreeMap;
 #[test]
 fn the_schemas_of_responses_cover_exactly_what_the_codec_writes() {
     for seed in fuzz::seeds() {
-        let (key, response) = (i16::from(seed[0]), &seed[1..]);
-        assert!(fuzz::uses(&seed), "API {key}");
-        assert!(check_source_response(key, &response[..response.len() - 1]).is_err(), "API {key}");
+        let (key, version, response) = (i16::from(seed[0]), i16::from(seed[1]), &seed[2..]);
+        assert!(fuzz::uses(&seed), "API {key}, version {version}");
+        let has_schema = key != ApiKey::StreamsGroupDescribe as i16;
+        let is_refused = check_response(key, version, &response[..response.len() - 1]).is_err();
+        assert_eq!(is_refused, has_schema, "API {key}, version {version}");
     }
 }
 
@@ -26,7 +31,7 @@ fn the_schemas_of_responses_cover_exactly_what_the_codec_writes() {
 fn a_false_count_anywhere_in_a_response_is_harmless() {
     for seed in fuzz::seeds() {
         for (at, count) in
-            (5..seed.len()).flat_map(|at| [(at, &[0x7f, 0xff, 0xff, 0xff][..]), (at, &[0xff, 0xff, 0xff, 0xff, 7])])
+            (6..seed.len()).flat_map(|at| [(at, &[0x7f, 0xff, 0xff, 0xff][..]), (at, &[0xff, 0xff, 0xff, 0xff, 7])])
         {
             let mut input = seed.clone();
             input.splice(at..(at + count.len()).min(seed.len()), count.iter().copied());

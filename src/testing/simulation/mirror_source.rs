@@ -10,6 +10,7 @@ use coreline::ids::{LeaderEpoch, Offset};
 use coreline::log::batch::BatchBuilder;
 use coreline_io::sim::{SimNode, SimRng, SimRuntime};
 use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, TaskGroup, Tasks};
+use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -17,8 +18,8 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiKey, DescribeConfigsResponse, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
-    MetadataResponse, RequestHeader, TopicName,
+    ApiKey, ApiVersionsResponse, DescribeConfigsResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataResponse, RequestHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 use std::cell::{Cell, RefCell};
@@ -29,6 +30,12 @@ use std::time::Duration;
 
 /// The size of each record's value.
 pub(crate) const VALUE_BYTES: usize = 10_000;
+
+/// The highest version of each API that the source has.
+pub(crate) type Versions = &'static [(ApiKey, i16)];
+pub(crate) const NEW: Versions =
+    &[(ApiKey::Fetch, 17), (ApiKey::ListOffsets, 9), (ApiKey::Metadata, 12), (ApiKey::DescribeConfigs, 4)];
+pub(crate) const OLDEST: Versions = &[(ApiKey::Fetch, 6), (ApiKey::ListOffsets, 2), (ApiKey::Metadata, 5)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Conduct {
@@ -60,6 +67,10 @@ pub(crate) struct FakeSource {
     rng: SimRng,
     pub(crate) address: SocketAddr,
     pub(crate) conduct: Cell<Conduct>,
+    /// A change closes each connection at its next request, as a restart would.
+    pub(crate) versions: Cell<Versions>,
+    /// The byte of which all values consist. With another one, the topic seems to have been created again.
+    pub(crate) filling: Cell<u8>,
     /// The offset of each batch, ascending. Each has one record.
     pub(crate) offsets: RefCell<Vec<i64>>,
     /// The topic's settings.
@@ -70,7 +81,9 @@ impl FakeSource {
     pub(crate) fn start(machine: &SimNode, rng: SimRng) -> Rc<Self> {
         let (runtime, address) = (machine.runtime(), SocketAddr::new(machine.ip(), PORT));
         let (conduct, offsets, settings) = (Cell::new(Conduct::Honest), RefCell::default(), RefCell::default());
-        let source = Rc::new(Self { runtime: runtime.clone(), rng, address, conduct, offsets, settings });
+        let (versions, filling) = (Cell::new(NEW), Cell::new(7));
+        let source =
+            Rc::new(Self { runtime: runtime.clone(), rng, address, conduct, versions, filling, offsets, settings });
         let this = Rc::clone(&source);
         drop(runtime.spawn(TaskGroup::Requests, "fake source", async move {
             let listener = this.runtime.listen(address, ListenOptions::default()).await.expect("the port is free");
@@ -82,13 +95,16 @@ impl FakeSource {
     }
 
     async fn serve(self: Rc<Self>, stream: impl Stream) {
-        let mut received = BytesMut::new();
+        let (mut received, versions) = (BytesMut::new(), self.versions.get());
         loop {
             while received.len() < 4 || received.len() < 4 + (&received[..]).get_u32() as usize {
                 received.reserve(4096);
                 if !stream.read(&mut received).await.is_ok_and(|bytes| bytes > 0) {
                     return;
                 }
+            }
+            if self.versions.get() != versions {
+                return;
             }
             let size = received.get_u32() as usize;
             let is_fetch = (&received[..]).get_i16() == ApiKey::Fetch as i16;
@@ -120,7 +136,17 @@ impl FakeSource {
         let body = frame.len();
         let offsets = self.offsets.borrow().clone();
         let (start, end) = (offsets[0], offsets[offsets.len() - 1] + 1);
+        let versions = self.versions.get();
+        let is_offered = key == ApiKey::ApiVersions || versions.iter().any(|(api, max)| *api == key && version <= *max);
+        assert!(is_offered, "the mirror has sent {key:?} in version {version} to a source with {versions:?}");
         let encoded = match key {
+            ApiKey::ApiVersions => {
+                let offer =
+                    |(api, max): &(ApiKey, i16)| ApiVersion::default().with_api_key(*api as i16).with_max_version(*max);
+                ApiVersionsResponse::default()
+                    .with_api_keys(versions.iter().map(offer).collect())
+                    .encode(&mut frame, version)
+            }
             ApiKey::Metadata => {
                 let broker = MetadataResponseBroker::default()
                     .with_host(text(&self.address.ip().to_string()))
@@ -187,11 +213,12 @@ impl FakeSource {
         let from = request.topics[0].partitions[0].fetch_offset;
         let batch = |offset: &i64| {
             BatchBuilder::default()
-                .push(1, Some(b"key"), Some(&[7; VALUE_BYTES]))
+                .push(1, Some(b"key"), Some(&[self.filling.get(); VALUE_BYTES]))
                 .build(Offset(*offset), LeaderEpoch(0))
         };
+        let bytes_max = (request.max_bytes as usize).max(batch(&0).len());
         let mut records: Vec<u8> =
-            offsets.iter().filter(|offset| **offset >= from).flat_map(batch).take(request.max_bytes as usize).collect();
+            offsets.iter().filter(|offset| **offset >= from).flat_map(batch).take(bytes_max).collect();
         if self.conduct.get() == Conduct::Oversize {
             records = records.repeat(20_100_000usize.checked_div(records.len()).unwrap_or(0));
         }

@@ -6,7 +6,7 @@ use super::{
 use crate::client::Connection;
 use crate::features;
 use crate::groups::text;
-use crate::mirror_source::{Conduct, FakeSource};
+use crate::mirror_source::{Conduct, FakeSource, NEW, OLDEST, VALUE_BYTES};
 use crate::records::{self, Codec, RecordId};
 use crate::replicas::{self, CONSUMER};
 use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario};
@@ -14,8 +14,8 @@ use crate::world::World;
 use coreline::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, flag};
 use coreline_io::Clock;
 use futures_util::future::select;
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -138,5 +138,39 @@ fn a_login_at_a_distant_source_may_take_several_seconds() {
         };
         let plan = try_alter(&target.world, Action::Plan, &request).await.expect("it logs in").concat();
         assert!(plan.contains("brokers: 3"), "{plan}");
+    });
+}
+
+/// The source panics at a request in a version that it has not offered.
+#[test]
+fn a_mirror_continues_while_its_source_is_downgraded_and_upgraded() {
+    with_fake(1, &[0], 0, async |source, target| {
+        reaches(target, 1).await;
+        for (offset, versions) in (1..).zip([OLDEST, NEW, OLDEST]) {
+            source.versions.set(versions);
+            source.offsets.borrow_mut().push(offset);
+            reaches(target, offset + 1).await;
+            target.hosts.pass(20 * SECOND).await;
+        }
+        source.versions.set(&[(ApiKey::Fetch, 5), (ApiKey::ListOffsets, 2), (ApiKey::Metadata, 5)]);
+        let expected = "supports Fetch in versions 0 to 5, expected one of 6 to 11; a source needs at least";
+        described(target, expected, |row| row.problems.concat().contains(expected)).await;
+    });
+}
+
+#[test]
+fn a_topic_without_an_id_that_is_replaced_between_two_fetches_stops() {
+    // Each fetch is followed by a pause of several seconds, and none gets an error.
+    with_fake(1, &Vec::from_iter(0..1000), VALUE_BYTES as i64 / 2, async |source, target| {
+        target.hosts.pass(70 * SECOND).await;
+        described(target, "the copy goes on", |row| {
+            row.topics[0].state == "copying" && row.topics[0].partitions[0].end > 0
+        })
+        .await;
+        source.filling.set(8);
+        target.hosts.pass(70 * SECOND).await;
+        let has_stopped =
+            |row: &MirrorRow| row.topics[0].note.as_ref().is_some_and(|why| why.contains("has other records"));
+        described(target, "the topic has stopped", has_stopped).await;
     });
 }
