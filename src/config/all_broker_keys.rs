@@ -26,6 +26,7 @@ const TABLES: &[&[Definition]] = &[
     super::deletion::KEYS,
     super::tiering::KEYS,
     super::backup::KEYS,
+    super::mirror_keys::KEYS,
 ];
 
 /// All keys of a broker, in the order of the documentation.

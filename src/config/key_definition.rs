@@ -82,6 +82,8 @@ pub enum Rule {
     Replicas,
     /// A list of `address:number`.
     AddressLimits,
+    /// `*`, or a list of absolute paths; it may be empty.
+    Paths,
 }
 
 /// A configuration key.

@@ -28,6 +28,7 @@ mod listeners;
 mod log_dirs;
 mod membership_keys;
 mod memory_plan;
+mod mirror_keys;
 mod oauth_keys;
 mod properties;
 mod quorum;

@@ -16,6 +16,7 @@ fn rule_text(rule: Rule) -> String {
         Rule::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
         Rule::GzipLevel => "1 … 9, or -1".to_owned(),
         Rule::Replicas => "* or partition:broker, …".to_owned(),
+        Rule::Paths => "`*`, or absolute paths".to_owned(),
         Rule::AddressLimits => "address:number, …".to_owned(),
         Rule::Share => "0 … 1".to_owned(),
         Rule::Positive => "> 0".to_owned(),

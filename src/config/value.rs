@@ -142,6 +142,9 @@ fn check(rule: Rule, value: &Value) -> Result<(), String> {
             Err("must be from 1 to 9, or -1 for gzip's default".to_owned())
         }
         (Rule::Replicas, Value::List(items)) => replicas(items),
+        (Rule::Paths, Value::List(items)) if *items != ["*"] && !items.iter().all(|item| is_plain_path(item)) => {
+            Err("must be *, or a list of absolute paths without wildcards or ..".to_owned())
+        }
         (Rule::AddressLimits, Value::Text(text)) if address_limits(text).is_none() => {
             Err("must be a list of address:number, such as 10.0.0.7:100,::1:5; host names are not resolved".to_owned())
         }
@@ -154,6 +157,10 @@ fn check(rule: Rule, value: &Value) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+fn is_plain_path(text: &str) -> bool {
+    text.starts_with('/') && !text.contains('*') && text.split('/').all(|part| part != "..")
 }
 
 fn replicas(items: &[String]) -> Result<(), String> {

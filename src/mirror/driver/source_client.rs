@@ -17,20 +17,20 @@ use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::NoResponse;
-use coreline_security::settings::ClientSecurity;
+use coreline_security::settings::{AllowedPaths, ClientSecurity};
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
-    OffsetFetchRequest,
-    TopicName,
+    OffsetFetchRequest, TopicName,
 };
 use kafka_protocol::protocol::Request;
 use missing_apis::{PERMISSIONS_FROM, STABLE_OFFSETS_FROM, too_old};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,8 +104,12 @@ fn metadata_request(listing: Listing<'_>, version: i16) -> MetadataRequest {
 }
 
 /// The Kerberos library takes its keytab and its tickets from the environment of the process, whatever the settings name.
-fn check_kerberos(security: &ClientSecurity) -> Result<(), String> {
+fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> Result<(), String> {
     let kerberos = security.login.as_ref().and_then(|login| login.kerberos.as_ref());
+    if let (Some(_), Some(allowed), Ok(keytab)) = (kerberos, allowed, std::env::var("KRB5_CLIENT_KTNAME")) {
+        let keytab = Path::new(keytab.trim_start_matches("FILE:"));
+        allowed.check("KRB5_CLIENT_KTNAME of this broker", keytab).map_err(|error| error.to_string())?;
+    }
     for (name, file) in kerberos.iter().flat_map(|kerberos| kerberos.environment()) {
         if !std::env::var(name).is_ok_and(|set| set.trim_start_matches("FILE:") == file.trim_start_matches("FILE:")) {
             return Err(format!(
@@ -118,8 +122,11 @@ fn check_kerberos(security: &ClientSecurity) -> Result<(), String> {
 
 impl<H: MirrorHost> Source<H> {
     pub(super) fn new(host: &H, name: &str, link: &Link) -> Result<Self, String> {
-        let (bootstrap, security) = access::read(&link.access)?;
-        check_kerberos(&security)?;
+        let ((bootstrap, mut security), allowed) = (access::read(&link.access)?, host.config().mirror_paths());
+        if let Some(allowed) = &allowed {
+            allowed.limit(&mut security).map_err(|error| error.to_string())?;
+        }
+        check_kerberos(&security, allowed.as_ref())?;
         let peers = host.connections(security, format!("coreline-mirror-{name}"));
         let (access, cluster_id) = (link.access.clone(), link.source_cluster_id.clone());
         Ok(Self {
@@ -211,7 +218,11 @@ impl<H: MirrorHost> Source<H> {
     }
 
     /// A broker from which no records can be copied does not count.
-    async fn metadata_at(&self, to: &Endpoint, listing: Listing<'_>) -> Result<(Cluster, Rc<SourceVersions>), CallError> {
+    async fn metadata_at(
+        &self,
+        to: &Endpoint,
+        listing: Listing<'_>,
+    ) -> Result<(Cluster, Rc<SourceVersions>), CallError> {
         let versions = self.versions_at(to).await?;
         let choose = |api: ApiKey| versions.choose(api as i16).map_err(CallError::Missing);
         let version = choose(ApiKey::Fetch).and(choose(ApiKey::ListOffsets)).and(choose(ApiKey::Metadata))?;
@@ -253,7 +264,8 @@ impl<H: MirrorHost> Source<H> {
     ) -> Result<Option<DescribeMirrorResponse>, SourceError> {
         if self.is_coreline.get().is_none() && !topics.is_empty() {
             let resources = topics.iter().copied().map(all_settings_of).collect();
-            let described = match self.try_call_any(&DescribeConfigsRequest::default().with_resources(resources)).await {
+            let described = match self.try_call_any(&DescribeConfigsRequest::default().with_resources(resources)).await
+            {
                 // Coreline has always had it.
                 Err(CallError::Missing(_)) => return Ok(None),
                 response => response?.results,

@@ -1,11 +1,13 @@
 //! Kafka's settings about TLS and SASL, with Kafka's names. The same ones describe listeners, the connections of a node
 //! to others, and the clients of command line tools. Only the function that looks up their texts differs.
 
+mod allowed_paths;
 mod kerberos;
 mod oauth;
 mod sasl;
 mod tls;
 
+pub use allowed_paths::AllowedPaths;
 pub use kerberos::{KerberosLogin, KerberosService, KerberosVariable};
 pub use oauth::{Address, HttpProxy, KeySource, TokenCheck, TokenEndpoint, TokenLogin, TokenSource};
 pub use sasl::{ClientLogin, SaslSettings};

@@ -1,6 +1,6 @@
 //! The settings `ssl.…`.
 
-use super::{Find, SettingError, items};
+use super::{AllowedPaths, Find, SettingError, items};
 use crate::secret::Secret;
 use std::path::PathBuf;
 
@@ -82,6 +82,8 @@ pub struct TlsSettings {
     pub checks_host: bool,
     /// `ssl.principal.mapping.rules`.
     pub mapping_rules: String,
+    /// Where the files of both stores must be; `None` for anywhere.
+    pub allowed_paths: Option<AllowedPaths>,
 }
 
 impl TlsSettings {
@@ -108,6 +110,7 @@ impl TlsSettings {
             // As in Kafka, an empty text turns the check off.
             checks_host: find("ssl.endpoint.identification.algorithm").is_none_or(|text| !text.trim().is_empty()),
             mapping_rules: text("ssl.principal.mapping.rules").unwrap_or_else(|| "DEFAULT".to_owned()),
+            allowed_paths: None,
         })
     }
 }

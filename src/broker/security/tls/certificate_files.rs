@@ -5,7 +5,7 @@
 
 use crate::security::secret_files::warn_if_open;
 use coreline_io::Monotonic;
-use coreline_security::settings::{Store, StoreSource, TlsSettings};
+use coreline_security::settings::{AllowedPaths, Store, StoreSource, TlsSettings};
 use coreline_security::tls_config::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
 use coreline_shards::Blocking;
 use std::fs;
@@ -142,13 +142,25 @@ fn version(path: &Path) -> Option<Version> {
     })
 }
 
+/// Reads a file if it is within the allowed paths once the symbolic links on both sides are resolved.
+fn read_allowed(path: &Path, allowed: &AllowedPaths) -> Option<Vec<u8>> {
+    let real = fs::canonicalize(path).ok()?;
+    let is_inside =
+        allowed.paths.iter().filter_map(|path| fs::canonicalize(path).ok()).any(|top| real.starts_with(top));
+    // A pipe would block the helper thread for ever.
+    (is_inside && real.is_file()).then(|| fs::read(&real).ok())?
+}
+
 /// Reads the files of both stores.
 pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFiles, String> {
     let [keys, authorities] = paths(settings);
     if let Some(warning) = keys.as_deref().and_then(|path| warn_if_open(path, "a private key")) {
         tracing::warn!("{warning}");
     }
-    let read = |key: &str, path: Option<PathBuf>| {
+    let read = |key: &str, path: Option<PathBuf>, is_named: bool| {
+        if let (Some(path), Some(allowed)) = (&path, settings.allowed_paths.as_ref().filter(|_| is_named)) {
+            return read_allowed(path, allowed).map(Some).ok_or_else(|| allowed.refusal(key).to_string());
+        }
         let unreadable = |path: &Path, cause: std::io::Error| {
             let advice = "expected a file that is readable by the user of this process";
             format!("{key}: {} cannot be read: {cause}; {advice}", path.display())
@@ -156,8 +168,8 @@ pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFil
         path.map(|path| fs::read(&path).map_err(|cause| unreadable(&path, cause))).transpose()
     };
     Ok(StoreFiles {
-        key_store: read("ssl.keystore.location", keys)?,
-        trust_store: read("ssl.truststore.location", authorities)?,
+        key_store: read("ssl.keystore.location", keys, true)?,
+        trust_store: read("ssl.truststore.location", authorities, settings.trust_store.is_some())?,
     })
 }
 
