@@ -143,6 +143,12 @@ pub fn is_purged_by_streams(name: &str) -> bool {
 /// Gives a topic its settings. Returns false if the topic here has them, and all partitions.
 pub fn complete(image: &ClusterImage, topic: &mut SourceTopic, settings: Settings) -> bool {
     topic.configs = settings.followed;
+    if image.topic(&topic.name).is_none() {
+        // If the source does not tell what it keeps, the defaults of this cluster must not delete anything after the promotion.
+        for (key, value) in [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")] {
+            topic.configs.entry(key.to_owned()).or_insert_with(|| Some(value.to_owned()));
+        }
+    }
     image.topic(&topic.name).is_none_or(|local| {
         usize::try_from(topic.partitions).is_ok_and(|count| count > local.partitions.len())
             || topic.configs.iter().any(|(key, value)| local.configs.get(key) != value.as_ref())

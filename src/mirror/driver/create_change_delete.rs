@@ -96,7 +96,7 @@ impl<H: MirrorHost> Mirrors<H> {
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
                 let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
                 // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
-                if missing_permissions(&link, &selection, &cluster).is_empty() {
+                if missing_permissions(&link, &selection, &cluster).is_empty() && source.cannot_copy(link.extras).is_empty() {
                     lines.extend(self.check_rights(&link, (&source, &cluster), caller.rights).await?);
                 }
                 Ok(lines)
@@ -121,7 +121,7 @@ impl<H: MirrorHost> Mirrors<H> {
             (Selection::of(link).map_err(invalid)?, Source::new(&*self.host, name, link).map_err(invalid)?);
         let cluster = source.metadata(Listing::WithPermissions).await.map_err(|why| {
             invalid(format!(
-                "{why}. Check the address and the security settings; the source must be Kafka 2.8 or later."
+                "{why}. Check the address and the security settings."
             ))
         })?;
         if cluster.id == self.host.image().cluster_id {
@@ -135,6 +135,10 @@ impl<H: MirrorHost> Mirrors<H> {
 
     async fn look_with_permissions(&self, name: &str, link: &Link) -> Result<(Source<H>, Cluster), CommandError> {
         let (source, cluster, selection) = self.look_at_source(name, link).await?;
+        let impossible = source.cannot_copy(link.extras);
+        if !impossible.is_empty() {
+            return Err(invalid(format!("The mirror cannot copy {}.", impossible.join("; nor "))));
+        }
         let missing = missing_permissions(link, &selection, &cluster);
         if !missing.is_empty() {
             return Err(invalid(format!("The mirror lacks these permissions at the source: {}.", missing.join("; "))));

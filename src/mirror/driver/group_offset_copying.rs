@@ -16,7 +16,7 @@ use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_coordinators::groups::copied_offsets::Changes;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
-use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use coreline_io::Clock;
 use coreline_jobs::Kind;
@@ -238,7 +238,7 @@ impl<H: MirrorHost> Mirrors<H> {
         failure.map_or_else(|| Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect()), Err)
     }
 
-    async fn copy_group(&self, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, SourceError> {
+    async fn copy_group(self: &Rc<Self>, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, SourceError> {
         let (Pass { running, ends, .. }, listed) = (pass, pass.source.listed.get(group));
         let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
         let local = self.read_local(group).await?;
@@ -248,7 +248,10 @@ impl<H: MirrorHost> Mirrors<H> {
             return Ok((has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share).then_some(Remark::OnlyHere));
         }
         let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
-        let (found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final).await?;
+        let (mut found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final).await?;
+        let key = |id: &PartitionId| Some((Arc::clone(&self.host.image().topic_by_id(id.topic)?.name), id.index.0));
+        let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
+        running.source.add_unlisted(group, coordinator, copies.collect(), &mut found).await?;
         let (image, mut there) = (self.host.image(), BTreeMap::new());
         for found in found {
             let topic = image.topic(&found.topic).filter(|topic| following(&image, &running.name, topic.id).is_some());
@@ -292,7 +295,7 @@ impl<H: MirrorHost> Mirrors<H> {
             changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
         }
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
-        let gone = self.gone_at_source(running, coordinator, &lowered).await?;
+        let gone = self.gone_at_source(running, coordinator, &lowered, ends).await?;
         changes.retain(|(id, _)| !gone.contains(&id.topic));
         if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
             // What was seen before stays, so that the change is made once the members have left.
@@ -310,10 +313,11 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror.
     async fn gone_at_source(
-        &self,
+        self: &Rc<Self>,
         running: &Running<H>,
         broker: i32,
         ids: &BTreeSet<TopicId>,
+        ends: &Offsets,
     ) -> Result<Vec<TopicId>, String> {
         if ids.is_empty() {
             return Ok(Vec::new());
@@ -322,10 +326,30 @@ impl<H: MirrorHost> Mirrors<H> {
         let names: Vec<Arc<str>> =
             ids.iter().filter_map(|id| Some(Arc::clone(&image.topic_by_id(*id)?.name))).collect();
         let cluster = running.source.metadata_from(broker, &names).await?;
+        // Without its id, a topic that was created again is told by its shorter logs, until the fetchers have stopped it.
+        let lacks_id = |name: &&Arc<str>| cluster.topics.get(&***name).is_some_and(|topic| topic.id.is_nil());
+        let source_ends = running.source.ends(&cluster, &Vec::from_iter(names.iter().filter(lacks_id).cloned())).await?;
+        let is_shorter = |id: TopicId, there: &[i64]| {
+            let there = |index: PartitionIndex| there.get(index.0 as usize).copied().unwrap_or(0);
+            ends.iter().any(|(partition, end)| partition.topic == id && there(partition.index) < *end)
+        };
         let exists = |id: TopicId| {
+            if source_ends.get(&image.topic_by_id(id)?.name).is_some_and(|there| is_shorter(id, there)) {
+                return Some(false);
+            }
             let there = cluster.topics.get(&*image.topic_by_id(id)?.name)?;
             Some(there.error_code == 0 && !there.replaces(image.mirrors.topic(id)?.source_id))
         };
-        Ok(ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect())
+        let gone: Vec<TopicId> = ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect();
+        if !source_ends.is_empty() {
+            // If its logs have grown already, only the comparison of a fetcher tells.
+            for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
+                let topic = image.topic_by_id(TopicId(id)).filter(|topic| source_ends.contains_key(&topic.name));
+                if let Some(topic) = topic.filter(|topic| row.state != partition_state::FETCHING && !gone.contains(&topic.id)) {
+                    return Err(format!("{}-{} is {}, so its offset cannot move back yet", topic.name, row.index, row.state));
+                }
+            }
+        }
+        Ok(gone)
     }
 }

@@ -3,16 +3,18 @@
 use super::offsets_state::Group;
 use super::source_client::{Listing, Source};
 use super::source_error::{SourceError, check};
+use crate::fetch_session::Key;
 use crate::host::MirrorHost;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
-    DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, TopicName,
+    DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, TopicName,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The groups of a source.
 #[derive(Debug, Default)]
@@ -46,7 +48,17 @@ impl<H: MirrorHost> Source<H> {
             return Err("some groups have no coordinator at the source".to_owned());
         }
         let list = async |broker: &i32| {
-            let response = self.call(*broker, &ListGroupsRequest::default()).await?;
+            let mut response = self.call(*broker, &ListGroupsRequest::default()).await?;
+            // Before version 4, the list has no states. A group without one counts as having members.
+            let stateless = response.groups.iter().filter(|group| is_final && group.group_state.is_empty());
+            let request = DescribeGroupsRequest::default().with_groups(stateless.map(|group| group.group_id.clone()).collect());
+            if !request.groups.is_empty() && let Ok(described) = self.call(*broker, &request).await {
+                let described = described.groups.into_iter().filter(|group| group.error_code == 0);
+                let mut states: BTreeMap<_, _> = described.map(|group| (group.group_id, group.group_state)).collect();
+                for group in &mut response.groups {
+                    group.group_state = states.remove(&group.group_id).unwrap_or_default();
+                }
+            }
             check("ListGroups", response.error_code).map(|()| (*broker, response.groups))
         };
         let mut groups = SourceGroups { brokers: cluster.brokers.keys().copied().collect(), ..SourceGroups::default() };
@@ -81,6 +93,43 @@ impl<H: MirrorHost> Source<H> {
         Err(failure.into())
     }
 
+    /// Asks by name for those of the partitions `copied` that are not in `found`, and adds their offsets. They would be deleted
+    /// here, and some sources return nothing for all topics of a group without members, although they have its offsets.
+    pub(super) async fn add_unlisted(
+        &self,
+        group: &Group,
+        coordinator: i32,
+        mut copied: BTreeSet<Key>,
+        found: &mut Vec<SourceOffset>,
+    ) -> Result<(), SourceError> {
+        found.iter().for_each(|found| _ = copied.remove(&(found.topic.as_str().into(), found.index)));
+        if group.is_share || copied.is_empty() {
+            return Ok(());
+        }
+        let missing = Vec::from_iter(copied);
+        let topics = missing.chunk_by(|a, b| a.0 == b.0).map(|keys| {
+            let topic = OffsetFetchRequestTopic::default().with_name(TopicName(text(&keys[0].0)));
+            topic.with_partition_indexes(keys.iter().map(|key| key.1).collect())
+        });
+        let request = OffsetFetchRequest::default().with_group_id(GroupId(text(&group.id)));
+        let response = self.call(coordinator, &request.with_topics(Some(topics.collect()))).await?;
+        if response.error_code != ErrorCode::GroupIdNotFound.code() {
+            check("to tell its offsets", response.error_code)?;
+        }
+        // The offsets of a topic that is gone stay here, because its metadata say so.
+        let is_gone = |code| matches!(ErrorCode::from(code), ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed);
+        for topic in &response.topics {
+            found.extend(topic.partitions.iter().filter(|partition| !is_gone(partition.error_code)).map(|partition| SourceOffset {
+                topic: topic.name.clone(),
+                index: partition.partition_index,
+                error_code: partition.error_code,
+                offset: partition.committed_offset,
+                metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+            }));
+        }
+        Ok(())
+    }
+
     /// Returns the error code of the group, too.
     async fn ask_for_offsets(
         &self,
@@ -105,7 +154,8 @@ impl<H: MirrorHost> Source<H> {
             }
             return Ok((found.error_code, offsets));
         }
-        let request = OffsetFetchRequest::default().with_group_id(id).with_topics(None).with_require_stable(is_final);
+        let is_stable = is_final && self.has_stable_offsets(broker).await?;
+        let request = OffsetFetchRequest::default().with_group_id(id).with_topics(None).with_require_stable(is_stable);
         let found = self.call(broker, &request).await?;
         for topic in &found.topics {
             offsets.extend(topic.partitions.iter().map(|partition| SourceOffset {

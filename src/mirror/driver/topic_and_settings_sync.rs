@@ -164,6 +164,7 @@ impl<H: MirrorHost> Mirrors<H> {
             }
             left.failures.extend(self.create_or_update(name, due).await.err().map(SourceError::from));
         }
+        left.notes.extend(source.note_on_settings());
         left.notes.extend(notes(&survey.conflicts, &unsupported));
         Ok(left)
     }
