@@ -58,6 +58,8 @@ pub(crate) enum Conduct {
     Throttling,
     /// Responds to a fetch with `NOT_LEADER_OR_FOLLOWER`, although its metadata name it as the leader.
     NotLeader,
+    /// Responds to a fetch with `UNSUPPORTED_COMPRESSION_TYPE`, as Kafka 2.1 does for zstd below Fetch 10.
+    RefusesZstd,
     /// Sends 10,000 bytes a second.
     Slow,
 }
@@ -182,10 +184,10 @@ impl FakeSource {
                 let open = usize::from(conduct == Conduct::InTransaction);
                 let records = self.read(&request, &offsets[..offsets.len() - open]).await;
                 let data = PartitionData::default()
-                    .with_error_code(if conduct == Conduct::NotLeader {
-                        ErrorCode::NotLeaderOrFollower.code()
-                    } else {
-                        0
+                    .with_error_code(match conduct {
+                        Conduct::NotLeader => ErrorCode::NotLeaderOrFollower.code(),
+                        Conduct::RefusesZstd => ErrorCode::UnsupportedCompressionType.code(),
+                        _ => 0,
                     })
                     .with_log_start_offset(start)
                     .with_last_stable_offset(end - open as i64)

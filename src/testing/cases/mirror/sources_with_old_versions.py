@@ -112,7 +112,8 @@ def from_the_lowest_versions():
     says(second, ("create", "m", *FROM, *remedies), True, "topic settings are not copied")
     verify(second)
     expect("unknown retention deletes nothing", setting(second, "orders", "retention.ms") == "-1")
-    says(second, ("describe", "m"), True, "zstd needs Fetch version 10", seconds=20)
+    # Unlike older brokers, Kafka 4.4 sends zstd in any version.
+    says(second, ("verify", "m", "--topic", "packed", "--source-config", source.config), True, "same")
     expect("the group is copied", wait_for(lambda: committed(second.client(), "again") == 7, 30))
     admin.delete_topics(["again"])["again"].result(), create("again")
     source.hides_groups = True

@@ -25,6 +25,7 @@ fn the_lag_grows_and_has_a_reason_behind_a_transaction_a_quota_and_an_error_that
         let obstacles = [
             (Conduct::InTransaction, "t-0 does not advance: a transaction is open at the source from offset 1 on"),
             (Conduct::Throttling, "t-0 does not advance: the source throttles the mirror"),
+            (Conduct::RefusesZstd, "UNSUPPORTED_COMPRESSION_TYPE; zstd needs Fetch version 10"),
             (Conduct::NotLeader, "t-0 does not advance: the source refused a fetch of topic t with NOT_LEADER"),
         ];
         for (end, (conduct, problem)) in (1..).zip(obstacles) {
