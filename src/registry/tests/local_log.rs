@@ -152,6 +152,7 @@ fn a_local_schema_keeps_its_references_when_the_source_replaces_them() {
         ("DELETE /subjects/r?permanent=true", NOTHING, json!([1])),
         ("POST /subjects/r/versions", schema("\"string\""), registered(3, 1)),
     ]);
+    sides.expect_everywhere(&[("GET /subjects/m/versions", NOTHING, json!([1]))]);
     for registry in [&sides.here.registry, &read(&compacted(&sides.source.topic), &sides.here.topic)] {
         let decode = |id, bytes: &[u8]| registry.parsed(SchemaId(id)).expect("it resolves").decode(bytes);
         assert_eq!(decode(FIRST_ID, &[14]), Ok(json!({ "f": { "f": { "a": 7 } } })));
