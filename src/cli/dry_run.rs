@@ -28,8 +28,11 @@ const NOT_CHECKED: &[(&str, &str)] = &[
     ("import", "the checksums of records, and whether the directories can be written"),
     ("log compact", "the permission to compact the topic"),
     ("log", "whether the directory can be written"),
-    ("mirror alter", "the Alter permission on the cluster, and a new address with its credentials"),
-    ("mirror promote", "the Alter permission on the cluster, and whether the source responds and is quiet"),
+    (
+        "mirror alter",
+        "the Alter permission on the cluster, patterns, names to forget, and a new address with its credentials",
+    ),
+    ("mirror promote", "the Alter permission on the cluster, and whether the groups have been used in this cluster"),
     ("mirror pause", "the Alter permission on the cluster"),
     ("mirror resume", "the Alter permission on the cluster"),
     ("mirror delete", "the Alter permission on the cluster, and delete.topic.enable"),

@@ -3,12 +3,14 @@
 //! Without it, two clusters that mirror each other would return each other's revoked ACLs, and a former source would not know
 //! which of its ACLs the promoted cluster has revoked.
 
+use crate::first_few;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceSecurity;
+use coreline_cluster::controller::mirrors::applications::first_name;
 use coreline_cluster::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
 use coreline_security::Acl;
-use coreline_security::acl_binding::{PatternKind, ResourceKind, WILDCARD};
+use coreline_security::acl_binding::{Permission, ResourceKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -33,6 +35,8 @@ impl Copies {
             let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };
             set.extend(image.mirrors.copies_of(name).cloned());
         }
+        let moved = image.mirrors.moved(cluster_id);
+        copies.handed_over.extend(copies.echoes.extract_if(.., |copied| moved.has_taken_over(copied)));
         copies
     }
 
@@ -71,7 +75,27 @@ pub fn keep_for_topics_that_stayed(security: &mut SourceSecurity, here: &BTreeSe
 }
 
 fn is_about_any(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
-    let first = if acl.pattern == PatternKind::Literal && acl.name == WILDCARD { "" } else { acl.name.as_str() };
     // Names with the same beginning are neighbours.
-    topics.range(first..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
+    topics.range(first_name(acl)..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
+}
+
+/// Names the ACLs that the source has added for applications that have moved here, which a mirror does not copy.
+#[must_use]
+pub fn withheld(image: &ClusterImage, cluster_id: &str, security: &SourceSecurity) -> Vec<String> {
+    let moved = image.mirrors.moved(cluster_id);
+    let is_new =
+        |acl: &&Acl| !image.security.acls.contains(acl) && !image.mirrors.is_copy(&Copied::Acl((*acl).clone()));
+    let acls: Vec<&Acl> =
+        security.acls.iter().flatten().filter(is_new).filter(|acl| !moved.admits(acl, false)).collect();
+    let note = |(permission, verb)| {
+        let name = |acl: &&Acl| {
+            format!("{} {} on {} {}", acl.principal, acl.operation.name(), acl.resource.name().to_lowercase(), acl.name)
+        };
+        let names: Vec<String> = acls.iter().filter(|acl| acl.permission == permission).map(name).collect();
+        (!names.is_empty()).then(|| {
+            let names = first_few(&names, "; ");
+            format!("the source now {verb} what belongs to applications that have moved; if that is meant for this cluster too, add the ACLs here: {names}")
+        })
+    };
+    [(Permission::Deny, "denies"), (Permission::Allow, "allows")].into_iter().filter_map(note).collect()
 }

@@ -16,6 +16,9 @@
 //! | `copied_acls_and_quotas` | which ACLs and quotas of a source came from this cluster |
 //! | `acl_lockout` | whether the ACLs of a source would harm this cluster |
 //! | `group_offset_ownership` | which cluster owns a group, and which offsets to copy or to delete |
+//! | `options` | the parts of an AlterMirror request that are appended to it |
+//! | `application` | what moves with the topics and groups that an operator names |
+//! | `source_activity` | who still uses topics at the source |
 //! | `promotion` | what a promotion waits for |
 //! | `reversal` | how a former source becomes the mirror |
 //! | `report` | the response to DescribeMirror |
@@ -24,6 +27,7 @@
 
 pub mod access;
 pub mod acl_lockout;
+pub mod application;
 pub mod copied_acls_and_quotas;
 pub mod driver;
 pub mod fetch_session;
@@ -35,9 +39,11 @@ pub mod host;
 pub mod lag;
 pub mod metrics;
 pub mod next_offset_and_batches;
+pub mod options;
 pub mod promotion;
 pub mod report;
 pub mod reversal;
+pub mod source_activity;
 pub mod source_response_parsing;
 #[cfg(test)]
 mod tests;

@@ -2,8 +2,8 @@
 
 use super::reversal;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
-use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
+use coreline_cluster::controller::mirrors::{Link, LinkDetails, LinkState, TopicState};
+use coreline_formats::protocol::mirror::{Appended, MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
 use std::collections::BTreeMap;
 
 /// The most problems of one mirror in a response.
@@ -33,8 +33,13 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
                 ("promoted", (written_at_source > 0).then(note))
             }
         };
-        let count = if mirrored.state == TopicState::Promoted { 0 } else { local.partitions.len() };
-        let partitions = (0..).take(count).map(|index| {
+        let is_promoted = mirrored.state == TopicState::Promoted;
+        let count = if is_promoted { mirrored.ends.len() } else { local.partitions.len() };
+        let partitions = (0i32..).take(count).map(|index| {
+            if is_promoted {
+                let (state, end) = (partition_state::PROMOTED.to_owned(), mirrored.ends[index as usize]);
+                return PartitionRow { index, state, end, last_stable: end, source_end: -1, lag_ms: 0 };
+            }
             let state = partition_state::OFFLINE.to_owned();
             reported.remove(&(id.0, index)).unwrap_or(PartitionRow {
                 index,
@@ -69,4 +74,21 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
         topics,
         problems,
     }
+}
+
+/// Returns the details of some links as JSON, by name.
+#[must_use]
+pub fn details(image: &ClusterImage, rows: &[MirrorRow]) -> Appended {
+    let of = |link: &Link| LinkDetails {
+        filters: link.filters.clone(),
+        tiered: link.tiers,
+        moved: image.mirrors.applications_from(&link.source_cluster_id).map(|(_, moved)| moved.clone()).collect(),
+    };
+    let all: BTreeMap<_, _> =
+        rows.iter().filter_map(|row| Some((&row.name, of(image.mirrors.links.get(&row.name)?)))).collect();
+    Appended(if all.is_empty() {
+        Default::default()
+    } else {
+        serde_json::to_vec(&all).expect("the keys are strings").into()
+    })
 }

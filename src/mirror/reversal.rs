@@ -128,7 +128,7 @@ pub fn set_aside(name: &str, topic: &MirroredTopic) -> Vec<String> {
         if copy.start < rewind.common_end {
             line += "; the partition is compacted, so its other records are there too, and are copied again";
         }
-        if name == schema_ids::TOPIC {
+        if schema_ids::is_registry_topic(name) {
             line += "; restart the brokers, so that their schema registries forget these records";
         }
         Some(line)

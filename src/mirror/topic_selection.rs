@@ -9,7 +9,8 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{TopicRow, partition_state};
-use coreline_security::acl_binding::Operation;
+use coreline_security::Acl;
+use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
 use std::collections::BTreeMap;
 
 /// A topic counts as deleted when this many consecutive listings lack it: one broker's metadata may be behind.
@@ -17,31 +18,78 @@ const ABSENCES_MAX: u8 = 3;
 /// Why a topic stops whose id has changed.
 pub const CREATED_AGAIN: &str = "the topic was deleted and created again at the source";
 
-/// Decides which topics of a source a link mirrors.
+/// Names that one pattern matches and another one does not. Without the first, all names.
+#[derive(Clone, Debug)]
+struct Filter(Option<Pattern>, Option<Pattern>);
+
+impl Filter {
+    fn new(what: &str, include: &str, exclude: &str) -> Result<Self, String> {
+        let compile = |text: &str| (!text.is_empty()).then(|| Pattern::new(text)).transpose();
+        let explain = |error| format!("expected a regular expression for the {what}: {error}");
+        Ok(Self(compile(include).map_err(explain)?, compile(exclude).map_err(explain)?))
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|only| only.is_match(name)) && !self.1.as_ref().is_some_and(|not| not.is_match(name))
+    }
+}
+
+/// Decides which topics, groups and ACLs of a source a link begins to copy.
 #[derive(Clone, Debug)]
 pub struct Selection {
-    pattern: Pattern,
+    topics: Filter,
+    groups: Filter,
+    principals: Filter,
     has_schemas: bool,
 }
 
 impl Selection {
-    /// Compiles the pattern of a link.
+    /// Compiles the patterns of a link.
     ///
     /// # Errors
-    /// It is no regular expression, or too large.
+    /// One is no regular expression, or too large.
     pub fn of(link: &Link) -> Result<Self, String> {
-        let pattern = Pattern::stored(&link.topics);
+        let (pattern, filters) = (Pattern::stored(&link.topics), &link.filters);
         let pattern = pattern.map_err(|error| format!("expected a regular expression for the topics: {error}"))?;
-        Ok(Self { pattern, has_schemas: link.extras.schemas })
-    }
-
-    /// Returns the selected topics. Those that begin with `__` belong to the brokers of one cluster.
-    pub fn topics<'a>(&self, source: &'a Cluster) -> impl Iterator<Item = (&'a String, &'a Topic)> {
-        source.topics.iter().filter(|(name, topic)| {
-            let matches = if *name == schema_ids::TOPIC { self.has_schemas } else { self.pattern.is_match(name) };
-            matches && !name.starts_with("__") && !topic.leaders.is_empty()
+        Ok(Self {
+            topics: Filter(Some(pattern), Filter::new("topics", "", &filters.exclude_topics)?.1),
+            groups: Filter::new("groups", &filters.groups, &filters.exclude_groups)?,
+            principals: Filter::new("principals of ACLs", &filters.acls, &filters.exclude_acls)?,
+            has_schemas: link.extras.schemas,
         })
     }
+
+    /// Returns true if a topic is selected. Those that begin with `__` belong to the brokers of one cluster.
+    #[must_use]
+    pub fn has_topic(&self, name: &str) -> bool {
+        if schema_ids::is_registry_topic(name) {
+            self.has_schemas
+        } else {
+            !name.starts_with("__") && self.topics.has(name)
+        }
+    }
+
+    /// Returns true if a group is selected.
+    #[must_use]
+    pub fn has_group(&self, id: &str) -> bool {
+        self.groups.has(id)
+    }
+
+    /// Returns true if an ACL is selected. One that denies always is, because a user could gain a permission without it.
+    #[must_use]
+    pub fn has_acl(&self, acl: &Acl) -> bool {
+        acl.permission == Permission::Deny || self.principals.has(&acl.principal.to_string())
+    }
+
+    /// Returns the selected topics.
+    pub fn topics<'a>(&self, source: &'a Cluster) -> impl Iterator<Item = (&'a String, &'a Topic)> {
+        source.topics.iter().filter(|(name, topic)| self.has_topic(name) && can_be_copied(name, topic))
+    }
+}
+
+/// At a source other than Coreline, any client could have created a topic with the name of that for local schemas.
+fn can_be_copied(name: &str, topic: &Topic) -> bool {
+    !topic.leaders.is_empty() && (name != schema_ids::LOCAL_TOPIC || topic.is_internal)
 }
 
 /// What one listing of the source's topics calls for.
@@ -68,7 +116,17 @@ impl Surveyor {
     /// Compares a listing of all topics with the metadata here.
     pub fn survey(&mut self, image: &ClusterImage, link: &str, selection: &Selection, source: &Cluster) -> Survey {
         let mut survey = Survey::default();
-        for (name, topic) in selection.topics(source) {
+        // The empty name stands for a link that does not exist yet.
+        let cluster_id = image.mirrors.links.get(link).map_or(&source.id, |link| &link.source_cluster_id);
+        let moved = image.mirrors.moved(cluster_id);
+        // A filter decides only about new topics: one that is mirrored must not fall behind its source in silence.
+        let is_followed = |name: &str| match image.topic(name).and_then(|local| image.mirrors.read_only(local.id)) {
+            Some(mirrored) if mirrored.link == link => true,
+            _ => selection.has_topic(name) && !moved.has(ResourceKind::Topic, name),
+        };
+        for (name, topic) in
+            source.topics.iter().filter(|(name, topic)| can_be_copied(name, topic) && is_followed(name))
+        {
             let partitions = i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX);
             let mut found = SourceTopic {
                 name: name.clone(),

@@ -5,7 +5,8 @@ use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
-use coreline_client::mirrors::{describe, remark, seconds};
+use coreline_client::mirrors::{describe_with_details, remark, seconds};
+use coreline_cluster::controller::mirrors::LinkDetails;
 use coreline_connection::Client;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_security::Resource;
@@ -18,19 +19,20 @@ const REFRESH: Duration = Duration::from_secs(3);
 
 pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     asked.user.check(Operation::Describe, Resource::Cluster)?;
-    let ask = |work: &Work| describe(&mut Client::connect(&work.access.servers, &work.access.options)?, "");
+    let ask =
+        |work: &Work| describe_with_details(&mut Client::connect(&work.access.servers, &work.access.options)?, "");
     let mirrors = app.on_thread(asked.user.asker(), ask).await?;
     let content = html! {
         @if mirrors.is_empty() {
             p.muted { "There are no mirrors. " code { "coreline mirror create" } " copies topics from another cluster with the same offsets." }
         }
-        @for one in mirrors { (mirror(one)) }
+        @for (one, details) in mirrors { (mirror(one, &details)) }
     };
     let above = Some(vec![("Topics".to_owned(), "/console/topics".to_owned())]);
     Ok(Page { title: "Mirrors".to_owned(), tab: Tab::Topics, above, content, refresh: Some(REFRESH) })
 }
 
-fn mirror(mut mirror: MirrorRow) -> Markup {
+fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Markup {
     mirror.topics.sort_by_cached_key(|topic| Reverse((topic.note.is_some(), topic.lag())));
     let throttle =
         if mirror.throttle > 0 { format!("{}/s", bytes(mirror.throttle.unsigned_abs())) } else { "none".to_owned() };
@@ -39,11 +41,15 @@ fn mirror(mut mirror: MirrorRow) -> Markup {
     html! {
         h2 { (mirror.name) }
         (facts(texts.map(|(name, text)| (name, html! { (text) }))))
+        @for setting in details.settings() { p.muted { "Selection: " (setting) } }
         @for problem in &mirror.problems { (notice(Mood::Doubtful, problem)) }
         @for line in mirror.topics.iter().flat_map(|topic| &topic.set_aside).take(ROWS) { (notice(Mood::Doubtful, line)) }
         (table(["Topic", "State", "Lag", "Lag in seconds", "Note"], mirror.topics.iter().take(ROWS).map(cells)))
         @if mirror.topics.len() > ROWS {
             p.muted { "These are the " (ROWS) " topics with a note or the largest lag. " code { "coreline mirror describe" } " lists all." }
+        }
+        @if !details.moved.is_empty() {
+            (table(["Applications that have moved here"], details.moved.iter().take(ROWS).map(|moved| [moved.in_words()])))
         }
     }
 }

@@ -109,6 +109,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "mirror resume old",
     "mirror verify old --topic orders",
     "mirror promote old --timeout 5m",
+    "mirror promote old --group billing --topic invoices --dry-run",
     "mirror reverse back --from broker-1:9092",
     "mirror delete old",
     "tier status --config server.properties",

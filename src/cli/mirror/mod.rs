@@ -16,16 +16,34 @@ use crate::dry_run::DryRun;
 use crate::units::{duration, size};
 use coreline_client::Trouble;
 use coreline_client::in_words::not_found;
-use coreline_client::mirrors::{alter, describe};
+use coreline_client::mirrors::{alter, describe, describe_with_details};
+use coreline_cluster::controller::mirrors::applications::Application;
+use coreline_cluster::controller::mirrors::{LinkChange, LinkDetails};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, TopicRow, flag};
+use coreline_mirror::options::Options;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How long a command may take, besides the wait of a promotion or a reversal. A new mirror creates its topics first.
 const TIMEOUT: Duration = Duration::from_secs(180);
 const WAIT_SECONDS_MAX: u64 = 65_535;
+/// The arguments of `alter`, which needs one of them.
+const CHANGES: [&str; 12] = [
+    "from",
+    "throttle",
+    "topics",
+    "exclude_topics",
+    "groups",
+    "exclude_groups",
+    "acls",
+    "exclude_acls",
+    "tiered",
+    "forget_topics",
+    "forget_groups",
+    "forget_users",
+];
 
 /// Mirror topics from Kafka or another Coreline cluster with the same offsets, and take them over.
 #[derive(Debug, clap::Args)]
@@ -59,8 +77,8 @@ enum Command {
         #[arg(long)]
         partitions: bool,
     },
-    /// Change the throttle of a mirror, or the address and the credentials of its source.
-    #[command(group(clap::ArgGroup::new("change").args(["from", "throttle"]).required(true).multiple(true)))]
+    /// Change the throttle or the filters of a mirror, or the address and the credentials of its source.
+    #[command(group(clap::ArgGroup::new("change").args(CHANGES).required(true).multiple(true)))]
     Alter {
         /// The name of the mirror.
         name: String,
@@ -73,6 +91,21 @@ enum Command {
         /// The most bytes per second that all brokers together read from the source, such as 50MiB; 0 for no limit.
         #[arg(long, value_name = "SIZE", value_parser = parse_throttle)]
         throttle: Option<i64>,
+        /// A regular expression that the whole name of a new topic must match. Topics that are mirrored already stay so.
+        #[arg(long, value_name = "PATTERN")]
+        topics: Option<String>,
+        #[command(flatten)]
+        filters: FilterArgs,
+        /// Let the application that has moved here with this topic follow the source again. Its topics are copied again once
+        /// they are deleted here. Can be repeated.
+        #[arg(long = "forget-topic", value_name = "TOPIC")]
+        forget_topics: Vec<String>,
+        /// The same for the application with this group.
+        #[arg(long = "forget-group", value_name = "GROUP")]
+        forget_groups: Vec<String>,
+        /// The same for the application with this user.
+        #[arg(long = "forget-user", value_name = "USER")]
+        forget_users: Vec<String>,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -95,17 +128,30 @@ enum Command {
     },
     /// Compare the records of both clusters by their checksums. Fails if they differ.
     Verify(verify::VerifyArgs),
-    /// Make mirrored topics writable, after their producers and consumers at the source have stopped.
+    /// Make mirrored topics writable, or move one application, after its producers and consumers at the source have stopped.
     Promote {
         /// The name of the mirror.
         name: String,
-        /// Promote only this topic. Can be repeated.
+        /// Promote only this topic, with the users that write it and the idle groups that read nothing else. Can be repeated.
         #[arg(long = "topic", value_name = "TOPIC")]
         topics: Vec<String>,
+        /// Move this group, with its users and the internal topics of Kafka Streams. The topics that it reads stay mirrored. Can
+        /// be repeated.
+        #[arg(long = "group", value_name = "GROUP")]
+        groups: Vec<String>,
+        /// Move all ACLs and quotas of this user, in place of the users that are found by their ACLs. Can be repeated.
+        #[arg(long = "user", value_name = "USER")]
+        users: Vec<String>,
+        /// Move the quotas of this client id. Can be repeated.
+        #[arg(long = "client-id", value_name = "ID")]
+        client_ids: Vec<String>,
+        /// Move the ACLs on this transactional id, for a user that other applications share. Can be repeated.
+        #[arg(long = "transactional-id", value_name = "ID")]
+        transactional_ids: Vec<String>,
         /// Do not contact the source: abort open transactions, and print what may be missing.
         #[arg(long)]
         force: bool,
-        /// Promote topics even if `describe` shows a warning for them.
+        /// Promote topics even if `describe` shows a warning for them, and move groups that were used here or lack a topic.
         #[arg(long)]
         ignore_warnings: bool,
         /// How long to wait until the source is quiet and the lag is 0; seconds if it has no unit.
@@ -140,6 +186,27 @@ enum Command {
 }
 
 impl Command {
+    fn options(&self) -> Options {
+        let (set, mut options) = (|names: &[String]| names.iter().cloned().collect(), Options::default());
+        match self {
+            Self::Plan(link) | Self::Create { link, .. } | Self::Reverse { link, .. } => {
+                options.change = link.filters.change(None)
+            }
+            Self::Alter { topics, filters, forget_topics, forget_groups, forget_users, .. } => {
+                options.change = filters.change(topics.clone());
+                let (topics, groups, users) = (set(forget_topics), set(forget_groups), set(forget_users));
+                options.forget = Application { topics, groups, users, ..Application::default() };
+            }
+            Self::Promote { groups, users, client_ids, transactional_ids, .. } => {
+                let [groups, users, client_ids, transactional_ids] =
+                    [groups, users, client_ids, transactional_ids].map(|names| set(names));
+                options.named = Application { groups, users, client_ids, transactional_ids, ..Application::default() };
+            }
+            _ => {}
+        }
+        options
+    }
+
     const fn is_dry_run(&self) -> bool {
         match self {
             Self::Plan(_) | Self::List | Self::Describe { .. } | Self::Verify(_) => false,
@@ -167,7 +234,10 @@ struct LinkArgs {
     /// A regular expression that the whole name of a topic must match.
     #[arg(long, value_name = "PATTERN", default_value = ".*")]
     topics: String,
-    /// The replication factor of the topics here. By default that of the source, as far as there are brokers.
+    #[command(flatten)]
+    filters: FilterArgs,
+    /// The replication factor of the topics here. By default that of the source or default.replication.factor, whichever is
+    /// higher, as far as there are brokers.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// The most bytes per second that all brokers together read from the source, such as 50MiB; 0 for no limit.
@@ -185,6 +255,44 @@ struct LinkArgs {
     /// Do not copy the topic of the schema registry, _schemas.
     #[arg(long)]
     no_schemas: bool,
+}
+
+/// What to leave out, and where to keep new topics. An empty pattern removes a filter.
+#[derive(Debug, clap::Args)]
+struct FilterArgs {
+    /// Leave out the topics whose whole name matches this regular expression.
+    #[arg(long, value_name = "PATTERN")]
+    exclude_topics: Option<String>,
+    /// Copy the offsets only of the groups that match this regular expression.
+    #[arg(long, value_name = "PATTERN")]
+    groups: Option<String>,
+    /// Leave out the groups that match this regular expression.
+    #[arg(long, value_name = "PATTERN")]
+    exclude_groups: Option<String>,
+    /// Copy the ACLs only of the principals that match this regular expression, such as 'User:shop-.*'. ACLs that deny are
+    /// always copied.
+    #[arg(long, value_name = "PATTERN")]
+    acls: Option<String>,
+    /// Leave out the ACLs of the principals that match this regular expression.
+    #[arg(long, value_name = "PATTERN")]
+    exclude_acls: Option<String>,
+    /// Give new topics tiered storage, unless they are compacted.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    tiered: Option<bool>,
+}
+
+impl FilterArgs {
+    fn change(&self, topics: Option<String>) -> LinkChange {
+        LinkChange {
+            topics,
+            exclude_topics: self.exclude_topics.clone(),
+            groups: self.groups.clone(),
+            exclude_groups: self.exclude_groups.clone(),
+            acls: self.acls.clone(),
+            exclude_acls: self.exclude_acls.clone(),
+            tiers: self.tiered,
+        }
+    }
 }
 
 fn parse_throttle(text: &str) -> Result<i64, String> {
@@ -255,9 +363,10 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
     let (action, name, request, done) = match command {
         Command::List => return Ok(output::list(&describe(&mut connect()?, "")?, common.json)),
         Command::Describe { name, partitions } => {
-            return Ok(output::describe(&describe_one(&mut connect()?, name)?, *partitions, common.json));
+            let (mirror, details) = describe_one(&mut connect()?, name)?;
+            return Ok(output::describe(&mirror, &details, *partitions, common.json));
         }
-        Command::Verify(args) => return verify::run(args, &describe_one(&mut connect()?, &args.name)?, common),
+        Command::Verify(args) => return verify::run(args, &describe_one(&mut connect()?, &args.name)?.0, common),
         Command::Plan(link) => (Action::Plan, "", link.request()?, None),
         Command::Create { name, link, .. } => (Action::Create, name.as_str(), link.request()?, Some("created")),
         Command::Alter { name, from, source_config, throttle, .. } => {
@@ -284,12 +393,16 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
             (Action::Delete, name.as_str(), with_flags(&[(*delete_topics, flag::DELETE_TOPICS)]), Some("deleted"))
         }
     };
-    let (request, client) =
-        (AlterMirrorRequest { action: action as i8, name: name.to_owned(), ..request }, &mut connect()?);
-    if command.is_dry_run() {
-        return Ok(output::messages(&preview::of(client, action, request)?, common.json));
+    let (request, options, client) =
+        (AlterMirrorRequest { name: name.to_owned(), ..request }, command.options(), &mut connect()?);
+    if command.is_dry_run() && action == Action::Promote {
+        let (lines, preview) = preview::of_promotion(client, request, &options)?;
+        return Ok(output::preview(&lines, &preview, common.json));
     }
-    let mut messages = alter(client, &request).map_err(|why| explained(name, why))?;
+    if command.is_dry_run() {
+        return Ok(output::messages(&preview::of(client, action, request, &options)?, common.json));
+    }
+    let mut messages = alter(client, &options.request(action, request)).map_err(|why| explained(name, why))?;
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
@@ -311,7 +424,7 @@ fn explained(name: &str, why: Trouble) -> String {
     }
 }
 
-fn describe_one(client: &mut Client, name: &str) -> Result<MirrorRow, String> {
-    let found = describe(client, name).map_err(|why| explained(name, why))?;
-    found.into_iter().find(|mirror| mirror.name == name).ok_or_else(|| missing(name))
+fn describe_one(client: &mut Client, name: &str) -> Result<(MirrorRow, LinkDetails), String> {
+    let found = describe_with_details(client, name).map_err(|why| explained(name, why))?;
+    found.into_iter().find(|(mirror, _)| mirror.name == name).ok_or_else(|| missing(name))
 }

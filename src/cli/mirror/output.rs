@@ -3,7 +3,9 @@
 use crate::table::table;
 use coreline_client::in_words::bytes;
 use coreline_client::mirrors::{lag, remark, seconds};
+use coreline_cluster::controller::mirrors::LinkDetails;
 use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, TopicRow};
+use coreline_mirror::source_activity::Preview;
 use serde_json::{Value, json};
 
 pub(super) fn messages(messages: &[String], is_json: bool) -> String {
@@ -11,6 +13,15 @@ pub(super) fn messages(messages: &[String], is_json: bool) -> String {
         return format!("{:#}\n", json!({ "messages": messages }));
     }
     crate::table::lines(messages)
+}
+
+pub(super) fn preview(lines: &[String], preview: &Preview, is_json: bool) -> String {
+    if !is_json {
+        return messages(lines, false);
+    }
+    let mut value = json!(preview);
+    value["messages"] = json!(lines);
+    format!("{value:#}\n")
 }
 
 pub(super) fn list(mirrors: &[MirrorRow], is_json: bool) -> String {
@@ -27,9 +38,12 @@ pub(super) fn list(mirrors: &[MirrorRow], is_json: bool) -> String {
     table(&headings, 3.., &mirrors.iter().map(row).collect::<Vec<_>>())
 }
 
-pub(super) fn describe(mirror: &MirrorRow, has_partitions: bool, is_json: bool) -> String {
+pub(super) fn describe(mirror: &MirrorRow, details: &LinkDetails, has_partitions: bool, is_json: bool) -> String {
     if is_json {
-        return format!("{:#}\n", mirror_json(mirror, has_partitions));
+        let mut value = mirror_json(mirror, has_partitions);
+        (value["filters"], value["tiered"], value["moved"]) =
+            (json!(details.filters), json!(details.tiered), json!(details.moved));
+        return format!("{value:#}\n");
     }
     let throttle =
         if mirror.throttle > 0 { format!("{}/s", bytes(mirror.throttle.unsigned_abs())) } else { "none".to_owned() };
@@ -39,6 +53,8 @@ pub(super) fn describe(mirror: &MirrorRow, has_partitions: bool, is_json: bool) 
         format!("Topics:    {}", mirror.pattern),
         format!("Throttle:  {throttle}"),
     ];
+    lines.extend(details.settings().iter().map(|setting| format!("Selection: {setting}")));
+    lines.extend(details.moved.iter().map(|moved| format!("Moved:     {}", moved.in_words())));
     lines.extend(mirror.problems.iter().map(|problem| format!("Problem:   {problem}")));
     lines.extend(mirror.topics.iter().flat_map(|topic| &topic.set_aside).map(|line| format!("Set aside: {line}")));
     let topic_row = |topic: &TopicRow| {

@@ -1,16 +1,25 @@
-//! What `coreline mirror --dry-run` prints. The brokers validate a new mirror and a reversal. The other actions
+//! What `coreline mirror --dry-run` prints. The brokers validate a new mirror, a promotion and a reversal. The other actions
 //! are checked against the description of the mirror.
 
 use super::{describe_one, is_read_only};
 use coreline_client::in_words::not_found;
-use coreline_client::mirrors::alter;
+use coreline_client::mirrors::{alter, ask};
+use coreline_client::{Trouble, now_ms};
 use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, TopicRow, flag};
+use coreline_mirror::options::Options;
+use coreline_mirror::source_activity::Preview;
 
 /// Returns what a request would do.
-pub(super) fn of(client: &mut Client, action: Action, request: AlterMirrorRequest) -> Result<Vec<String>, String> {
+pub(super) fn of(
+    client: &mut Client,
+    action: Action,
+    request: AlterMirrorRequest,
+    options: &Options,
+) -> Result<Vec<String>, String> {
     let name = &request.name;
-    let mut ask = |action: Action| alter(client, &AlterMirrorRequest { action: action as i8, ..request.clone() });
+    let mut ask = |action: Action| alter(client, &options.request(action, request.clone()));
     let (mut lines, last) = match action {
         Action::Create => {
             (ask(Action::CheckCreate).and_then(|_| ask(Action::Plan))?, format!("Would create mirror {name}."))
@@ -19,10 +28,43 @@ pub(super) fn of(client: &mut Client, action: Action, request: AlterMirrorReques
             let effect = "become read-only here, and their records that were never mirrored would be set aside";
             (ask(Action::CheckReverse)?, format!("The reversed topics of mirror {name} would {effect}."))
         }
-        _ => return of_existing(&describe_one(client, name)?, action, &request),
+        _ => return of_existing(&describe_one(client, name)?.0, action, &request),
     };
     lines.push(last);
     Ok(lines)
+}
+
+/// Returns what a promotion would do, in words and as data.
+pub(super) fn of_promotion(
+    client: &mut Client,
+    mut request: AlterMirrorRequest,
+    options: &Options,
+) -> Result<(Vec<String>, Preview), String> {
+    let (mirror, _) = describe_one(client, &request.name)?;
+    let mut preview = Preview::default();
+    match ask(client, &options.request(Action::CheckPromote, request.clone())) {
+        Ok(response) => {
+            preview = serde_json::from_slice(&response.preview.0)
+                .map_err(|error| format!("cannot read the preview: {error}"))?;
+        }
+        // The topics can be checked with an older broker, and with no more than the Describe permission.
+        Err(Trouble::Refused(code, why))
+            if *options == Options::default()
+                && [ErrorCode::UnsupportedVersion, ErrorCode::ClusterAuthorizationFailed]
+                    .map(ErrorCode::code)
+                    .contains(&code) =>
+        {
+            preview.not_checked.insert(format!("who uses the topics at the source. {why}"));
+        }
+        Err(why) => return Err(why.into()),
+    }
+    request.topics.extend(preview.application.iter().flat_map(|application| application.topics.clone()));
+    let has_topics = preview.application.is_none() || !request.topics.is_empty();
+    let mirror = MirrorRow { topics: if has_topics { mirror.topics } else { Vec::new() }, ..mirror };
+    let mut lines = of_existing(&mirror, Action::Promote, &request)?;
+    lines.retain(|_| has_topics);
+    lines.extend(preview.lines(now_ms()));
+    Ok((lines, preview))
 }
 
 fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {

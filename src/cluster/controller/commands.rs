@@ -15,6 +15,7 @@
 //! | `mirror_lifecycle`, `mirror_reversal` | links to other clusters, and the states of their topics |
 //! | `mirrored_acls_and_quotas` | the ACLs and quotas that a mirror copies |
 //! | `mirrored_topics` | the topics that a mirror creates and updates |
+//! | `moved_applications` | the applications that have moved here from the source of a mirror |
 //! | `alter_configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `broker_heartbeat_and_fencing` | registrations; heartbeats |
@@ -46,6 +47,7 @@ mod mirror_lifecycle;
 mod mirror_reversal;
 mod mirrored_acls_and_quotas;
 mod mirrored_topics;
+mod moved_applications;
 mod new_replica_assignment;
 mod partition_sweep;
 mod producer_ids;

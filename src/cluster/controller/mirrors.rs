@@ -1,7 +1,10 @@
 //! What the metadata holds about mirrors: the links to other clusters, and the state of each mirrored topic. Progress is not
 //! stored, because the end of a mirrored log says where to continue.
 
+pub mod applications;
+
 use super::encoding::{DecodeError, Decoder, put_bytes};
+use applications::{Application, Moved};
 use bytes::BytesMut;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
@@ -34,6 +37,100 @@ pub struct Extras {
     pub schemas: bool,
 }
 
+/// Regular expressions that narrow what a link begins to copy. Each must match a whole name; an empty one narrows nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Filters {
+    /// The topics to leave out.
+    pub exclude_topics: String,
+    /// The groups to copy.
+    pub groups: String,
+    /// The groups to leave out.
+    pub exclude_groups: String,
+    /// The principals whose ACLs to copy. ACLs that deny are always copied.
+    pub acls: String,
+    /// The principals whose ACLs to leave out.
+    pub exclude_acls: String,
+}
+
+impl Filters {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// New values for fields of a [`Link`] and its [`Filters`]; `None` keeps the present one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LinkChange {
+    /// See [`Link::topics`].
+    pub topics: Option<String>,
+    /// See [`Filters::exclude_topics`].
+    pub exclude_topics: Option<String>,
+    /// See [`Filters::groups`].
+    pub groups: Option<String>,
+    /// See [`Filters::exclude_groups`].
+    pub exclude_groups: Option<String>,
+    /// See [`Filters::acls`].
+    pub acls: Option<String>,
+    /// See [`Filters::exclude_acls`].
+    pub exclude_acls: Option<String>,
+    /// See [`Link::tiers`].
+    pub tiers: Option<bool>,
+}
+
+impl LinkChange {
+    /// Returns a link with the new values.
+    #[must_use]
+    pub fn applied_to(&self, mut link: Link) -> Link {
+        let Self { topics, exclude_topics, groups, exclude_groups, acls, exclude_acls, tiers } = self.clone();
+        let filters = &mut link.filters;
+        let patterns = [
+            (&mut link.topics, topics),
+            (&mut filters.exclude_topics, exclude_topics),
+            (&mut filters.groups, groups),
+            (&mut filters.exclude_groups, exclude_groups),
+            (&mut filters.acls, acls),
+            (&mut filters.exclude_acls, exclude_acls),
+        ];
+        for (pattern, new) in patterns.into_iter().filter_map(|(pattern, new)| Some((pattern, new?))) {
+            *pattern = new;
+        }
+        Link { tiers: tiers.unwrap_or(link.tiers), ..link }
+    }
+}
+
+/// What DescribeMirror tells about a link besides the fields of the first release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LinkDetails {
+    /// Its filters.
+    pub filters: Filters,
+    /// See [`Link::tiers`].
+    pub tiered: bool,
+    /// The applications that have moved here from its source.
+    pub moved: Vec<Application>,
+}
+
+impl LinkDetails {
+    /// Returns the filters that are set and the tiering, in words.
+    #[must_use]
+    pub fn settings(&self) -> Vec<String> {
+        let Filters { exclude_topics, groups, exclude_groups, acls, exclude_acls } = &self.filters;
+        let patterns = [
+            ("not the topics", exclude_topics),
+            ("only the groups", groups),
+            ("not the groups", exclude_groups),
+            ("only the ACLs of", acls),
+            ("not the ACLs of", exclude_acls),
+        ];
+        let set = patterns.into_iter().filter(|(_, pattern)| !pattern.is_empty());
+        set.map(|(what, pattern)| format!("{what} {pattern}"))
+            .chain(self.tiered.then(|| "new topics are tiered".to_owned()))
+            .collect()
+    }
+}
+
 /// The state of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkState {
@@ -57,12 +154,27 @@ pub struct Link {
     pub topics: String,
     /// What else is copied.
     pub extras: Extras,
-    /// The replication factor of new topics; 0 for that of the source, as far as this cluster has brokers.
+    /// The replication factor of new topics; 0 for that of the source or the default here, whichever is higher, as far as
+    /// this cluster has brokers.
     pub replication_factor: i16,
     /// The limit for all brokers together, in bytes per second; 0 for none.
     pub throttle: u64,
     /// The state.
     pub state: LinkState,
+    /// What it leaves out.
+    #[serde(default, skip_serializing_if = "Filters::is_empty")]
+    pub filters: Filters,
+    /// True if new topics get tiered storage, unless they are compacted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tiers: bool,
+}
+
+impl Link {
+    /// Returns true if it has settings that need `coreline.format.version` 1, because release 0.3.0 would ignore them.
+    #[must_use]
+    pub fn has_later_settings(&self) -> bool {
+        self.tiers || !self.filters.is_empty()
+    }
 }
 
 /// The state of a mirrored topic.
@@ -179,6 +291,9 @@ pub enum MirrorChange {
     Copied(String, Box<Copied>, bool),
     /// See [`MirrorsImage::early_producer_ids`].
     EarlyProducerIds(i64),
+    /// An application, which has a number, has moved here from the cluster with this id. `None` forgets it. From
+    /// `coreline.format.version` 1 on.
+    Application(String, u64, Option<Box<Application>>),
 }
 
 impl MirrorChange {
@@ -203,6 +318,8 @@ pub struct MirrorsImage {
     pub links: BTreeMap<String, Arc<Link>>,
     topics: CowMap<TopicId, Arc<MirroredTopic>>,
     copies: BTreeMap<String, Arc<BTreeSet<Copied>>>,
+    /// By the id of their former cluster, so that they hold for all its links, including later ones.
+    applications: BTreeMap<String, Arc<BTreeMap<u64, Arc<Application>>>>,
     /// The producer ids below this one were allocated before the first link, so a source may have used them, too. Later ids
     /// come from a random range that no source uses. `None` before the first link.
     pub early_producer_ids: Option<i64>,
@@ -247,6 +364,23 @@ impl MirrorsImage {
         self.copies.values().flat_map(|copies| copies.iter())
     }
 
+    /// Returns true if a link has created an ACL or a quota, even if that has been deleted here since.
+    #[must_use]
+    pub fn is_copy(&self, copied: &Copied) -> bool {
+        self.copies.values().any(|copies| copies.contains(copied))
+    }
+
+    /// Returns the applications that have moved here from a cluster, by their numbers.
+    pub fn applications_from<'a>(&'a self, cluster_id: &str) -> impl Iterator<Item = (u64, &'a Application)> + use<'a> {
+        self.applications.get(cluster_id).into_iter().flat_map(|all| all.iter().map(|(number, one)| (*number, &**one)))
+    }
+
+    /// Returns an index of the applications that have moved here from a cluster.
+    #[must_use]
+    pub fn moved(&self, cluster_id: &str) -> Moved<'_> {
+        Moved::of(self.applications_from(cluster_id).map(|(_, application)| application))
+    }
+
     pub(super) fn forget_topic(&mut self, id: TopicId) {
         self.topics.remove(&id);
     }
@@ -270,6 +404,15 @@ impl MirrorsImage {
                 }
             }
             MirrorChange::EarlyProducerIds(end) => self.early_producer_ids = Some(*end),
+            MirrorChange::Application(source, number, application) => {
+                let all = Arc::make_mut(self.applications.entry(source.clone()).or_default());
+                if let Some(application) = application {
+                    all.insert(*number, Arc::new((**application).clone()));
+                } else {
+                    all.remove(number);
+                    self.applications.retain(|_, all| !all.is_empty());
+                }
+            }
         }
     }
 
@@ -281,7 +424,13 @@ impl MirrorsImage {
         let copies = self.copies.iter().flat_map(|(link, copies)| {
             copies.iter().map(|copied| MirrorChange::Copied(link.clone(), Box::new(copied.clone()), true))
         });
-        self.early_producer_ids.map(MirrorChange::EarlyProducerIds).into_iter().chain(links).chain(topics).chain(copies)
+        let applications = self.applications.iter().flat_map(|(source, all)| {
+            all.iter().map(|(number, one)| {
+                MirrorChange::Application(source.clone(), *number, Some(Box::new((**one).clone())))
+            })
+        });
+        let ids = self.early_producer_ids.map(MirrorChange::EarlyProducerIds);
+        ids.into_iter().chain(links).chain(topics).chain(copies).chain(applications)
     }
 }
 

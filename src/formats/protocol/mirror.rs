@@ -35,11 +35,12 @@ pub struct DescribeMirrorResponse {
     pub local: Progress,
     /// The response to `origins_in`.
     pub origins: Vec<Origin>,
-    /// Also to `origins_in`: the encoded `coreline_mirror::copied_acls_and_quotas::Copies`.
+    /// JSON. To `origins_in`, `coreline_mirror::copied_acls_and_quotas::Copies`; with `mirrors`, the
+    /// `coreline_cluster::controller::mirrors::LinkDetails` of each, by name.
     pub copies: Appended,
 }
 
-/// Bytes at the end of a response, which older versions neither send nor read. They are left out if they are empty.
+/// Bytes at the end of a message, which older versions neither send nor read. They are left out if they are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Appended(pub Bytes);
 
@@ -129,7 +130,7 @@ pub struct TopicRow {
     pub written_at_source: i64,
     /// The records that a reversal has set aside, in words.
     pub set_aside: Vec<String>,
-    /// Its partitions, by index; none after its promotion.
+    /// Its partitions, by index. After its promotion, each ends where it was promoted.
     pub partitions: Vec<PartitionRow>,
 }
 
@@ -184,6 +185,8 @@ pub mod partition_state {
     pub const SEALING: &str = "sealing";
     /// It is ready to become writable.
     pub const SEALED: &str = "sealed";
+    /// It is writable.
+    pub const PROMOTED: &str = "promoted";
 }
 
 /// What an [`AlterMirrorRequest`] asks for.
@@ -215,9 +218,16 @@ pub enum Action {
     CheckCreate = 11,
     /// Make the checks of `Reverse`, and name the topics that it would take over.
     CheckReverse = 12,
+    /// Make the checks of `Promote`, and describe who still uses the topics at the source.
+    CheckPromote = 13,
+    /// Name the groups that this broker coordinates, and their topics. Brokers send it during a forced promotion.
+    ListGroups = 14,
 }
 
 impl Action {
+    /// The bit in the number of an action whose request has options. Brokers that would ignore them know no such number.
+    pub const WITH_OPTIONS: i8 = 64;
+
     /// Returns the action with this number.
     #[must_use]
     pub fn from_wire(number: i8) -> Option<Self> {
@@ -236,8 +246,10 @@ impl Action {
             A::ReportDemand,
             A::CheckCreate,
             A::CheckReverse,
+            A::CheckPromote,
+            A::ListGroups,
         ];
-        all.into_iter().find(|action| *action as i8 == number)
+        all.into_iter().find(|action| *action as i8 == number & !Self::WITH_OPTIONS)
     }
 }
 
@@ -293,10 +305,12 @@ pub struct AlterMirrorRequest {
     pub throttle: i64,
     /// The bits of [`flag`].
     pub flags: i32,
-    /// The topics to promote, where empty stands for all; or those whose offsets to rewind.
+    /// The topics to promote, where empty stands for all; or those whose offsets to copy or to rewind.
     pub topics: Vec<String>,
     /// How long a promotion or a reversal may wait, in milliseconds.
     pub timeout_ms: i32,
+    /// JSON: `coreline_mirror::options::Options`.
+    pub options: Appended,
 }
 
 /// The result of an [`AlterMirrorRequest`].
@@ -308,6 +322,8 @@ pub struct AlterMirrorResponse {
     pub error_message: Option<String>,
     /// What was done or found, for the operator.
     pub messages: Vec<String>,
+    /// To [`Action::CheckPromote`], JSON: `coreline_mirror::source_activity::Preview`.
+    pub preview: Appended,
 }
 
 encoded_as_fields!(DescribeMirrorRequest { name, is_local, origins_in });
@@ -329,7 +345,8 @@ encoded_as_fields!(AlterMirrorRequest {
     throttle,
     flags,
     topics,
-    timeout_ms
+    timeout_ms,
+    options
 });
-encoded_as_fields!(AlterMirrorResponse { error_code, error_message, messages });
+encoded_as_fields!(AlterMirrorResponse { error_code, error_message, messages, preview });
 own_api!(AlterMirror: AlterMirrorRequest => AlterMirrorResponse);

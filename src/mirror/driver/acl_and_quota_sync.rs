@@ -7,7 +7,7 @@ use super::source_client::{Source, all_acls};
 use super::source_error::SourceError;
 use super::topic_and_settings_sync::Leftovers;
 use crate::acl_lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
-use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed};
+use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed, withheld};
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
@@ -64,6 +64,8 @@ impl<H: MirrorHost> Mirrors<H> {
         let echoes = &security.echoes;
         if let Some(acls) = &mut security.acls {
             acls.retain(|acl| image.security.acls.contains(acl) || !echoes.contains(&Copied::Acl(acl.clone())));
+            // A copy that a changed filter no longer selects stays until the source revokes it.
+            acls.retain(|acl| image.security.acls.contains(acl) || selection.has_acl(acl));
         }
         Ok(security)
     }
@@ -79,6 +81,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
             left.notes.push(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
         }
+        left.notes.extend(withheld(&image, &link.source_cluster_id, &security));
         if security_records(&image, name, &security).is_empty() {
             return Ok(());
         }

@@ -3,14 +3,19 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source_client::{Listing, Source};
+use crate::application::principal;
+use crate::first_few;
 use crate::host::MirrorHost;
+use crate::options::Options;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
-use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAccess};
+use coreline_cluster::controller::mirrors::applications::Application;
+use coreline_cluster::controller::mirrors::{Extras, Link, LinkChange, LinkState, SourceAccess};
 use coreline_cluster::controller::{CommandError, Outcome};
 use coreline_cluster::settings::deletion_command;
 use coreline_config::deletion::{is_protected, protected_message};
+use coreline_config::tiering;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
@@ -51,7 +56,7 @@ fn access_of(request: &AlterMirrorRequest) -> SourceAccess {
     SourceAccess { bootstrap: request.source.clone(), security: security.collect() }
 }
 
-pub(super) fn link_of(request: &AlterMirrorRequest) -> Link {
+fn released_link(request: &AlterMirrorRequest) -> Link {
     let lacks = |bit: i32| request.flags & bit == 0;
     Link {
         access: access_of(request),
@@ -72,11 +77,12 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Returns what was done or found, for the operator.
     pub(crate) async fn alter(
         self: &Rc<Self>,
-        request: AlterMirrorRequest,
+        mut request: AlterMirrorRequest,
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
         let action = Action::from_wire(request.action)
             .ok_or_else(|| invalid(format!("action {} is unknown", request.action)))?;
+        request.action = action as i8;
         let (host, name) = (&*self.host, request.name.as_str());
         if action != Action::ReportDemand {
             self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
@@ -90,13 +96,15 @@ impl<H: MirrorHost> Mirrors<H> {
             find_link(&host.image(), name)?;
         }
         match action {
-            Action::Create | Action::CheckCreate => self.create(name, link_of(&request), action, caller).await,
+            Action::Create | Action::CheckCreate => self.create(name, self.link_of(&request)?, action, caller).await,
             Action::Plan => {
-                let link = link_of(&request);
+                let link = self.link_of(&request)?;
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
                 let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
                 // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
-                if missing_permissions(&link, &selection, &cluster).is_empty() && source.cannot_copy(link.extras).is_empty() {
+                if missing_permissions(&link, &selection, &cluster).is_empty()
+                    && source.cannot_copy(link.extras).is_empty()
+                {
                     lines.extend(self.check_rights(&link, (&source, &cluster), caller.rights).await?);
                 }
                 Ok(lines)
@@ -112,18 +120,45 @@ impl<H: MirrorHost> Mirrors<H> {
             Action::Reverse => self.reverse(&request, caller).await,
             Action::CheckReverse => self.begin_reversal(&request, caller).await,
             Action::ReportDemand => Ok(self.demands(name).await.iter().map(u64::to_string).collect()),
-            Action::CopyOffsets | Action::RewindOffsets => self.commit_on_node(&request).await.map_err(invalid),
+            Action::CopyOffsets | Action::RewindOffsets | Action::ListGroups => {
+                self.commit_on_node(&request).await.map_err(invalid)
+            }
+            Action::CheckPromote => unreachable!("the handler responds with a preview"),
         }
+    }
+
+    /// Returns the link that a request asks for.
+    pub(super) fn link_of(&self, request: &AlterMirrorRequest) -> Result<Link, CommandError> {
+        self.changed(released_link(request), &Options::of(request).map_err(invalid)?.change)
+    }
+
+    /// Returns a link with other filters or tiering, if this cluster can honour them.
+    fn changed(&self, link: Link, change: &LinkChange) -> Result<Link, CommandError> {
+        if *change == LinkChange::default() {
+            return Ok(link);
+        }
+        self.host.image().features.require_recorded_decisions("A filter or --tiered")?;
+        if change.tiers == Some(true) && !self.host.config().has_object_store() {
+            return Err(invalid(format!(
+                "--tiered requires an object store. Set {} on all brokers first.",
+                tiering::URL
+            )));
+        }
+        if let Some(Err(error)) = change.topics.as_deref().map(Pattern::new) {
+            return Err(invalid(format!("expected a regular expression for the topics: {error}")));
+        }
+        let link = change.applied_to(link);
+        Selection::of(&link).map_err(invalid)?;
+        Ok(link)
     }
 
     async fn look_at_source(&self, name: &str, link: &Link) -> Result<(Source<H>, Cluster, Selection), CommandError> {
         let (selection, source) =
             (Selection::of(link).map_err(invalid)?, Source::new(&*self.host, name, link).map_err(invalid)?);
-        let cluster = source.metadata(Listing::WithPermissions).await.map_err(|why| {
-            invalid(format!(
-                "{why}. Check the address and the security settings."
-            ))
-        })?;
+        let cluster = source
+            .metadata(Listing::WithPermissions)
+            .await
+            .map_err(|why| invalid(format!("{why}. Check the address and the security settings.")))?;
         if cluster.id == self.host.image().cluster_id {
             return Err(invalid(format!(
                 "The source has the id of this cluster, {}. A cluster cannot mirror itself.",
@@ -174,12 +209,15 @@ impl<H: MirrorHost> Mirrors<H> {
         Pattern::new(&link.topics)
             .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
         let (source, cluster) = self.connect(name, &mut link).await?;
-        let warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+        let mut warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
         if action == Action::CheckCreate {
             return Ok(warnings);
         }
         caller.check_waits()?;
         submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
+        let image = self.host.image();
+        let moved = image.mirrors.applications_from(&link.source_cluster_id);
+        warnings.extend(moved.map(|(_, moved)| format!("Not copied, because it has moved here: {}", moved.in_words())));
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
             Ok(left) => warnings.into_iter().chain(left.into_messages()).collect(),
@@ -189,14 +227,43 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// A new address always comes with its own security settings, so the stored secrets cannot be sent elsewhere.
     async fn change(&self, request: &AlterMirrorRequest, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
-        let access = (!request.source.is_empty()).then(|| access_of(request));
-        if let Some(access) = &access {
-            let link = Link { access: access.clone(), ..find_link(&self.host.image(), &request.name)?.clone() };
-            self.look_with_permissions(&request.name, &link).await?;
+        let (host, name, image) = (&*self.host, request.name.as_str(), self.host.image());
+        let Options { change, mut forget, .. } = Options::of(request).map_err(invalid)?;
+        let (access, throttle) =
+            ((!request.source.is_empty()).then(|| access_of(request)), u64::try_from(request.throttle).ok());
+        let before = find_link(&image, name)?;
+        let mut link = self.changed(before.clone(), &change)?;
+        link.access = access.clone().unwrap_or(link.access);
+        let mut messages = Vec::new();
+        if link != *before || access.is_some() {
+            let (source, cluster) = self.look_with_permissions(name, &link).await?;
+            if (&link.filters.acls, &link.filters.exclude_acls) != (&before.filters.acls, &before.filters.exclude_acls)
+            {
+                messages = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+            }
         }
         caller.check_waits()?;
-        let throttle = u64::try_from(request.throttle).ok();
-        submit(&*self.host, &request.name, MirrorCommand::Alter { access, throttle }).await.map(|_| Vec::new())
+        // First, because only it can still be refused.
+        if forget != Application::default() {
+            forget.users = forget.users.iter().map(|user| principal(user)).collect();
+            image.features.require_recorded_decisions("To forget an application")?;
+            messages.extend(submit(host, name, MirrorCommand::Forget(Box::new(forget))).await?);
+        }
+        if change != LinkChange::default() {
+            submit(host, name, MirrorCommand::Select(Box::new(change))).await?;
+            let selection = Selection::of(&link).map_err(invalid)?;
+            let mirrored = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
+            let names = mirrored.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string()));
+            let names: Vec<String> = names.filter(|topic| !selection.has_topic(topic)).collect();
+            messages.extend((!names.is_empty()).then(|| {
+                let names = first_few(&names, ", ");
+                format!("These topics are no longer selected, but are mirrored until you delete or promote them here: {names}")
+            }));
+        }
+        if access.is_some() || throttle.is_some() {
+            submit(host, name, MirrorCommand::Alter { access, throttle }).await?;
+        }
+        Ok(messages)
     }
 
     async fn delete(&self, name: &str, deletes_topics: bool) -> Result<Vec<String>, CommandError> {

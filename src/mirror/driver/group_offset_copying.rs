@@ -6,12 +6,17 @@ use super::local_groups::Local;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets};
+use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use super::source_groups::SourceGroups;
 use super::topic_and_settings_sync::INTERVAL;
 use crate::first_few;
 use crate::group_offset_ownership::{self as rules, Owner, Step};
 use crate::host::MirrorHost;
+use crate::options::Options;
+use crate::topic_selection::Selection;
+use coreline_cluster::controller::image::TopicImage;
+use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_coordinators::groups::copied_offsets::Changes;
@@ -20,6 +25,7 @@ use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_s
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use coreline_io::Clock;
 use coreline_jobs::Kind;
+use coreline_security::acl_binding::ResourceKind;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +38,9 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many groups are copied at the same time.
 const GROUPS_AT_ONCE: usize = 32;
 
+/// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
+pub(super) const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
+
 /// What an operator should know about a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Remark {
@@ -40,6 +49,9 @@ enum Remark {
     OnlyHere,
     ActiveThere,
     Repeats,
+    UsedHere,
+    Forbidden,
+    MovedButActive,
 }
 
 impl Remark {
@@ -52,6 +64,9 @@ impl Remark {
             Self::OnlyHere => "These groups keep offsets from before the reversal, which the source does not have",
             Self::ActiveThere => "These groups still have members at the source, whose later commits are not copied",
             Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
+            Self::UsedHere => USED_HERE,
+            Self::Forbidden => "The mirror may not describe these groups, so their offsets are not copied",
+            Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
         };
         format!("{text}: {}", first_few(groups, ", "))
     }
@@ -64,24 +79,54 @@ struct Pass<'a, H: MirrorHost> {
     /// The high watermarks here.
     ends: Offsets,
     is_final: bool,
+    /// Limits a final pass to the groups of an application, and to the offsets of other groups in its topics.
+    only: Option<&'a Application>,
 }
 
-/// Returns a topic that follows this link now. A stopped topic may be another one at the source.
-fn following<'a>(image: &'a ClusterImage, link: &str, id: TopicId) -> Option<&'a Arc<MirroredTopic>> {
-    image.mirrors.topic(id).filter(|topic| topic.link == link && topic.state == TopicState::Mirroring)
+impl<H: MirrorHost> Pass<'_, H> {
+    fn moves(&self, group: &Group) -> bool {
+        self.only.is_some_and(|only| only.groups.contains(&*group.id))
+    }
+
+    /// Returns a topic in which the offsets of a group follow the source. A stopped topic may be another one there. A group that
+    /// moves may have gone on reading at the source after a topic was promoted.
+    fn following<'a>(&self, image: &'a ClusterImage, group: &Group, id: TopicId) -> Option<&'a Arc<MirroredTopic>> {
+        image.mirrors.topic(id).filter(|topic| topic.link == self.running.name).filter(|topic| match topic.state {
+            TopicState::Mirroring => true,
+            TopicState::Promoting | TopicState::Promoted => self.moves(group) && !topic.is_reversed,
+            TopicState::Rewinding | TopicState::Stopped(_) => false,
+        })
+    }
+
+    /// Returns true if this pass copies the offsets of a group in a topic.
+    fn copies(&self, image: &ClusterImage, group: &Group, id: TopicId) -> bool {
+        let is_named =
+            |only: &Application| image.topic_by_id(id).is_some_and(|topic| only.topics.contains(&*topic.name));
+        self.following(image, group, id).is_some() && (self.moves(group) || self.only.is_none_or(is_named))
+    }
+
+    /// Returns the offset up to which a partition is mirrored, and whether that is final.
+    fn end(&self, image: &ClusterImage, id: PartitionId) -> Option<(i64, bool)> {
+        match image.mirrors.topic(id.topic).filter(|topic| topic.state != TopicState::Mirroring) {
+            Some(topic) => {
+                Some((usize::try_from(id.index.0).ok().and_then(|at| topic.ends.get(at)).map_or(0, |end| *end), true))
+            }
+            None => Some((*self.ends.get(&id)?, false)),
+        }
+    }
 }
 
 /// Returns the offsets that a group has here in the topics of a link, with their owners. `copied` are the partitions whose offsets
 /// this broker has copied before.
-fn with_owners(
+fn with_owners<H: MirrorHost>(
     image: &ClusterImage,
-    link: &str,
+    pass: &Pass<'_, H>,
     group: &Group,
     local: &Local,
     copied: &Offsets,
 ) -> BTreeMap<PartitionId, (i64, Owner)> {
     let owned = local.offsets.iter().filter_map(|(id, (offset, is_copy))| {
-        let topic = following(image, link, id.topic)?;
+        let topic = pass.following(image, group, id.topic)?;
         let owner = match group.is_share {
             true => Owner::of_start(topic, local.has_had_members),
             // The copy has marked it, also in a reversed topic, so a client has committed it since.
@@ -94,12 +139,14 @@ fn with_owners(
 }
 
 impl<H: MirrorHost> Mirrors<H> {
-    /// Carries out `CopyOffsets` or `RewindOffsets` for the groups that this broker coordinates.
+    /// Carries out `CopyOffsets`, `RewindOffsets` or `ListGroups` for the groups that this broker coordinates.
     pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
-        let call = if request.action == Action::RewindOffsets as i8 {
-            MirrorCall::RewindOffsets(request.topics.clone())
-        } else {
-            MirrorCall::CopyOffsets(request.name.clone())
+        let only = Application { topics: request.topics.iter().cloned().collect(), ..Options::of(request)?.named };
+        let call = match Action::from_wire(request.action) {
+            Some(Action::RewindOffsets) => MirrorCall::RewindOffsets(request.topics.clone()),
+            Some(Action::ListGroups) => MirrorCall::ListGroups,
+            _ if only == Application::default() => MirrorCall::CopyOffsets(request.name.clone()),
+            _ => MirrorCall::CopyOffsetsOf(request.name.clone(), Box::new(only)),
         };
         match self.call(self.host.last_shard(), call).await {
             Some(MirrorReply::Copied(copied)) => copied,
@@ -174,7 +221,7 @@ impl<H: MirrorHost> Mirrors<H> {
         loop {
             self.host.runtime().sleep(INTERVAL).await;
             job.working();
-            match self.copy_offsets(&running, false).await {
+            match self.copy_offsets(&running, false, None).await {
                 Ok(_) => job.idle(),
                 Err(why) => {
                     why.report(&job, &running.name);
@@ -184,18 +231,31 @@ impl<H: MirrorHost> Mirrors<H> {
         }
     }
 
+    /// Makes the pass of a promotion.
+    pub(super) async fn copy_last_offsets(
+        self: &Rc<Self>,
+        name: &str,
+        only: Option<&Application>,
+    ) -> Result<Vec<String>, String> {
+        let running =
+            self.find(name).ok_or_else(|| format!("broker {} does not run the mirror yet", self.host.node_id()))?;
+        // This broker must know which topics the other one has just created, and which groups have moved.
+        self.host.catch_up(super::commands::SUBMIT_TIMEOUT_MS).await.map_err(|error| error.message)?;
+        Ok(self.copy_offsets(&running, true, only).await?)
+    }
+
     /// Makes one pass. With `is_final`, offsets in open transactions are an error. Returns notes for the operator.
-    pub(super) async fn copy_offsets(
+    async fn copy_offsets(
         self: &Rc<Self>,
         running: &Running<H>,
         is_final: bool,
+        only: Option<&Application>,
     ) -> Result<Vec<String>, SourceError> {
-        let _turn = running.offsets.turn.acquire(1).await;
         let link = self.host.image().mirrors.links.get(&running.name).cloned();
-        if !link.is_some_and(|link| link.extras.groups && link.state == LinkState::Active) {
+        let Some(link) = link.filter(|link| link.extras.groups && link.state == LinkState::Active) else {
             running.offsets.note.take();
             return Ok(Vec::new());
-        }
+        };
         running.offsets.forget_reversed(&self.host.image());
         let mut source = running.source.groups(is_final).await?;
         let mut failure = source.failure.take();
@@ -217,35 +277,64 @@ impl<H: MirrorHost> Mirrors<H> {
                 Err(why) => failure = Some(why.into()),
             }
         }
-        let mut pass = Pass { running, source, ends: Offsets::new(), is_final };
+        let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
+        let (image, selection) = (self.host.image(), Selection::of(&link)?);
+        let moved = image.mirrors.moved(&link.source_cluster_id);
+        for group in groups.extract_if(.., |group| moved.has(ResourceKind::Group, &group.id)) {
+            if only.is_none()
+                && !source.lacks_states
+                && source.listed.get(&group).is_some_and(|(_, has_members)| *has_members)
+            {
+                remarks.entry(Remark::MovedButActive).or_default().push(group.id.to_string());
+            }
+        }
+        groups.retain(|group| selection.has_group(&group.id));
+        if let Some(only) = only.filter(|only| only.topics.is_empty()) {
+            groups.retain(|group| only.groups.contains(&*group.id));
+            // A broker of the source that has only other groups does not matter.
+            failure =
+                failure.filter(|_| only.groups.iter().any(|id| source.listed.keys().all(|group| *group.id != **id)));
+        }
+        let mut pass = Pass { running, source, ends: Offsets::new(), is_final, only };
         if !groups.is_empty() {
             let rows =
                 self.progress_of_cluster(&running.name).await.partitions.into_iter().filter(|(_, row)| row.end >= 0);
             let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
             pass.ends.extend(rows.map(|(topic, row)| (id(topic, row.index), row.end)));
         }
-        let copies = stream::iter(&groups).map(|group| self.copy_group(&pass, group));
+        let copies = stream::iter(&groups).map(|group| running.offsets.in_turn(group, self.copy_group(&pass, group)));
         let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
-        let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
         for (group, result) in groups.iter().zip(results) {
-            match result {
-                Err(error) => failure = Some(SourceError { why: format!("group {}: {error}", group.id), ..error }),
-                Ok(Some(remark)) => remarks.entry(remark).or_default().push(group.id.to_string()),
-                Ok(None) => {}
-            }
+            let remark = match result {
+                Ok(Some(Remark::InUseHere | Remark::OwnedHere)) if pass.moves(group) => Some(Remark::UsedHere),
+                Ok(remark) => remark,
+                Err(error) if error.is_forbidden && only.is_some() && !pass.moves(group) => Some(Remark::Forbidden),
+                Err(error) => {
+                    failure = Some(SourceError { why: format!("group {}: {error}", group.id), ..error });
+                    None
+                }
+            };
+            remark.into_iter().for_each(|remark| remarks.entry(remark).or_default().push(group.id.to_string()));
         }
-        running.offsets.note.replace(remarks.get(&Remark::OwnedHere).map(|groups| Remark::OwnedHere.about(groups)));
+        if only.is_none() {
+            let lasting =
+                remarks.iter().filter(|(remark, _)| matches!(remark, Remark::OwnedHere | Remark::MovedButActive));
+            let lasting: Vec<String> = lasting.map(|(remark, groups)| remark.about(groups)).collect();
+            running.offsets.note.replace((!lasting.is_empty()).then(|| lasting.join(". ")));
+        }
         failure.map_or_else(|| Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect()), Err)
     }
 
     async fn copy_group(self: &Rc<Self>, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, SourceError> {
-        let (Pass { running, ends, .. }, listed) = (pass, pass.source.listed.get(group));
+        let (running, listed) = (pass.running, pass.source.listed.get(group));
         let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
         let local = self.read_local(group).await?;
-        let here = with_owners(&self.host.image(), &running.name, group, &local, &before);
+        let here = with_owners(&self.host.image(), pass, group, &local, &before);
         let has = |wanted: Owner| here.values().any(|(_, owner)| *owner == wanted);
         if listed.is_none() && (has(Owner::Here) || !has(Owner::Source) && before.is_empty()) {
-            return Ok((has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share).then_some(Remark::OnlyHere));
+            let is_concerned = here.keys().any(|id| pass.copies(&self.host.image(), group, id.topic));
+            return Ok((is_concerned && has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share)
+                .then_some(Remark::OnlyHere));
         }
         let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
         let (mut found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final).await?;
@@ -254,8 +343,12 @@ impl<H: MirrorHost> Mirrors<H> {
         running.source.add_unlisted(group, coordinator, copies.collect(), &mut found).await?;
         let (image, mut there) = (self.host.image(), BTreeMap::new());
         for found in found {
-            let topic = image.topic(&found.topic).filter(|topic| following(&image, &running.name, topic.id).is_some());
-            let Some(topic) = topic else { continue };
+            let topic = image.topic(&found.topic).filter(|topic| pass.copies(&image, group, topic.id));
+            // The source may have added a partition to a topic that is promoted here.
+            let is_known = |topic: &&Arc<TopicImage>| {
+                topic.partition(found.index).is_some() || image.mirrors.read_only(topic.id).is_some()
+            };
+            let Some(topic) = topic.filter(is_known) else { continue };
             check("to tell its offsets", found.error_code)?;
             let id = PartitionId { topic: topic.id, index: PartitionIndex(found.index) };
             there.extend((found.offset >= 0).then_some((id, (found.offset, found.metadata))));
@@ -280,13 +373,16 @@ impl<H: MirrorHost> Mirrors<H> {
         let marks = !group.is_share && image.features.has_recorded_decisions();
         let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
         let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys()).copied().collect();
-        for id in ids.into_iter().filter(|id| following(&image, &running.name, id.topic).is_some()) {
+        for id in ids.into_iter().filter(|id| pass.copies(&image, group, id.topic)) {
             let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
-            let Some(end) = ends.get(&id).copied() else {
+            let Some((end, is_last)) = pass.end(&image, id) else {
                 seen.extend(before.map(|before| (id, before)));
                 failure = pass.is_final.then(|| format!("{} has no leader", image.partition_name(id)).into());
                 continue;
             };
+            if pass.moves(group) && !is_last && source > Some(end) {
+                self.check_is_beyond_source(running, id, end).await?;
+            }
             seen.extend(source.map(|source| (id, source)));
             let here = here.get(&id).copied();
             let Some(step) = (rules::Offsets { source, before, here, end }).step(marks) else { continue };
@@ -295,7 +391,7 @@ impl<H: MirrorHost> Mirrors<H> {
             changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
         }
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
-        let gone = self.gone_at_source(running, coordinator, &lowered, ends).await?;
+        let gone = self.gone_at_source(running, coordinator, &lowered, &pass.ends).await?;
         changes.retain(|(id, _)| !gone.contains(&id.topic));
         if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
             // What was seen before stays, so that the change is made once the members have left.
@@ -307,8 +403,24 @@ impl<H: MirrorHost> Mirrors<H> {
             Some((_, true)) => Some(Remark::ActiveThere),
             _ => group.is_share.then_some(Remark::Repeats),
         };
+        seen.extend(before.into_iter().filter(|(id, _)| pass.only.is_some() && !pass.copies(&image, group, id.topic)));
         running.offsets.seen.borrow_mut().insert(group.clone(), seen);
         failure.map_or(Ok(remark), Err)
+    }
+
+    /// The last offset of a group that moves is beyond the `end` here. It would repeat records unless the source ends there, too.
+    async fn check_is_beyond_source(&self, running: &Running<H>, id: PartitionId, end: i64) -> Result<(), String> {
+        let image = self.host.image();
+        let names = Vec::from_iter(image.topic_by_id(id.topic).map(|topic| Arc::clone(&topic.name)));
+        let ends = running.source.ends(&running.source.metadata(Listing::Named(&names)).await?, &names).await?;
+        let there = ends.values().next().and_then(|ends| ends.get(usize::try_from(id.index.0).ok()?));
+        if there == Some(&end) {
+            return Ok(());
+        }
+        Err(format!(
+            "it has read beyond offset {end} of {}, which the mirror has reached so far",
+            image.partition_name(id)
+        ))
     }
 
     /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror.
@@ -328,7 +440,8 @@ impl<H: MirrorHost> Mirrors<H> {
         let cluster = running.source.metadata_from(broker, &names).await?;
         // Without its id, a topic that was created again is told by its shorter logs, until the fetchers have stopped it.
         let lacks_id = |name: &&Arc<str>| cluster.topics.get(&***name).is_some_and(|topic| topic.id.is_nil());
-        let source_ends = running.source.ends(&cluster, &Vec::from_iter(names.iter().filter(lacks_id).cloned())).await?;
+        let source_ends =
+            running.source.ends(&cluster, &Vec::from_iter(names.iter().filter(lacks_id).cloned())).await?;
         let is_shorter = |id: TopicId, there: &[i64]| {
             let there = |index: PartitionIndex| there.get(index.0 as usize).copied().unwrap_or(0);
             ends.iter().any(|(partition, end)| partition.topic == id && there(partition.index) < *end)
@@ -345,8 +458,13 @@ impl<H: MirrorHost> Mirrors<H> {
             // If its logs have grown already, only the comparison of a fetcher tells.
             for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
                 let topic = image.topic_by_id(TopicId(id)).filter(|topic| source_ends.contains_key(&topic.name));
-                if let Some(topic) = topic.filter(|topic| row.state != partition_state::FETCHING && !gone.contains(&topic.id)) {
-                    return Err(format!("{}-{} is {}, so its offset cannot move back yet", topic.name, row.index, row.state));
+                if let Some(topic) =
+                    topic.filter(|topic| row.state != partition_state::FETCHING && !gone.contains(&topic.id))
+                {
+                    return Err(format!(
+                        "{}-{} is {}, so its offset cannot move back yet",
+                        topic.name, row.index, row.state
+                    ));
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! The messages between cores about mirrors.
 
+use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_formats::protocol::mirror::Progress;
 use coreline_host::ShardCall;
 
@@ -10,6 +11,10 @@ pub enum MirrorCall {
     Progress(String),
     /// To the last shard: copy the group offsets of the mirror with this name now, for a promotion.
     CopyOffsets(String),
+    /// As `CopyOffsets`, only for the groups of an application and for other groups' offsets in its topics.
+    CopyOffsetsOf(String, Box<Application>),
+    /// To the last shard: name the groups of this broker and their topics.
+    ListGroups,
     /// To the last shard: move the group offsets of these topics back, for a reversal.
     RewindOffsets(Vec<String>),
     /// The bytes per second that the receiver needs of the throttle of the mirror with this name.

@@ -21,8 +21,9 @@
 //! | `acl_and_quota_sync` | copies ACLs and quotas, and checks that they do no harm here |
 //! | `group_offset_copying`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
 //! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
+//! | `source_survey` | the topics and groups around an application that moves |
 //! | `progress` | gathers the progress of all shards and brokers |
-//! | `create_change_delete`, `dry_run`, `promotion`, `reversal` | what operators ask for |
+//! | `create_change_delete`, `dry_run`, `promotion`, `promotion_preview`, `reversal` | what operators ask for |
 
 mod abort_open_transactions;
 mod acl_and_quota_sync;
@@ -39,12 +40,14 @@ mod offsets_state;
 mod partition;
 mod progress;
 mod promotion;
+mod promotion_preview;
 mod reversal;
 mod rewinding;
 mod source_client;
 mod source_error;
 mod source_groups;
 mod source_leaders;
+mod source_survey;
 mod stuck_partitions;
 mod throttle;
 mod throttle_distribution;
@@ -167,10 +170,11 @@ impl<H: MirrorHost> Mirrors<H> {
                 MirrorReply::Done
             }
             MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
-            MirrorCall::CopyOffsets(name) => MirrorReply::Copied(match self.find(&name) {
-                Some(running) => Box::pin(self.copy_offsets(&running, true)).await.map_err(String::from),
-                None => Err(format!("broker {} does not run the mirror yet", self.host.node_id())),
-            }),
+            MirrorCall::CopyOffsets(name) => MirrorReply::Copied(Box::pin(self.copy_last_offsets(&name, None)).await),
+            MirrorCall::CopyOffsetsOf(name, application) => {
+                MirrorReply::Copied(Box::pin(self.copy_last_offsets(&name, Some(&application))).await)
+            }
+            MirrorCall::ListGroups => MirrorReply::Copied(Box::pin(self.list_group_topics()).await),
         }
     }
 

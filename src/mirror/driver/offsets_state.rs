@@ -28,8 +28,9 @@ pub(super) type Offsets = BTreeMap<PartitionId, i64>;
 
 /// What the last shard keeps between passes.
 pub(super) struct OffsetsState {
-    /// Held during a pass, so that an older one cannot overwrite what a promotion has copied.
-    pub(super) turn: Rc<Semaphore>,
+    /// One is held while a group is copied, so that an older pass cannot overwrite what a promotion has copied. A promotion
+    /// does not wait for the other groups of that pass.
+    turns: RefCell<BTreeMap<Arc<str>, Rc<Semaphore>>>,
     /// The offsets of each group at the source, as last seen.
     pub(super) seen: RefCell<BTreeMap<Group, Offsets>>,
     /// When each topic in `seen` began to be mirrored.
@@ -41,11 +42,22 @@ pub(super) struct OffsetsState {
 impl OffsetsState {
     pub(super) fn new() -> Self {
         Self {
-            turn: Semaphore::new(1),
+            turns: RefCell::default(),
             seen: RefCell::default(),
             since_ms: RefCell::default(),
             note: RefCell::default(),
         }
+    }
+
+    /// Runs `copy` while no other pass copies this group.
+    pub(super) async fn in_turn<T>(&self, group: &Group, copy: impl Future<Output = T>) -> T {
+        let turn = {
+            let mut turns = self.turns.borrow_mut();
+            turns.retain(|_, turn| Rc::strong_count(turn) > 1);
+            Rc::clone(turns.entry(Arc::clone(&group.id)).or_insert_with(|| Semaphore::new(1)))
+        };
+        let _permit = turn.acquire(1).await;
+        copy.await
     }
 
     /// Forgets the offsets in topics that were promoted and reversed since the last pass. They were this cluster's own meanwhile.

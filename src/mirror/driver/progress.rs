@@ -7,7 +7,7 @@ use crate::report;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::find_link;
 use coreline_formats::ids::BrokerId;
-use coreline_formats::protocol::mirror::{DescribeMirrorRequest, MirrorRow, Progress};
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, MirrorRow, Progress};
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use kafka_protocol::protocol::Request;
@@ -69,12 +69,18 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Describes one mirror, or all if `name` is empty.
-    pub(crate) async fn describe_all(self: &Rc<Self>, name: &str) -> Result<Vec<MirrorRow>, CommandError> {
-        if !name.is_empty() {
-            return Ok(vec![Box::pin(self.describe(name)).await?]);
-        }
-        let names: Vec<String> = self.host.image().mirrors.links.keys().cloned().collect();
-        // One that is deleted meanwhile is left out.
-        Ok(join_all(names.iter().map(|name| self.describe(name))).await.into_iter().flatten().collect())
+    pub(crate) async fn describe_all(self: &Rc<Self>, name: &str) -> Result<DescribeMirrorResponse, CommandError> {
+        let mirrors: Vec<MirrorRow> = if name.is_empty() {
+            let names: Vec<String> = self.host.image().mirrors.links.keys().cloned().collect();
+            // One that is deleted meanwhile is left out.
+            join_all(names.iter().map(|name| self.describe(name))).await.into_iter().flatten().collect()
+        } else {
+            vec![Box::pin(self.describe(name)).await?]
+        };
+        Ok(DescribeMirrorResponse {
+            copies: report::details(&self.host.image(), &mirrors),
+            mirrors,
+            ..Default::default()
+        })
     }
 }

@@ -7,19 +7,28 @@
 //! BeginPromotion   leaders stop fetching, and seal their partitions
 //! EndPromotion     once the markers are on all in-sync replicas
 //! ```
+//! The promotion of an [application](crate::application) looks only at its topics and groups, and also waits until those groups
+//! have no members and have had the same offsets for a second. `BeginMove` then takes the place of `BeginPromotion`.
+//!
 //! Until `BeginPromotion`, a client that disconnects cancels it. If the broker fails after `BeginPromotion`, the same request to any broker completes the promotion.
 
 use super::Mirrors;
 use super::commands::submit;
 use super::create_change_delete::{Caller, invalid};
+use super::group_offset_copying::USED_HERE;
 use super::source_client::{Listing, Source};
+use super::source_survey::Wanted;
+use crate::application::{GroupFacts, Move, Surroundings};
 use crate::first_few;
 use crate::host::MirrorHost;
+use crate::options::Options;
 use crate::promotion::{losses, obstacle};
+use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
-use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
+use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::{LinkState, TopicState};
+use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, TopicRow, flag, partition_state};
@@ -40,6 +49,33 @@ type Topics = BTreeMap<Arc<str>, TopicId>;
 /// The end of each partition, by topic.
 type Ends = BTreeMap<Arc<str>, Vec<i64>>;
 
+/// What must not change at the source for a while: the ends of the topics, and the groups that move.
+#[derive(Default, PartialEq)]
+struct Position {
+    ends: Ends,
+    groups: Vec<GroupFacts>,
+}
+
+impl Position {
+    fn why_not(&self, before: &Self) -> String {
+        let why = if self.groups != before.groups || self.ends.is_empty() && !self.groups.is_empty() {
+            "offsets are still being committed at the source; stop the consumers"
+        } else {
+            "the source is still being written to; stop its producers"
+        };
+        why.to_owned()
+    }
+}
+
+/// Returns the application that a request names; `None` for the whole mirror.
+pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> Result<Option<Move>, CommandError> {
+    let (name, named) = (request.name.as_str(), Options::of(request).map_err(invalid)?.named);
+    if named != Application::default() {
+        image.features.require_recorded_decisions("The promotion of groups, users and ids")?;
+    }
+    Move::new(image, (name, find_link(image, name)?), &request.topics, named).map_err(invalid)
+}
+
 /// One promotion in progress.
 struct Promotion<'a, H: MirrorHost> {
     mirrors: &'a Rc<Mirrors<H>>,
@@ -49,6 +85,10 @@ struct Promotion<'a, H: MirrorHost> {
     /// The highest leader epoch of each topic at the source.
     epochs: BTreeMap<TopicId, LeaderEpoch>,
     messages: Vec<String>,
+    /// `None` for the whole mirror.
+    moving: Option<Move>,
+    /// The topics and groups of the source, once they are known.
+    around: Option<Surroundings>,
 }
 
 impl<H: MirrorHost> Mirrors<H> {
@@ -59,19 +99,40 @@ impl<H: MirrorHost> Mirrors<H> {
     ) -> Result<Vec<String>, CommandError> {
         let until =
             self.host.runtime().now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
-        let mut promotion =
-            Promotion { mirrors: self, request, caller, until, epochs: BTreeMap::new(), messages: Vec::new() };
-        if let Some(topic) = promotion.topics(|state| *state == TopicState::Rewinding)?.keys().next() {
-            return Err(invalid(format!("Topic {topic} is still being rewound. See `coreline mirror describe`.")));
-        }
+        let moving = read_move(&self.host.image(), request)?;
+        let (epochs, messages) = (BTreeMap::new(), Vec::new());
+        let mut promotion = Promotion { mirrors: self, request, caller, until, epochs, messages, moving, around: None };
+        promotion.check_rewinds()?;
         let ends = if request.flags & flag::FORCE != 0 {
-            promotion.give_up_source().await?
+            Box::pin(promotion.give_up_source()).await?
         } else {
-            promotion.catch_up().await?
+            Box::pin(promotion.catch_up()).await?
         };
+        let application = promotion.application().await?;
         caller.check_waits()?;
-        promotion.finish(ends).await?;
+        promotion.finish(ends, application).await?;
         Ok(promotion.messages)
+    }
+
+    /// Returns the surroundings of an application by the copies here. Topics alone must be promoted even if no coordinator responds.
+    pub(super) async fn survey_without_source(
+        self: &Rc<Self>,
+        name: &str,
+        moving: &Move,
+        is_gone: bool,
+    ) -> Result<Surroundings, CommandError> {
+        if !self.host.image().features.has_recorded_decisions() {
+            return Ok(Surroundings::default());
+        }
+        match Box::pin(self.survey_copies(name, is_gone)).await {
+            Err(why) if !moving.waiting.is_empty() => {
+                Err(invalid(format!("Cannot read the groups: {why}. Try again.")))
+            }
+            around => Ok(around.unwrap_or_else(|_| {
+                let topics = self.host.image().visible_topics().map(|topic| topic.name.to_string()).collect();
+                Surroundings { topics, ..Surroundings::default() }
+            })),
+        }
     }
 }
 
@@ -90,7 +151,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
                 format!("Mirror '{name}' has no topic '{unknown}'."),
             ));
         }
-        let is_requested = |topic: &str| topics.is_empty() || topics.iter().any(|requested| requested == topic);
+        let is_requested = |topic: &str| self.moving.as_ref().is_none_or(|moving| moving.named.topics.contains(topic));
         let selected = all.into_iter().filter(|(topic, (_, mirrored))| is_requested(topic) && wanted(&mirrored.state));
         Ok(selected.map(|(topic, (id, _))| (topic, id)).collect())
     }
@@ -98,6 +159,55 @@ impl<H: MirrorHost> Promotion<'_, H> {
     /// Returns the requested topics whose promotion has not begun.
     fn pending(&self) -> Result<Topics, CommandError> {
         self.topics(|state| matches!(state, TopicState::Mirroring | TopicState::Stopped(_)))
+    }
+
+    fn check_rewinds(&self) -> Result<(), CommandError> {
+        match self.topics(|state| *state == TopicState::Rewinding)?.keys().next() {
+            Some(topic) => {
+                Err(invalid(format!("Topic {topic} is still being rewound. See `coreline mirror describe`.")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn is_strict(&self) -> bool {
+        self.request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0
+    }
+
+    /// Returns the move, if it has groups that have not moved yet.
+    fn with_groups(&self) -> Option<&Move> {
+        self.moving.as_ref().filter(|moving| !moving.waiting.is_empty())
+    }
+
+    /// Checks the groups that move, and adds their internal topics.
+    fn take_in(&mut self, around: &Surroundings) -> Result<(), CommandError> {
+        let (image, is_strict) = (self.mirrors.host.image(), self.is_strict());
+        if let Some(moving) = &mut self.moving {
+            moving.check(&image, &self.request.name, around, is_strict).map_err(invalid)?;
+            moving.add_internal_topics(&image, &self.request.name, around);
+        }
+        self.check_rewinds()
+    }
+
+    /// Returns the application to record; `None` if there is nothing new, or if the feature level has no such record.
+    async fn application(&mut self) -> Result<Option<Application>, CommandError> {
+        let (name, image) = (self.request.name.as_str(), self.mirrors.host.image());
+        let link = find_link(&image, name)?;
+        let Some(moving) = self.moving.as_ref().filter(|moving| !moving.is_recorded(&image, link)) else {
+            return Ok(None);
+        };
+        if let Err(error) = image.features.require_recorded_decisions("To move ACLs and quotas with topics") {
+            self.messages.push(format!("{} Then repeat this command.", error.message));
+            return Ok(None);
+        }
+        let around = match self.around.take() {
+            Some(around) => around,
+            None => self.mirrors.survey_without_source(name, moving, self.request.flags & flag::FORCE != 0).await?,
+        };
+        let (application, advice) = moving.decide(&image, (name, link), &around);
+        self.messages.extend(advice);
+        self.messages.push(format!("Moved: {}", application.in_words()));
+        Ok(Some(application))
     }
 
     async fn rows(&self, topics: &Topics) -> Result<Vec<TopicRow>, CommandError> {
@@ -121,6 +231,12 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Returns the ends here, once all partitions have a leader.
     async fn give_up_source(&mut self) -> Result<Ends, CommandError> {
+        if let Some(moving) = self.with_groups() {
+            let around = self.mirrors.survey_without_source(&self.request.name, moving, true).await?;
+            self.take_in(&around)?;
+            self.around = Some(around);
+            self.messages.push("The groups keep the offsets that were last copied, and may repeat records.".to_owned());
+        }
         loop {
             self.caller.check_waits()?;
             let rows = self.rows(&self.pending()?).await?;
@@ -139,8 +255,8 @@ impl<H: MirrorHost> Promotion<'_, H> {
     async fn catch_up(&mut self) -> Result<Ends, CommandError> {
         let (mirrors, name) = (self.mirrors, self.request.name.as_str());
         let link = find_link(&mirrors.host.image(), name)?.clone();
-        let is_resumed =
-            self.pending()?.is_empty() && !self.topics(|state| *state == TopicState::Promoting)?.is_empty();
+        let has_begun = self.moving.is_some() || !self.topics(|state| *state == TopicState::Promoting)?.is_empty();
+        let is_resumed = has_begun && self.pending()?.is_empty() && self.with_groups().is_none();
         if is_resumed || link.state == LinkState::Promoted {
             return Ok(Ends::new());
         }
@@ -150,24 +266,46 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let unreachable = |why: String| invalid(format!("{why}. If the source is gone, use --force."));
         let source = Source::new(&*mirrors.host, name, &link).map_err(invalid)?;
         let cluster = source.metadata(Listing::All).await.map_err(unreachable)?;
+        let (mut only, mut around) =
+            (self.moving.as_ref().map(|moving| moving.named.topics.clone()), Surroundings::default());
+        if let Some((moving, only)) = self.with_groups().zip(only.as_mut()) {
+            around =
+                source.survey(&cluster, Wanted { named: &moving.waiting, others: false }).await.map_err(unreachable)?.0;
+            only.extend(moving.needs(&around));
+        }
         let left = mirrors
-            .follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true)
+            .follow_only((name, &link), (&source, &cluster), &mut Surveyor::default(), true, only.as_ref())
             .await
             .map_err(unreachable)?;
-        if self.request.topics.is_empty() && !left.failures.is_empty() {
+        if self.moving.is_none() && !left.failures.is_empty() {
             let failures: Vec<String> = left.failures.into_iter().map(String::from).collect();
             return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&failures, "; "))));
         }
         self.messages.extend(left.into_messages());
-        let mut quiet = (Ends::new(), mirrors.host.runtime().now());
+        self.take_in(&around)?;
+        let mut quiet = (Position::default(), mirrors.host.runtime().now());
         loop {
             self.caller.check_waits()?;
             let topics = self.pending()?;
             self.check_states(&topics)?;
-            match self.try_to_catch_up(&source, &topics, &mut quiet).await {
-                Ok(()) => return Ok(quiet.0),
-                Err(why) => self.wait(&why, "Nothing was changed.").await?,
+            let notes = match Box::pin(self.try_to_catch_up((&source, &cluster), &topics, &mut quiet)).await {
+                Ok(notes) => notes,
+                Err(why) => {
+                    self.wait(&why, "Nothing was changed.").await?;
+                    continue;
+                }
+            };
+            if let Some(note) = notes.iter().find(|note| note.starts_with(USED_HERE) && self.is_strict()) {
+                return Err(invalid(format!(
+                    "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
+                )));
             }
+            // A topic that the groups read may have stopped meanwhile, or be new to them.
+            if let Some((moving, around)) = self.with_groups().zip(self.around.as_ref()) {
+                moving.check(&mirrors.host.image(), name, around, self.is_strict()).map_err(invalid)?;
+            }
+            self.messages.extend(notes);
+            return Ok(quiet.0.ends);
         }
     }
 
@@ -198,52 +336,82 @@ impl<H: MirrorHost> Promotion<'_, H> {
         source.ends(&cluster, &names).await
     }
 
-    /// `quiet` holds the ends of the source, and since when they have been the same.
+    async fn position(
+        &mut self,
+        (source, cluster): (&Source<H>, &Cluster),
+        topics: &Topics,
+    ) -> Result<Position, String> {
+        let mut groups = Vec::new();
+        if let Some(moving) = self.with_groups() {
+            let (mut around, _) = source.survey(cluster, Wanted { named: &moving.waiting, others: false }).await?;
+            moving.obstacle(&around).map_or(Ok(()), Err)?;
+            groups.extend(moving.waiting.iter().filter_map(|id| around.groups.remove(id)));
+        }
+        Ok(Position { ends: self.source_ends(source, topics).await?, groups })
+    }
+
+    /// `quiet` holds the position of the source, and since when it has been the same. Returns notes about groups.
     async fn try_to_catch_up(
         &mut self,
-        source: &Source<H>,
+        (source, cluster): (&Source<H>, &Cluster),
         topics: &Topics,
-        quiet: &mut (Ends, Monotonic),
-    ) -> Result<(), String> {
-        const IS_WRITTEN: &str = "the source is still being written to; stop its producers";
+        quiet: &mut (Position, Monotonic),
+    ) -> Result<Vec<String>, String> {
         let (mirrors, runtime) = (self.mirrors, self.mirrors.host.runtime());
-        let ends = self.source_ends(source, topics).await?;
-        if ends != quiet.0 {
-            *quiet = (ends, runtime.now());
+        let position = self.position((source, cluster), topics).await?;
+        let why = position.why_not(&quiet.0);
+        if position != quiet.0 {
+            (*quiet, self.around) = ((position, runtime.now()), None);
         }
         if runtime.now().since(quiet.1) < QUIET {
-            return Err(IS_WRITTEN.to_owned());
+            return Err(why);
         }
         let rows = self.rows(topics).await.map_err(|error| error.message)?;
         if let Some(why) =
-            rows.iter().find_map(|row| obstacle(row, quiet.0.get(row.name.as_str()).map_or(&[], Vec::as_slice)))
+            rows.iter().find_map(|row| obstacle(row, quiet.0.ends.get(row.name.as_str()).map_or(&[], Vec::as_slice)))
         {
             return Err(why);
         }
-        let request = AlterMirrorRequest {
-            action: Action::CopyOffsets as i8,
-            name: self.request.name.clone(),
-            ..Default::default()
-        };
-        let notes = mirrors.commit_on_all_brokers(&request).await.map_err(|why| format!("group offsets: {why}"))?;
-        if self.source_ends(source, topics).await? != quiet.0 {
-            return Err(IS_WRITTEN.to_owned());
+        let (mut request, mut options) =
+            (AlterMirrorRequest { name: self.request.name.clone(), ..Default::default() }, Options::default());
+        if let Some(moving) = &self.moving {
+            request.topics = topics.keys().map(|topic| topic.to_string()).collect();
+            options.named.groups.clone_from(&moving.waiting);
+            // Before the offsets are copied, so that a group which is idle now has committed its last ones.
+            if self.around.is_none()
+                && mirrors.host.image().mirrors.links.get(&request.name).is_some_and(|link| link.extras.groups)
+            {
+                let wanted = Wanted { named: &moving.named.groups, others: !topics.is_empty() };
+                self.around = Some(source.survey(cluster, wanted).await?.0);
+            }
         }
-        self.messages.extend(notes);
-        Ok(())
+        let request = options.request(Action::CopyOffsets, request);
+        let notes = mirrors.commit_on_all_brokers(&request).await.map_err(|why| format!("group offsets: {why}"))?;
+        let position = self.position((source, cluster), topics).await?;
+        if position != quiet.0 {
+            return Err(position.why_not(&quiet.0));
+        }
+        Ok(notes)
     }
 
-    async fn finish(&mut self, ends: Ends) -> Result<(), CommandError> {
+    async fn finish(&mut self, ends: Ends, application: Option<Application>) -> Result<(), CommandError> {
         let (host, name) = (&*self.mirrors.host, self.request.name.as_str());
         let pending = self.pending()?;
         let ends = ends.into_iter().filter_map(|(topic, ends)| Some((*pending.get(&topic)?, ends)));
-        submit(host, name, MirrorCommand::BeginPromotion(ends.collect())).await?;
+        let command = match application {
+            Some(application) => MirrorCommand::BeginMove(ends.collect(), Box::new(application)),
+            None => MirrorCommand::BeginPromotion(ends.collect()),
+        };
+        submit(host, name, command).await?;
         self.until = self.until.max(host.runtime().now().plus(SEALED_WITHIN));
         let topics = self.topics(|state| *state == TopicState::Promoting)?;
         loop {
             let rows = self.rows(&topics).await?;
-            let Some(row) = rows.iter().find(|row| row.partitions.iter().any(|p| p.state != partition_state::SEALED))
-            else {
+            let Some(row) = rows.iter().find(|row| {
+                row.partitions
+                    .iter()
+                    .any(|p| ![partition_state::SEALED, partition_state::PROMOTED].contains(&&*p.state))
+            }) else {
                 break;
             };
             let why = format!("not all leaders and in-sync replicas of {} are ready", row.name);
@@ -251,7 +419,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
                 .await?;
         }
         let epochs = topics.values().map(|id| (*id, self.epochs.get(id).copied().unwrap_or_default())).collect();
-        let (ends_link, now_ms) = (self.request.topics.is_empty(), host.runtime().wall_ms());
+        let (ends_link, now_ms) = (self.moving.is_none(), host.runtime().wall_ms());
         submit(host, name, MirrorCommand::EndPromotion { topics: epochs, ends_link, now_ms }).await?;
         self.messages.push(format!("Promoted topics: {}", topics.len()));
         Ok(())

@@ -3,7 +3,7 @@
 
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
-use super::create_change_delete::{Caller, invalid, link_of};
+use super::create_change_delete::{Caller, invalid};
 use crate::copied_acls_and_quotas::Copies;
 use crate::host::MirrorHost;
 use crate::topic_selection::Selection;
@@ -67,7 +67,7 @@ impl<H: MirrorHost> Mirrors<H> {
         request: &AlterMirrorRequest,
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
-        let (name, mut link) = (request.name.as_str(), link_of(request));
+        let (name, mut link) = (request.name.as_str(), self.link_of(request)?);
         let (source, cluster) = self.connect(name, &mut link).await?;
         let selection = Selection::of(&link).map_err(invalid)?;
         let (topic, _) = selection.topics(&cluster).next().ok_or_else(|| invalid("No topic of the source matches."))?;

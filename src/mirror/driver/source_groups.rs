@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct SourceGroups {
     /// Each with its coordinator, and whether it has members.
     pub(super) listed: BTreeMap<Group, (i32, bool)>,
+    /// True if some groups count as having members only because the source has not told their state.
+    pub(super) lacks_states: bool,
     /// The brokers that are online.
     pub(super) brokers: Vec<i32>,
     /// Why the list may be incomplete.
@@ -51,8 +53,11 @@ impl<H: MirrorHost> Source<H> {
             let mut response = self.call(*broker, &ListGroupsRequest::default()).await?;
             // Before version 4, the list has no states. A group without one counts as having members.
             let stateless = response.groups.iter().filter(|group| is_final && group.group_state.is_empty());
-            let request = DescribeGroupsRequest::default().with_groups(stateless.map(|group| group.group_id.clone()).collect());
-            if !request.groups.is_empty() && let Ok(described) = self.call(*broker, &request).await {
+            let request =
+                DescribeGroupsRequest::default().with_groups(stateless.map(|group| group.group_id.clone()).collect());
+            if !request.groups.is_empty()
+                && let Ok(described) = self.call(*broker, &request).await
+            {
                 let described = described.groups.into_iter().filter(|group| group.error_code == 0);
                 let mut states: BTreeMap<_, _> = described.map(|group| (group.group_id, group.group_state)).collect();
                 for group in &mut response.groups {
@@ -63,6 +68,7 @@ impl<H: MirrorHost> Source<H> {
         };
         let mut groups = SourceGroups { brokers: cluster.brokers.keys().copied().collect(), ..SourceGroups::default() };
         for listed in join_all(cluster.brokers.keys().map(list)).await {
+            groups.lacks_states |= listed.iter().flat_map(|(_, all)| all).any(|group| group.group_state.is_empty());
             match listed {
                 Ok((broker, listed)) => groups.listed.extend(listed.iter().map(|group| {
                     (Group::of(group), (broker, !matches!(group.group_state.as_str(), "Empty" | "Dead")))
@@ -117,14 +123,18 @@ impl<H: MirrorHost> Source<H> {
             check("to tell its offsets", response.error_code)?;
         }
         // The offsets of a topic that is gone stay here, because its metadata say so.
-        let is_gone = |code| matches!(ErrorCode::from(code), ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed);
+        let is_gone = |code| {
+            matches!(ErrorCode::from(code), ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed)
+        };
         for topic in &response.topics {
-            found.extend(topic.partitions.iter().filter(|partition| !is_gone(partition.error_code)).map(|partition| SourceOffset {
-                topic: topic.name.clone(),
-                index: partition.partition_index,
-                error_code: partition.error_code,
-                offset: partition.committed_offset,
-                metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+            found.extend(topic.partitions.iter().filter(|partition| !is_gone(partition.error_code)).map(|partition| {
+                SourceOffset {
+                    topic: topic.name.clone(),
+                    index: partition.partition_index,
+                    error_code: partition.error_code,
+                    offset: partition.committed_offset,
+                    metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                }
             }));
         }
         Ok(())

@@ -127,10 +127,22 @@ impl<H: MirrorHost> Mirrors<H> {
     /// quotas read.
     pub(super) async fn follow(
         &self,
+        link: (&str, &Link),
+        source: (&Source<H>, &Cluster),
+        surveyor: &mut Surveyor,
+        is_full: bool,
+    ) -> Result<Leftovers, String> {
+        self.follow_only(link, source, surveyor, is_full, None).await
+    }
+
+    /// As [`Self::follow`]. With `only`, other topics are neither created nor updated.
+    pub(super) async fn follow_only(
+        &self,
         (name, link): (&str, &Link),
         (source, cluster): (&Source<H>, &Cluster),
         surveyor: &mut Surveyor,
         is_full: bool,
+        only: Option<&BTreeSet<String>>,
     ) -> Result<Leftovers, String> {
         let survey = surveyor.survey(&self.host.image(), name, &Selection::of(link)?, cluster);
         let (mut left, mut unsupported) = (Leftovers::default(), BTreeMap::new());
@@ -144,6 +156,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let mut topics = survey.changed;
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
+        topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name)));
         for some in topics.chunks(TOPICS_AT_ONCE) {
             let mut settings =
                 source.settings(&some.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>()).await?;

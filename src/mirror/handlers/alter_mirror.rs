@@ -3,7 +3,7 @@
 use crate::driver::{Caller, Mirrors};
 use crate::host::MirrorHost;
 use coreline_formats::error_code::CommandError;
-use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, AlterMirrorResponse};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, AlterMirrorResponse, Appended};
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
@@ -14,19 +14,22 @@ pub async fn handle<H: MirrorHost>(
     request: AlterMirrorRequest,
 ) -> AlterMirrorResponse {
     // Alter on the cluster also allows to create ACLs, so a mirror cannot be used to gain permissions.
-    let is_of_broker = matches!(
-        Action::from_wire(request.action),
-        Some(Action::CopyOffsets | Action::RewindOffsets | Action::ReportDemand)
-    );
+    let action = Action::from_wire(request.action);
+    let is_of_broker =
+        matches!(action, Some(Action::CopyOffsets | Action::RewindOffsets | Action::ReportDemand | Action::ListGroups));
     let needed = if is_of_broker { Operation::ClusterAction } else { Operation::Alter };
     let altered = async {
         caller.rights.check_cluster(needed)?;
-        Box::pin(mirrors.alter(request, caller)).await
-    };
-    match altered.await {
-        Ok(messages) => AlterMirrorResponse { messages, ..AlterMirrorResponse::default() },
-        Err(CommandError { code, message }) => {
-            AlterMirrorResponse { error_code: code.code(), error_message: Some(message), messages: Vec::new() }
+        if action == Some(Action::CheckPromote) {
+            let preview = serde_json::to_vec(&Box::pin(mirrors.preview(&request)).await?).expect("it has no maps");
+            return Ok(AlterMirrorResponse { preview: Appended(preview.into()), ..AlterMirrorResponse::default() });
         }
-    }
+        let messages = Box::pin(mirrors.alter(request, caller)).await?;
+        Ok(AlterMirrorResponse { messages, ..AlterMirrorResponse::default() })
+    };
+    altered.await.unwrap_or_else(|CommandError { code, message }| AlterMirrorResponse {
+        error_code: code.code(),
+        error_message: Some(message),
+        ..AlterMirrorResponse::default()
+    })
 }

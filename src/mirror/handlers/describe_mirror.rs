@@ -34,5 +34,5 @@ async fn describe<H: MirrorHost>(
     if !origins_in.is_empty() {
         return mirrors.origins(&origins_in).await;
     }
-    Ok(DescribeMirrorResponse { mirrors: mirrors.describe_all(&name).await?, ..Default::default() })
+    mirrors.describe_all(&name).await
 }

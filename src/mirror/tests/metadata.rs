@@ -93,7 +93,12 @@ impl Bed {
         }
     }
 
-    fn follow(&mut self, name: &str, partitions: i32, retention: Option<&str>) -> Result<Vec<String>, String> {
+    pub(super) fn follow(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        retention: Option<&str>,
+    ) -> Result<Vec<String>, String> {
         let configs = [("retention.ms".to_owned(), retention.map(str::to_owned))].into();
         let topic = SourceTopic { name: name.to_owned(), id: Uuid::from_u128(1), partitions, replicas: 3, configs };
         self.mirror(MirrorCommand::FollowTopics { topics: vec![topic], now_ms: 0 })

@@ -1,3 +1,4 @@
+mod applications;
 mod metadata;
 mod records;
 mod rights;

@@ -35,7 +35,7 @@ fn on_cluster(user: &str, operation: Operation) -> Acl {
 }
 
 impl Bed {
-    fn set_acl(&mut self, acl: Acl, exists: bool) {
+    pub(super) fn set_acl(&mut self, acl: Acl, exists: bool) {
         self.image.apply(&MetadataRecord::Security(SecurityChange::Acl { acl, exists }));
     }
 

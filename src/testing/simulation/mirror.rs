@@ -1,5 +1,6 @@
 //! Mirrors: between two clusters with faults in both, and from a source that misbehaves.
 
+mod applications;
 mod group_offsets;
 mod progress;
 

@@ -4,10 +4,11 @@
 use super::mirror_reversal::{self, ReversedTopic, RewindStep};
 use super::mirrored_acls_and_quotas::{SourceSecurity, ownership, security_records};
 use super::mirrored_topics::{SourceTopic, follow_topics, new_leader_epochs};
-use super::{CommandError, Context, Evaluated, Outcome};
+use super::{CommandError, Context, Evaluated, Outcome, moved_applications};
 use crate::controller::image::ClusterImage;
+use crate::controller::mirrors::applications::Application;
 use crate::controller::mirrors::{
-    Link, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind, moved_from,
+    Link, LinkChange, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind, moved_from,
 };
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
@@ -76,6 +77,12 @@ pub enum MirrorCommand {
     EndRewind(Vec<TopicId>),
     /// The source has reversed the promotions of these topics, which took place at these times.
     ReversedAtSource(Vec<(TopicId, i64)>),
+    /// As `BeginPromotion`, and record at the same time that an application has moved.
+    BeginMove(Vec<(TopicId, Vec<i64>)>, Box<Application>),
+    /// Change the filters or the tiering of new topics.
+    Select(Box<LinkChange>),
+    /// Let the applications with these topics, groups or users follow the source again.
+    Forget(Box<Application>),
 }
 
 /// Records, and their description for the log and the operator.
@@ -158,15 +165,25 @@ fn changes(
     };
     let own = |id: &TopicId| Some((image.topic_by_id(*id)?, image.mirrors.read_only(*id).filter(|t| t.link == name)?));
     let mirroring = |id: &TopicId| own(id).filter(|(_, topic)| topic.state == TopicState::Mirroring);
+    let source = link.source_cluster_id.as_str();
+    if link.has_later_settings() || matches!(command, MirrorCommand::BeginMove(..) | MirrorCommand::Select(_)) {
+        image.features.require_recorded_decisions("This use of a mirror")?;
+    }
     match command {
-        MirrorCommand::Create(_) => create(image, name, link, context, &mut changes)?,
+        MirrorCommand::Create(_) => {
+            create(image, name, link, context, &mut changes)?;
+            moved_applications::forget_rehearsals(image, source, &mut changes);
+        }
+        MirrorCommand::Select(change) => changes.link(name, change.applied_to(link.clone()), "changed"),
+        MirrorCommand::Forget(names) => moved_applications::forget(image, source, names, &mut changes)?,
         MirrorCommand::Reverse(_, topics) => {
             if image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == link.source_cluster_id) {
                 changes.link(name, link.clone(), "changed");
             } else {
                 create(image, name, link, context, &mut changes)?;
             }
-            mirror_reversal::begin(image, name, topics, &mut changes);
+            let reversed = mirror_reversal::begin(image, name, topics, &mut changes);
+            moved_applications::forget_reversed(image, source, &reversed, &mut changes);
         }
         MirrorCommand::Rewind(steps) => mirror_reversal::rewind(image, name, steps, &mut changes),
         MirrorCommand::EndRewind(ids) => mirror_reversal::end(image, name, ids, &mut changes),
@@ -196,7 +213,6 @@ fn changes(
                 ));
             }
             // The copies stay, and a later link to that cluster must remove those that are revoked there by then.
-            let source = &link.source_cluster_id;
             let heir = if link.state == LinkState::Promoted { moved_from(source) } else { left_behind(source) };
             changes.records.extend(image.mirrors.copies_of(name).map(|copied| ownership(&heir, copied, true)));
             changes.records.push(MetadataRecord::Mirror(MirrorChange::Link(name.to_owned(), None)));
@@ -228,7 +244,15 @@ fn changes(
                 changes.texts.push(format!("{name} has a warning for topic {}: {why}", local.name));
             }
         }
-        MirrorCommand::BeginPromotion(topics) => {
+        MirrorCommand::BeginPromotion(topics) | MirrorCommand::BeginMove(topics, _) => {
+            if let MirrorCommand::BeginMove(_, application) = command {
+                moved_applications::record(image, source, application, &mut changes);
+                changes.texts.push(format!(
+                    "{name} moved {} topics and {} groups",
+                    application.topics.len(),
+                    application.groups.len()
+                ));
+            }
             for (id, ends) in topics {
                 let may_begin = |state: &TopicState| matches!(state, TopicState::Mirroring | TopicState::Stopped(_));
                 let Some((local, topic)) = own(id).filter(|(_, t)| may_begin(&t.state)) else { continue };

@@ -9,6 +9,7 @@ use crate::controller::records::MetadataRecord;
 use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// A topic of this cluster that another one has mirrored and promoted.
@@ -43,7 +44,14 @@ pub struct RewindStep {
     pub copy: Option<SetAside>,
 }
 
-pub(super) fn begin(image: &ClusterImage, link: &str, topics: &[ReversedTopic], changes: &mut Changes) {
+/// Returns the names of the topics that it takes over.
+pub(super) fn begin(
+    image: &ClusterImage,
+    link: &str,
+    topics: &[ReversedTopic],
+    changes: &mut Changes,
+) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
     for topic in topics.iter().filter(|topic| image.mirrors.read_only(topic.id).is_none() && !topic.is_outdated(image))
     {
         let local = image.visible_topic_by_id(topic.id);
@@ -62,7 +70,9 @@ pub(super) fn begin(image: &ClusterImage, link: &str, topics: &[ReversedTopic], 
         changes.topic(topic.id, mirrored);
         changes.records.push(new_leader_epochs(local, LeaderEpoch(0)));
         changes.texts.push(format!("{link} rewinds topic {}", local.name));
+        names.insert(local.name.to_string());
     }
+    names
 }
 
 fn rewinding<'a>(image: &'a ClusterImage, link: &str, id: TopicId) -> Option<(&'a TopicImage, MirroredTopic)> {

@@ -65,7 +65,7 @@ fn followed(
 }
 
 /// Returns the records that give this cluster the ACLs and quotas of a source. A link never changes or removes what this
-/// cluster has created for itself.
+/// cluster has created for itself, nor what has moved here with an [application](crate::controller::mirrors::applications).
 #[must_use]
 pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurity) -> Vec<MetadataRecord> {
     let acls = source.acls.iter().flatten().map(|acl| (Copied::Acl(acl.clone()), None));
@@ -79,24 +79,37 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
             Copied::Quota(entity, key) => SecurityChange::Quota { entity, key, limit },
         })
     };
+    let moved =
+        image.mirrors.links.get(name).map(|link| image.mirrors.moved(&link.source_cluster_id)).unwrap_or_default();
     let mut records = Vec::new();
     for (copied, limit) in wanted.iter().filter(|(copied, _)| !source.echoes.contains(copied)) {
         let is_due = match copied {
-            Copied::Acl(acl) => !image.security.acls.contains(acl),
+            Copied::Acl(acl) => !image.security.acls.contains(acl) && moved.admits(acl, image.mirrors.is_copy(copied)),
             Copied::Quota(entity, key) => {
                 let here = image.security.quotas.of(entity).and_then(|all| all.get(key));
-                here.is_none() || here != limit.as_ref() && followed.contains_key(copied)
+                (here.is_none() || here != limit.as_ref() && followed.contains_key(copied)) && !moved.owns_quota(entity)
             }
         };
         if is_due {
             records.extend([change(copied, true, *limit), ownership(name, copied, true)]);
         }
     }
+    let mut narrowed = BTreeSet::new();
     for (copied, holders) in &followed {
         if !(if matches!(copied, Copied::Acl(_)) { source.acls.is_some() } else { source.quotas.is_some() }) {
             continue;
         }
-        let stays = wanted.contains_key(copied);
+        let stays = wanted.contains_key(copied)
+            || match copied {
+                Copied::Quota(entity, _) => moved.owns_quota(entity),
+                Copied::Acl(acl) if !image.security.acls.contains(acl) => false,
+                Copied::Acl(acl) => {
+                    let mut remainder = moved.remainder(acl);
+                    let stays = remainder.remove(acl);
+                    narrowed.extend(remainder);
+                    stays
+                }
+            };
         if !stays {
             records.push(change(copied, false, None));
         } else if !holders.iter().any(|holder| image.mirrors.links.contains_key(holder)) {
@@ -106,5 +119,8 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
         let released = holders.iter().filter(|holder| !stays || !image.mirrors.links.contains_key(*holder));
         records.extend(released.map(|holder| ownership(holder, copied, false)));
     }
+    // These are this cluster's own. One that it has deleted must not return in this way.
+    let narrowed = narrowed.into_iter().filter(|acl| !image.security.acls.contains(acl)).map(Copied::Acl);
+    records.extend(narrowed.filter(|acl| !image.mirrors.is_copy(acl)).map(|acl| change(&acl, true, None)));
     records
 }

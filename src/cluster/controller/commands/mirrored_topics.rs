@@ -13,6 +13,7 @@ use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
 use coreline_config::tiering;
 use coreline_formats::ids::{LeaderEpoch, PartitionIndex};
+use coreline_security::acl_binding::ResourceKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -56,6 +57,7 @@ pub(super) fn follow_topics(
     changes: &mut Changes,
 ) -> Result<(), CommandError> {
     let (mut working, mut budget, mut failure) = (image.clone(), PARTITIONS_PER_COMMAND_MAX, None);
+    let moved = image.mirrors.moved(&link.source_cluster_id);
     for source in topics {
         let local = working.topic(&source.name);
         let added = (i64::from(source.partitions) - local.map_or(0, |local| local.partitions.len() as i64)).max(0);
@@ -64,6 +66,7 @@ pub(super) fn follow_topics(
                 refuse(format!("at most {PARTITIONS_PER_COMMAND_MAX} partitions can be created at once"))
             }
             Some(local) => update_topic(&working, name, local, source, context.elections.racks),
+            None if moved.has(ResourceKind::Topic, &source.name) => continue,
             None => new_topic(&working, (name, link), source, now_ms, context),
         };
         match records {
@@ -93,17 +96,20 @@ fn new_topic(
     context: &mut Context<'_>,
 ) -> Result<Vec<MetadataRecord>, CommandError> {
     let brokers = i16::try_from(candidates(image).len()).unwrap_or(i16::MAX);
-    let topic = NewTopic {
+    let mut topic = NewTopic {
         name: source.name.clone(),
         partitions: source.partitions.max(0),
         replication_factor: if link.replication_factor > 0 {
             link.replication_factor
         } else {
-            source.replicas.min(brokers).max(1)
+            source.replicas.max(context.replication_factor).min(brokers).max(1)
         },
         assignments: Vec::new(),
         configs: source.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),
     };
+    if link.tiers && !is_compacted(source) {
+        topic.configs.insert(tiering::ENABLE.to_owned(), "true".to_owned());
+    }
     let (id, _, mut records) = create_topic(image, &topic, context)?;
     let mirrored = MirroredTopic {
         link: name.to_owned(),
@@ -114,6 +120,10 @@ fn new_topic(
     };
     records.push(MetadataRecord::Mirror(MirrorChange::Topic(id, Box::new(mirrored))));
     Ok(records)
+}
+
+fn is_compacted(source: &SourceTopic) -> bool {
+    source.configs.get("cleanup.policy").and_then(Option::as_deref).is_some_and(|policy| policy.contains("compact"))
 }
 
 fn update_topic(
@@ -129,8 +139,7 @@ fn update_topic(
     else {
         return Ok(Vec::new());
     };
-    let policy = source.configs.get("cleanup.policy").and_then(Option::as_deref);
-    if tiering::is_enabled(&local.configs) && policy.is_some_and(|policy| policy.contains("compact")) {
+    if tiering::is_enabled(&local.configs) && is_compacted(source) {
         // With the old policy, retention would delete after the promotion what the source keeps for ever.
         let why =
             "it is compacted at the source and tiered here, which exclude each other; delete it here to copy it again";

@@ -1,0 +1,245 @@
+//! Applications that have moved here from the source of a mirror, and which ACLs and quotas have moved with them.
+//!
+//! An ACL can be about several applications. Here, `shop` has moved with its topic `t-orders`, and `t-bills` is still mirrored:
+//!
+//! | ACL | added at the source | removed at the source | removed here |
+//! | --- | --- | --- | --- |
+//! | any of a user that only `shop` has | not copied | stays | stays removed |
+//! | on `t-orders`, for a user that `shop` shares, or for `User:*` | not copied | stays | stays removed |
+//! | on `t-orders`, for another user | copied if it denies | stays if it denies | stays removed |
+//! | on the prefix `t-` | copied | narrowed to `t-orders` if it denies or is for a user of `shop` | returns if it denies |
+
+use super::Copied;
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::quota::{EntityPart, QuotaEntity};
+use coreline_security::{Acl, Principal};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The principal that stands for every client.
+pub const EVERYONE: &str = "User:*";
+
+/// What a promotion has handed over to this cluster. It names things, so the decision outlasts their deletion here.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Application {
+    /// The topics that were promoted with it.
+    pub topics: BTreeSet<String>,
+    /// Its groups.
+    pub groups: BTreeSet<String>,
+    /// The other topics that its groups read. They may still be mirrored.
+    pub reads: BTreeSet<String>,
+    /// The principals that only it has. All their ACLs and quotas have moved.
+    pub users: BTreeSet<String>,
+    /// The principals that it shares with applications that have not moved.
+    pub shared_users: BTreeSet<String>,
+    /// The client ids whose quotas have moved.
+    pub client_ids: BTreeSet<String>,
+    /// Its transactional ids, as far as they are known.
+    pub transactional_ids: BTreeSet<String>,
+    /// The prefixes of ACLs that were about nothing else when it moved.
+    pub prefixes: BTreeSet<(ResourceKind, String)>,
+}
+
+impl Application {
+    /// Returns true if both have a topic or a group in common, which makes them one application.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        !self.topics.is_disjoint(&other.topics) || !self.groups.is_disjoint(&other.groups)
+    }
+
+    /// Adds all that another one has.
+    pub fn merge(&mut self, other: &Self) {
+        let Self { topics, groups, reads, users, shared_users, client_ids, transactional_ids, prefixes } =
+            other.clone();
+        self.topics.extend(topics);
+        self.groups.extend(groups);
+        self.reads.extend(reads);
+        self.users.extend(users);
+        self.shared_users.extend(shared_users);
+        self.client_ids.extend(client_ids);
+        self.transactional_ids.extend(transactional_ids);
+        self.prefixes.extend(prefixes);
+        self.reads.retain(|topic| !self.topics.contains(topic));
+        self.shared_users.retain(|user| !self.users.contains(user));
+    }
+
+    /// Returns the topics that it has or reads.
+    pub fn all_topics(&self) -> impl Iterator<Item = &String> {
+        self.topics.iter().chain(&self.reads)
+    }
+
+    /// Describes it in one line, such as `topics a, b; groups g; users User:u`.
+    #[must_use]
+    pub fn in_words(&self) -> String {
+        let parts = [
+            ("topics", &self.topics),
+            ("groups", &self.groups),
+            ("reading", &self.reads),
+            ("users", &self.users),
+            ("shared users", &self.shared_users),
+            ("client ids", &self.client_ids),
+            ("transactional ids", &self.transactional_ids),
+        ];
+        let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
+        let parts = parts.map(|(kind, names)| format!("{kind} {}", Vec::from_iter(names.iter().cloned()).join(", ")));
+        parts.collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Returns the first name in the order of names that an ACL can be about. All others follow it without a gap.
+#[must_use]
+pub fn first_name(acl: &Acl) -> &str {
+    if acl.pattern == PatternKind::Literal && acl.name == WILDCARD { "" } else { &acl.name }
+}
+
+/// Returns true for the operations that a consumer needs on a topic.
+#[must_use]
+pub const fn only_reads(operation: Operation) -> bool {
+    matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
+}
+
+/// A resource of an application.
+#[derive(Clone, Copy, Debug)]
+struct Use<'a> {
+    kind: ResourceKind,
+    name: &'a str,
+    by: &'a Application,
+    /// True for a topic that it only reads.
+    is_input: bool,
+}
+
+/// An index of the applications that have moved from one cluster.
+#[derive(Debug, Default)]
+pub struct Moved<'a> {
+    /// Sorted by kind and name.
+    uses: Vec<Use<'a>>,
+    prefixes: BTreeMap<(ResourceKind, &'a str), Vec<&'a Application>>,
+    users: BTreeSet<&'a str>,
+    client_ids: BTreeSet<&'a str>,
+}
+
+impl<'a> Moved<'a> {
+    /// Builds the index.
+    pub fn of(applications: impl IntoIterator<Item = &'a Application>) -> Self {
+        let mut moved = Self::default();
+        for by in applications {
+            let resources = [
+                (ResourceKind::Topic, &by.topics, false),
+                (ResourceKind::Topic, &by.reads, true),
+                (ResourceKind::Group, &by.groups, false),
+                (ResourceKind::TransactionalId, &by.transactional_ids, false),
+            ];
+            for (kind, names, is_input) in resources {
+                moved.uses.extend(names.iter().map(|name| Use { kind, name, by, is_input }));
+            }
+            for (kind, prefix) in &by.prefixes {
+                moved.prefixes.entry((*kind, prefix)).or_default().push(by);
+            }
+            moved.users.extend(by.users.iter().map(String::as_str));
+            moved.client_ids.extend(by.client_ids.iter().map(String::as_str));
+        }
+        moved.uses.sort_by_key(|used| (used.kind, used.name));
+        moved
+    }
+
+    fn uses_from(&self, kind: ResourceKind, name: &str) -> &[Use<'a>] {
+        &self.uses[self.uses.partition_point(|used| (used.kind, used.name) < (kind, name))..]
+    }
+
+    /// Returns true if a resource has moved. A topic that is only read has not.
+    #[must_use]
+    pub fn has(&self, kind: ResourceKind, name: &str) -> bool {
+        let uses = self.uses_from(kind, name).iter().take_while(|used| (used.kind, used.name) == (kind, name));
+        uses.into_iter().any(|used| !used.is_input)
+    }
+
+    /// Returns the resources that an ACL is about.
+    fn uses_of(&self, acl: &Acl) -> &[Use<'a>] {
+        let uses = self.uses_from(acl.resource, first_name(acl));
+        &uses[..uses.partition_point(|used| acl.is_about(used.kind, used.name))]
+    }
+
+    /// Returns the applications of an ACL that is about nothing that has stayed at the source.
+    fn holders(&self, acl: &Acl) -> Vec<&Application> {
+        match acl.pattern {
+            PatternKind::Literal if acl.name == WILDCARD => Vec::new(),
+            PatternKind::Literal => {
+                self.uses_of(acl).iter().filter(|used| !used.is_input).map(|used| used.by).collect()
+            }
+            PatternKind::Prefixed => {
+                let prefixes: &BTreeMap<(ResourceKind, &str), _> = &self.prefixes;
+                let found = prefixes.range((acl.resource, acl.name.as_str())..).next();
+                found
+                    .filter(|(key, _)| **key == (acl.resource, &*acl.name))
+                    .map(|(_, by)| by.clone())
+                    .unwrap_or_default()
+            }
+        }
+    }
+
+    /// Returns true if an ACL is that of an application, so that the source neither adds nor removes it.
+    fn owns_acl(&self, acl: &Acl) -> bool {
+        let user = acl.principal.to_string();
+        self.users.contains(user.as_str())
+            || self.holders(acl).iter().any(|by| user == EVERYONE || by.shared_users.contains(&user))
+    }
+
+    /// Returns true if the quotas of an entity have moved.
+    #[must_use]
+    pub fn owns_quota(&self, entity: &QuotaEntity) -> bool {
+        matches!(&entity.user, Some(EntityPart::Named(name)) if self.users.contains(&*Principal::user(name).to_string()))
+            || matches!(&entity.client_id, Some(EntityPart::Named(id)) if self.client_ids.contains(id.as_str()))
+    }
+
+    /// Returns true if this cluster decides about a copy now.
+    #[must_use]
+    pub fn has_taken_over(&self, copied: &Copied) -> bool {
+        match copied {
+            Copied::Acl(acl) => self.owns_acl(acl) || !self.holders(acl).is_empty(),
+            Copied::Quota(entity, _) => self.owns_quota(entity),
+        }
+    }
+
+    /// Returns true if an ACL that only the source has may be created here. If it `was_copied`, it has been deleted here since.
+    #[must_use]
+    pub fn admits(&self, acl: &Acl, was_copied: bool) -> bool {
+        if self.owns_acl(acl) {
+            return false;
+        }
+        let (is_exclusive, user) = (!self.holders(acl).is_empty(), acl.principal.to_string());
+        if acl.permission == Permission::Deny {
+            return !(is_exclusive && was_copied);
+        }
+        let concerns = |used: &Use<'_>| !used.is_input || used.by.shared_users.contains(&user);
+        !(is_exclusive || was_copied && self.uses_of(acl).iter().any(concerns))
+    }
+
+    /// Returns what remains of an ACL that the source has removed: all of it, or the part that is about applications here.
+    /// None of the results allows more than the ACL did.
+    #[must_use]
+    pub fn remainder(&self, acl: &Acl) -> BTreeSet<Acl> {
+        let denies = acl.permission == Permission::Deny;
+        if self.owns_acl(acl) || denies && !self.holders(acl).is_empty() {
+            return [acl.clone()].into();
+        }
+        let (user, mut remainder) = (acl.principal.to_string(), BTreeSet::new());
+        // An ACL that named a group called `*` would be about all groups.
+        for used in self.uses_of(acl).iter().filter(|used| used.name != WILDCARD) {
+            let mut narrow = Acl { pattern: PatternKind::Literal, name: used.name.to_owned(), ..acl.clone() };
+            if denies {
+                remainder.extend((!used.is_input).then_some(narrow));
+                continue;
+            }
+            if used.is_input && acl.operation == Operation::All {
+                narrow.operation = Operation::Read;
+            } else if used.is_input && !only_reads(acl.operation) {
+                continue;
+            }
+            let users = used.by.users.iter().chain(&used.by.shared_users);
+            let users = users.filter(|own| (user == EVERYONE || **own == user) && !(used.is_input && *own == EVERYONE));
+            remainder.extend(users.filter_map(|own| Some(Acl { principal: Principal::parse(own)?, ..narrow.clone() })));
+        }
+        remainder
+    }
+}

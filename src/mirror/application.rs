@@ -1,0 +1,380 @@
+//! Decides what moves with the topics and groups that an operator names.
+//!
+//! Kafka does not tell which application writes a topic, and a producer may be silent for a day. A promotion cannot be undone, so
+//! a topic moves only if it is named, or is an internal topic of a named Streams application. The other topics that a group
+//! reads stay mirrored. Users are found by their ACLs.
+
+use crate::first_few;
+use crate::topic_selection::{Selection, is_purged_by_streams};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE, Moved, first_name, only_reads};
+use coreline_cluster::controller::mirrors::{Link, TopicState};
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::{Acl, Principal};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What is known about a group of the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupFacts {
+    /// Its offsets by topic and partition. A topic that is only assigned to a member has none.
+    pub offsets: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// True if it has members.
+    pub has_members: bool,
+    /// Why its offsets are unknown, or not final.
+    pub failure: Option<String>,
+}
+
+/// The topics and groups of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Surroundings {
+    /// The names of its topics.
+    pub topics: BTreeSet<String>,
+    /// Its groups.
+    pub groups: BTreeMap<String, GroupFacts>,
+}
+
+impl Surroundings {
+    /// Returns the group whose id is the longest beginning of a name before a `-`, as Kafka Streams builds its names.
+    fn group_of<'a>(&self, name: &'a str, named: &BTreeSet<String>) -> Option<&'a str> {
+        let mut ids = name.rmatch_indices('-').map(|(at, _)| &name[..at]);
+        ids.find(|id| named.contains(*id) || self.groups.contains_key(*id))
+    }
+
+    /// Returns the internal topics of the Streams applications with these ids.
+    #[must_use]
+    pub fn internal_topics(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
+        let is_internal = |topic: &&String| {
+            let is_changelog = topic.ends_with("-changelog");
+            let stem = topic.rsplit_once('-').filter(|_| is_changelog || is_purged_by_streams(topic));
+            let Some(group) = stem.and_then(|(stem, _)| self.group_of(stem, groups)) else { return false };
+            // Streams commits no offsets for a changelog, so such a topic is an input that only has a similar name.
+            let is_read = self.groups.get(group).is_some_and(|facts| facts.offsets.contains_key(*topic));
+            groups.contains(group) && !(is_changelog && is_read)
+        };
+        self.topics.iter().filter(is_internal).cloned().collect()
+    }
+
+    /// Returns the topics that some groups read.
+    #[must_use]
+    pub fn read_by(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
+        groups.iter().filter_map(|id| self.groups.get(id)).flat_map(|facts| facts.offsets.keys().cloned()).collect()
+    }
+}
+
+/// Returns those of some names that an ACL is about.
+fn covered<'a>(acl: &'a Acl, names: &'a BTreeSet<String>) -> impl Iterator<Item = &'a String> {
+    names.range(first_name(acl).to_owned()..).take_while(|name| acl.is_about(acl.resource, name))
+}
+
+/// The move of one application, as far as the operator has named it.
+#[derive(Clone, Debug, Default)]
+pub struct Move {
+    /// What was named, and the internal topics once they are known.
+    pub named: Application,
+    /// The named groups that have not moved yet.
+    pub waiting: BTreeSet<String>,
+}
+
+impl Move {
+    /// Checks what an operator has named. Returns `None` if that is nothing, which stands for the whole mirror.
+    ///
+    /// # Errors
+    /// A name is invalid, or is that of a group whose offsets the mirror does not copy.
+    pub fn new(
+        image: &ClusterImage,
+        (name, link): (&str, &Link),
+        topics: &[String],
+        named: Application,
+    ) -> Result<Option<Self>, String> {
+        let Application { groups, users, client_ids, transactional_ids, .. } = named;
+        if groups.iter().chain(&users).chain(&transactional_ids).any(|name| ["", WILDCARD, EVERYONE].contains(&&**name))
+        {
+            return Err("Expected the name of one group, user or transactional id, found '*' or nothing.".to_owned());
+        }
+        let (topics, users) = (topics.iter().cloned().collect(), users.iter().map(|user| principal(user)).collect());
+        let mut named = Application { topics, groups, users, client_ids, transactional_ids, ..Application::default() };
+        if named == Application::default() {
+            return Ok(None);
+        }
+        let mut waiting = named.groups.clone();
+        for (_, known) in image.mirrors.applications_from(&link.source_cluster_id) {
+            if !known.groups.is_disjoint(&named.groups) {
+                waiting.retain(|group| !known.groups.contains(group));
+                // The command may be repeated, because their promotion was interrupted.
+                let is_unfinished = |topic: &&String| state(image, name, topic) == Some(&TopicState::Promoting);
+                named.topics.extend(known.topics.iter().filter(is_unfinished).cloned());
+            }
+        }
+        let selection = Selection::of(link)?;
+        if let Some(group) = waiting.iter().find(|group| !link.extras.groups || !selection.has_group(group)) {
+            return Err(format!(
+                "Mirror '{name}' does not copy the offsets of group {group}. See `coreline mirror describe`."
+            ));
+        }
+        Ok(Some(Self { named, waiting }))
+    }
+
+    /// Adds the internal topics that a link mirrors.
+    pub fn add_internal_topics(&mut self, image: &ClusterImage, link: &str, around: &Surroundings) {
+        let internal = around.internal_topics(&self.waiting).into_iter();
+        self.named.topics.extend(internal.filter(|topic| state(image, link, topic).is_some()));
+    }
+
+    /// Returns the topics whose records or offsets the groups need here.
+    #[must_use]
+    pub fn needs(&self, around: &Surroundings) -> BTreeSet<String> {
+        let mut needed = around.read_by(&self.waiting);
+        needed.extend(around.internal_topics(&self.waiting));
+        needed.retain(|topic| around.topics.contains(topic));
+        needed
+    }
+
+    /// Checks that the groups exist, and with `is_strict`, that they find all their topics here.
+    ///
+    /// # Errors
+    /// What is missing.
+    pub fn check(
+        &self,
+        image: &ClusterImage,
+        link: &str,
+        around: &Surroundings,
+        is_strict: bool,
+    ) -> Result<(), String> {
+        // The group of a Connect cluster has no offsets, so it expires soon after its workers have stopped.
+        let has_acl =
+            |id: &str| image.security.acls.iter().any(|acl| acl.resource == ResourceKind::Group && acl.name == id);
+        if let Some(group) = self.waiting.iter().find(|id| !around.groups.contains_key(*id) && !has_acl(id)) {
+            return Err(format!("The source has no group '{group}'."));
+        }
+        for topic in self.needs(around).iter().filter(|_| is_strict) {
+            let why = match state(image, link, topic) {
+                None => "is not in this mirror".to_owned(),
+                Some(TopicState::Stopped(why)) => format!("has stopped ({why})"),
+                Some(TopicState::Rewinding) => "is still being rewound".to_owned(),
+                Some(_) => continue,
+            };
+            return Err(format!(
+                "The application uses topic {topic}, which {why}. Correct that, or use --ignore-warnings to move without its \
+                 records and offsets."
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns why the groups cannot move yet.
+    #[must_use]
+    pub fn obstacle(&self, around: &Surroundings) -> Option<String> {
+        self.waiting.iter().find_map(|id| match around.groups.get(id)? {
+            GroupFacts { has_members: true, .. } => Some(format!(
+                "group {id} still has members at the source; stop them, and note that Kafka Streams and static members stay until \
+                 their sessions time out"
+            )),
+            GroupFacts { failure, .. } => failure.as_ref().map(|why| format!("group {id}: {why}")),
+        })
+    }
+
+    /// Returns true if all that was named has moved before.
+    #[must_use]
+    pub fn is_recorded(&self, image: &ClusterImage, link: &Link) -> bool {
+        let mut all = Application::default();
+        image.mirrors.applications_from(&link.source_cluster_id).for_each(|(_, known)| all.merge(known));
+        let before = all.clone();
+        all.merge(&self.named);
+        all == before
+    }
+
+    /// Returns the whole application, and what the operator should know about those that stay.
+    #[must_use]
+    pub fn decide(
+        &self,
+        image: &ClusterImage,
+        (name, link): (&str, &Link),
+        around: &Surroundings,
+    ) -> (Application, Vec<String>) {
+        let (moved, mut application) = (image.mirrors.moved(&link.source_cluster_id), self.named.clone());
+        let is_here = |topic: &String| {
+            self.named.topics.contains(topic)
+                || moved.has(ResourceKind::Topic, topic)
+                || state(image, name, topic) == Some(&TopicState::Promoted)
+        };
+        let (selection, mut left_behind) = (Selection::of(link).ok(), Vec::new());
+        let others = around
+            .groups
+            .iter()
+            .filter(|(id, _)| !self.named.groups.contains(*id) && !moved.has(ResourceKind::Group, id));
+        for (id, facts) in
+            others.filter(|(_, facts)| facts.offsets.keys().any(|topic| self.named.topics.contains(topic)))
+        {
+            let is_copied =
+                facts.failure.is_none() && selection.as_ref().is_some_and(|selection| selection.has_group(id));
+            if is_copied && !facts.has_members && facts.offsets.keys().all(is_here) {
+                application.groups.insert(id.clone());
+            } else {
+                left_behind.push(id.clone());
+            }
+        }
+        application.reads = &around.read_by(&application.groups) - &application.topics;
+        let acls: Vec<&Acl> = image.security.acls.iter().collect();
+        let sides = Sides::new(&application, &moved, around);
+        application.prefixes = acls.iter().filter_map(|acl| sides.own_prefix(acl, &application, around)).collect();
+        let mut advice = sides.add_users(&acls, &mut application);
+        if !left_behind.is_empty() {
+            advice.push(format!(
+                "These groups read the promoted topics, and get no new records at the source; move them with --group: {}",
+                first_few(&left_behind, ", ")
+            ));
+        }
+        let is_mirrored = |topic: &&String| !is_here(topic) && state(image, name, topic).is_some();
+        let inputs: Vec<String> = application.reads.iter().filter(is_mirrored).cloned().collect();
+        if !inputs.is_empty() {
+            advice.push(format!(
+                "These topics stay mirrored and read-only; promote them with --topic when their producers move: {}",
+                first_few(&inputs, ", ")
+            ));
+        }
+        (application, advice)
+    }
+}
+
+/// Returns the principal of a user that is named with or without its type.
+#[must_use]
+pub fn principal(user: &str) -> String {
+    if user.starts_with("User:") { user.to_owned() } else { Principal::user(user).to_string() }
+}
+
+fn state<'a>(image: &'a ClusterImage, link: &str, topic: &str) -> Option<&'a TopicState> {
+    image.mirrors.topic(image.topic(topic)?.id).filter(|topic| topic.link == link).map(|topic| &topic.state)
+}
+
+/// The topics or the groups of a source, by where they are after a move.
+#[derive(Default)]
+struct Side {
+    moving: BTreeSet<String>,
+    /// Those that are moving, and those that have moved before.
+    here: BTreeSet<String>,
+    staying: BTreeSet<String>,
+}
+
+impl Side {
+    /// Returns true if an ACL is about nothing that stays. One that is about nothing at all may be for something that the
+    /// mirror cannot see.
+    fn has_all_of(&self, acl: &Acl) -> bool {
+        covered(acl, &self.here).next().is_some() && covered(acl, &self.staying).next().is_none()
+    }
+}
+
+struct Sides {
+    topics: Side,
+    groups: Side,
+}
+
+impl Sides {
+    fn new(application: &Application, moved: &Moved<'_>, around: &Surroundings) -> Self {
+        let side = |kind, moving: &BTreeSet<String>, all: &mut dyn Iterator<Item = &String>| {
+            let (mut here, staying): (BTreeSet<_>, _) =
+                all.cloned().partition(|name| moving.contains(name) || moved.has(kind, name));
+            here.extend(moving.iter().cloned());
+            Side { moving: moving.clone(), here, staying }
+        };
+        let mut topics = around.topics.iter().filter(|name| !name.starts_with("__"));
+        Self {
+            topics: side(ResourceKind::Topic, &application.topics, &mut topics),
+            groups: side(ResourceKind::Group, &application.groups, &mut around.groups.keys()),
+        }
+    }
+
+    fn of(&self, acl: &Acl) -> Option<&Side> {
+        match acl.resource {
+            ResourceKind::Topic => Some(&self.topics),
+            ResourceKind::Group => Some(&self.groups),
+            _ => None,
+        }
+    }
+
+    /// Returns the prefix of an ACL that is only about the application. Streams begins its transactional ids with its own id.
+    fn own_prefix(
+        &self,
+        acl: &Acl,
+        application: &Application,
+        around: &Surroundings,
+    ) -> Option<(ResourceKind, String)> {
+        if acl.pattern != PatternKind::Prefixed {
+            return None;
+        }
+        let is_own = match self.of(acl) {
+            Some(side) => covered(acl, &side.moving).next().is_some() && side.has_all_of(acl),
+            None => {
+                let name = format!("{}-", acl.name);
+                acl.resource == ResourceKind::TransactionalId
+                    && around.group_of(&name, &application.groups).is_some_and(|id| application.groups.contains(id))
+                    && covered(acl, &self.groups.staying).next().is_none()
+            }
+        };
+        is_own.then(|| (acl.resource, acl.name.clone()))
+    }
+
+    /// Finds the users of an application, unless they were named. Returns advice.
+    fn add_users(&self, acls: &[&Acl], application: &mut Application) -> Vec<String> {
+        // For each resource, those whose ACLs name it most exactly: an operator who may write everywhere is not the application.
+        let mut closest: BTreeMap<(ResourceKind, &str), (usize, BTreeSet<String>)> = BTreeMap::new();
+        let (mut readers, mut reads_elsewhere) = (BTreeSet::new(), BTreeSet::new());
+        let mut elsewhere: BTreeMap<String, Vec<&Acl>> = BTreeMap::new();
+        for acl in acls.iter().filter(|acl| acl.permission == Permission::Allow) {
+            let user = acl.principal.to_string();
+            let Some(side) = self.of(acl) else {
+                let is_of_operator =
+                    acl.operation.implies(Operation::Alter) || acl.operation == Operation::ClusterAction;
+                if acl.resource == ResourceKind::Cluster && is_of_operator {
+                    elsewhere.entry(user).or_default().push(acl);
+                }
+                continue;
+            };
+            let needed = if acl.resource == ResourceKind::Topic { Operation::Write } else { Operation::Read };
+            let exactness = if acl.pattern == PatternKind::Literal && acl.name != WILDCARD {
+                usize::MAX
+            } else {
+                first_name(acl).len()
+            };
+            for name in covered(acl, &side.moving).filter(|_| acl.operation.implies(needed)) {
+                let best = closest.entry((acl.resource, name)).or_default();
+                if exactness > best.0 {
+                    *best = (exactness, BTreeSet::new());
+                }
+                best.1.extend((exactness == best.0).then(|| user.clone()));
+            }
+            if side.has_all_of(acl) {
+                readers.extend((exactness > 0 && covered(acl, &side.moving).next().is_some()).then_some(user));
+            } else if acl.operation.implies(needed) || !only_reads(acl.operation) {
+                elsewhere.entry(user).or_default().push(acl);
+            } else {
+                reads_elsewhere.insert(user);
+            }
+        }
+        if application.users.is_empty() {
+            let mut found: BTreeSet<String> = closest.into_values().flat_map(|(_, users)| users).collect();
+            found.extend(
+                readers.into_iter().filter(|user| !elsewhere.contains_key(user) && !reads_elsewhere.contains(user)),
+            );
+            (application.shared_users, application.users) =
+                found.into_iter().partition(|user| user == EVERYONE || elsewhere.contains_key(user));
+        }
+        let advice = elsewhere
+            .iter()
+            .filter(|(user, _)| application.users.contains(*user) || application.shared_users.contains(*user));
+        let advice = advice.map(|(user, acls)| {
+            let name = |acl: &&Acl| {
+                let more = if acl.pattern == PatternKind::Prefixed { "*" } else { "" };
+                format!("{} {}{more}", acl.resource.name().to_lowercase(), acl.name)
+            };
+            let names = first_few(&Vec::from_iter(acls.iter().map(name).collect::<BTreeSet<_>>()), ", ");
+            let effect = if application.users.contains(user) {
+                "Those ACLs move with it. If the application uses these, add them with --topic or --group"
+            } else {
+                "Its quotas and its ACLs on anything else, such as transactional ids, still follow the source. If the application \
+                 uses these, add them with --topic or --group; or use --user or --transactional-id"
+            };
+            format!("{user} may also write or use what stays at the source: {names}. {effect}")
+        });
+        advice.collect()
+    }
+}

@@ -1,0 +1,301 @@
+//! Asks the source who still uses the topics of a promotion, without changing anything. What the source cannot tell is named,
+//! and fails nothing.
+
+use super::Mirrors;
+use super::commands::SUBMIT_TIMEOUT_MS;
+use super::create_change_delete::invalid;
+use super::offsets_state::Group;
+use super::promotion::read_move;
+use super::source_client::{Listing, Source};
+use super::source_error::{SourceError, check};
+use super::source_survey::Wanted;
+use crate::application::{Move, Surroundings};
+use crate::first_few;
+use crate::host::MirrorHost;
+use crate::source_activity::{Member, Preview, Producer, Reader, Writers};
+use crate::source_response_parsing::Cluster;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::find_link;
+use coreline_cluster::controller::mirrors::{Link, LinkState};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::consumer_protocol::assigned_partitions;
+use coreline_formats::protocol::mirror::{AlterMirrorRequest, flag};
+use coreline_formats::protocol::streams_group;
+use coreline_io::Clock;
+use coreline_security::quota::EntityPart;
+use futures_util::stream::{self, StreamExt};
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::{self as m, GroupId, TopicName};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the end offsets are watched.
+const WATCH: Duration = Duration::from_secs(1);
+/// How many groups are described at the same time.
+const GROUPS_AT_ONCE: usize = 32;
+/// The most producers of one topic in a preview.
+const PRODUCERS_MAX: usize = 20;
+
+impl<H: MirrorHost> Mirrors<H> {
+    pub(crate) async fn preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
+        self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+        let (name, image) = (request.name.as_str(), self.host.image());
+        let (link, mut moving) = (find_link(&image, name)?, read_move(&image, request)?);
+        let (is_forced, mut preview) = (request.flags & flag::FORCE != 0, Preview::default());
+        let waiting = moving.as_ref().map(|moving| moving.waiting.clone()).unwrap_or_default();
+        let mut seen = None;
+        if !is_forced && link.state == LinkState::Active {
+            match Box::pin(self.look_at_groups((name, link), &waiting, &mut preview)).await {
+                Ok(found) => seen = Some(found),
+                Err(why) if !waiting.is_empty() => {
+                    return Err(invalid(format!("{why}. If the source is gone, use --force.")));
+                }
+                Err(why) => drop(preview.not_checked.insert(format!("who uses the topics at the source; {why}"))),
+            }
+        }
+        if let Some(moving) = &mut moving {
+            let around = match &seen {
+                Some((_, _, around)) => around.clone(),
+                None => self.survey_without_source(name, moving, is_forced).await?,
+            };
+            let is_strict = request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0;
+            moving.check(&image, name, &around, is_strict).map_err(invalid)?;
+            moving.add_internal_topics(&image, name, &around);
+            if image.features.has_recorded_decisions() {
+                let (application, advice) = moving.decide(&image, (name, link), &around);
+                (preview.application, preview.advice) = (Some(application), advice);
+            }
+        }
+        let Some((source, cluster, around)) = seen else { return Ok(preview) };
+        let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
+        let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).collect();
+        let mut topics: BTreeSet<String> = moving.as_ref().map_or_else(all, |moving| moving.named.topics.clone());
+        preview.readers.retain(|reader| waiting.contains(&reader.group) || !reader.topics.is_disjoint(&topics));
+        self.advise_on_client_ids(moving.as_ref(), &mut preview);
+        topics.extend(around.read_by(&waiting));
+        Box::pin(self.look_at_writers((&source, &cluster), &topics, &mut preview)).await;
+        Ok(preview)
+    }
+
+    /// Adds all groups of the source to a preview.
+    async fn look_at_groups(
+        &self,
+        (name, link): (&str, &Link),
+        named: &BTreeSet<String>,
+        preview: &mut Preview,
+    ) -> Result<(Source<H>, Cluster, Surroundings), String> {
+        let source = Source::new(&*self.host, name, link)?;
+        let cluster = source.metadata(Listing::All).await?;
+        let (mut around, groups) = source.survey(&cluster, Wanted { named, others: true }).await?;
+        preview.not_checked.extend(groups.failure.map(|why| format!("some groups; {why}")));
+        let described = stream::iter(&groups.listed).map(async |(group, (broker, is_active))| {
+            let mut reader = Reader { group: group.id.to_string(), is_active: *is_active, ..Reader::default() };
+            let failure = if *is_active { source.add_members(group, *broker, &mut reader).await.err() } else { None };
+            (reader, failure.map(String::from))
+        });
+        let described: Vec<_> = described.buffered(GROUPS_AT_ONCE).collect().await;
+        let mut failures: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (mut reader, failure) in described {
+            let facts = around.groups.entry(reader.group.clone()).or_default();
+            for topic in &reader.topics {
+                facts.offsets.entry(topic.clone()).or_default();
+            }
+            reader.topics = facts.offsets.keys().cloned().collect();
+            if let Some(why) = facts.failure.clone().or(failure) {
+                failures.entry(why).or_default().push(reader.group.clone());
+            }
+            preview.readers.push(reader);
+        }
+        preview
+            .not_checked
+            .extend(failures.iter().map(|(why, ids)| format!("the groups {}; {why}", first_few(ids, ", "))));
+        Ok((source, cluster, around))
+    }
+
+    /// Client ids are known only while the members run, so the promotion itself cannot find them.
+    fn advise_on_client_ids(&self, moving: Option<&Move>, preview: &mut Preview) {
+        let Some(Move { named, .. }) = moving else { return };
+        let image = self.host.image();
+        let own = preview.readers.iter().filter(|reader| named.groups.contains(&reader.group));
+        let ids: BTreeSet<&String> = own.flat_map(|reader| &reader.members).map(|member| &member.client_id).collect();
+        let limited = image.security.quotas.iter().filter_map(|(entity, _)| match &entity.client_id {
+            Some(EntityPart::Named(id)) if ids.contains(id) && !named.client_ids.contains(id) => Some(id.clone()),
+            _ => None,
+        });
+        let limited = Vec::from_iter(limited.collect::<BTreeSet<_>>());
+        if !limited.is_empty() {
+            let ids = first_few(&limited, ", ");
+            preview
+                .advice
+                .push(format!("These client ids of its members have quotas; move them with --client-id: {ids}"));
+        }
+    }
+
+    async fn look_at_writers(
+        &self,
+        (source, cluster): (&Source<H>, &Cluster),
+        topics: &BTreeSet<String>,
+        preview: &mut Preview,
+    ) {
+        let names: Vec<Arc<str>> = topics.iter().map(|topic| topic.as_str().into()).collect();
+        if names.is_empty() {
+            return;
+        }
+        let growth = async {
+            let before = source.ends(cluster, &names).await?;
+            self.host.runtime().sleep(WATCH).await;
+            Ok::<_, String>((before, source.ends(cluster, &names).await?))
+        };
+        let (before, after) = growth.await.unwrap_or_else(|why| {
+            preview.not_checked.insert(format!("whether the topics grow; {why}"));
+            Default::default()
+        });
+        let mut producers = BTreeMap::new();
+        for broker in cluster.brokers.keys() {
+            let failure = source.add_producers(cluster, *broker, topics, &mut producers).await.err();
+            preview.not_checked.extend(failure.map(|why| format!("the producers; {why}")));
+        }
+        for name in &names {
+            let ends = after.get(name).into_iter().flatten().zip(before.get(name).into_iter().flatten());
+            let new_offsets = ends.fold(0i64, |sum, (now, then)| sum.saturating_add(now.saturating_sub(*then).max(0)));
+            let mut producers = Vec::from_iter(producers.remove(&**name).unwrap_or_default().into_values());
+            producers.sort_by_key(|producer| Reverse((producer.has_open_transaction, producer.last_timestamp_ms)));
+            producers.truncate(PRODUCERS_MAX);
+            if new_offsets > 0 || !producers.is_empty() {
+                preview.writers.push(Writers { topic: name.to_string(), new_offsets, producers });
+            }
+        }
+        for broker in cluster.brokers.keys() {
+            let failure = source.add_transactional_ids(*broker, &mut preview.writers).await.err();
+            preview.not_checked.extend(failure.map(|why| format!("the transactional ids; {why}")));
+        }
+    }
+}
+
+impl<H: MirrorHost> Source<H> {
+    /// Adds the members of a group, and the topics that are assigned to them. Each type of group has an API of its own.
+    async fn add_members(&self, group: &Group, broker: i32, reader: &mut Reader) -> Result<(), SourceError> {
+        let ids = || vec![GroupId(text(&group.id))];
+        let mut add = |client_id: &str, host: &str, topics: &mut dyn Iterator<Item = String>| {
+            reader
+                .members
+                .insert(Member { client_id: client_id.to_owned(), host: host.trim_start_matches('/').to_owned() });
+            reader.topics.extend(topics);
+        };
+        if group.is_share {
+            for found in self.call(broker, &m::ShareGroupDescribeRequest::default().with_group_ids(ids())).await?.groups
+            {
+                check("ShareGroupDescribe", found.error_code)?;
+                for member in &found.members {
+                    add(
+                        &member.client_id,
+                        &member.client_host,
+                        &mut member.subscribed_topic_names.iter().map(|t| t.to_string()),
+                    );
+                }
+            }
+            return Ok(());
+        }
+        let classic = self.call(broker, &m::DescribeGroupsRequest::default().with_groups(ids())).await?.groups;
+        if let Some(found) = classic.first().filter(|found| !found.members.is_empty()) {
+            for member in &found.members {
+                let assigned =
+                    assigned_partitions(&member.member_assignment).filter(|_| &*found.protocol_type == "consumer");
+                add(
+                    &member.client_id,
+                    &member.client_host,
+                    &mut assigned.iter().flatten().map(|(topic, _)| topic.to_string()),
+                );
+            }
+            return Ok(());
+        }
+        for found in self.call(broker, &m::ConsumerGroupDescribeRequest::default().with_group_ids(ids())).await?.groups
+        {
+            if found.error_code == ErrorCode::GroupIdNotFound.code() {
+                let request =
+                    streams_group::DescribeRequest { group_ids: vec![Arc::clone(&group.id)], ..Default::default() };
+                for found in self.call(broker, &request).await?.groups {
+                    check("to describe their members", found.error_code)?;
+                    let parts = found.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+                    let inputs = parts.flat_map(|part| &part.source_topics).map(|topic| topic.to_string());
+                    found
+                        .members
+                        .iter()
+                        .for_each(|member| add(&member.client_id, &member.client_host, &mut inputs.clone()));
+                }
+                continue;
+            }
+            check("to describe their members", found.error_code)?;
+            for member in &found.members {
+                let assigned = member.assignment.topic_partitions.iter().map(|topic| &topic.topic_name);
+                add(
+                    &member.client_id,
+                    &member.client_host,
+                    &mut assigned.chain(&member.subscribed_topic_names).map(|t| t.to_string()),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the producers of the partitions that one broker leads, by topic and producer id.
+    async fn add_producers(
+        &self,
+        cluster: &Cluster,
+        broker: i32,
+        topics: &BTreeSet<String>,
+        producers: &mut BTreeMap<String, BTreeMap<i64, Producer>>,
+    ) -> Result<(), SourceError> {
+        let led = topics.iter().filter_map(|name| {
+            let leaders = (0..).zip(&cluster.topics.get(name)?.leaders);
+            let indexes: Vec<i32> =
+                leaders.filter(|(_, leader)| leader.broker == broker).map(|(index, _)| index).collect();
+            let topic = TopicRequest::default().with_name(TopicName(text(name)));
+            (!indexes.is_empty()).then(|| topic.with_partition_indexes(indexes))
+        });
+        let request = m::DescribeProducersRequest::default().with_topics(led.collect());
+        if request.topics.is_empty() {
+            return Ok(());
+        }
+        let mut result = Ok(());
+        for topic in self.call(broker, &request).await?.topics {
+            let of_topic = producers.entry(topic.name.to_string()).or_default();
+            for partition in &topic.partitions {
+                result = result.and(check("DescribeProducers", partition.error_code));
+                for found in &partition.active_producers {
+                    let producer_id = found.producer_id.0;
+                    let known = of_topic.entry(producer_id).or_insert(Producer { producer_id, ..Producer::default() });
+                    known.last_timestamp_ms = known.last_timestamp_ms.max(found.last_timestamp);
+                    known.has_open_transaction |= found.current_txn_start_offset >= 0;
+                }
+            }
+        }
+        result
+    }
+
+    /// Gives the producers the transactional ids that one broker coordinates.
+    async fn add_transactional_ids(&self, broker: i32, writers: &mut [Writers]) -> Result<(), SourceError> {
+        let ids: BTreeSet<i64> = writers.iter().flat_map(|topic| &topic.producers).map(|p| p.producer_id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let request =
+            m::ListTransactionsRequest::default().with_producer_id_filters(ids.into_iter().map(Into::into).collect());
+        let listed = self.call(broker, &request).await?;
+        let names: BTreeMap<i64, &str> = listed
+            .transaction_states
+            .iter()
+            .map(|found| (found.producer_id.0, found.transactional_id.as_str()))
+            .collect();
+        for producer in writers.iter_mut().flat_map(|topic| &mut topic.producers) {
+            if let Some(name) = names.get(&producer.producer_id) {
+                producer.transactional_id = Some((*name).to_owned());
+            }
+        }
+        check("ListTransactions", listed.error_code)
+    }
+}

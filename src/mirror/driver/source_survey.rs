@@ -1,0 +1,88 @@
+//! Finds the topics and groups around an application: at the source, or without it, in this cluster.
+
+use super::Mirrors;
+use super::source_client::Source;
+use super::source_error::check;
+use super::source_groups::SourceGroups;
+use crate::application::{GroupFacts, Surroundings};
+use crate::host::MirrorHost;
+use crate::source_response_parsing::Cluster;
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
+use futures_util::stream::{self, StreamExt};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// How many groups are read at the same time.
+const GROUPS_AT_ONCE: usize = 32;
+
+/// The groups whose offsets to read.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    /// Those of the application. Their offsets must not be in an open transaction.
+    pub(super) named: &'a BTreeSet<String>,
+    /// Whether to read those of the others, too.
+    pub(super) others: bool,
+}
+
+impl<H: MirrorHost> Source<H> {
+    /// Returns the surroundings, and the list of groups from which they come.
+    pub(super) async fn survey(
+        &self,
+        cluster: &Cluster,
+        wanted: Wanted<'_>,
+    ) -> Result<(Surroundings, SourceGroups), String> {
+        let groups = self.groups(true).await?;
+        let facts = stream::iter(&groups.listed).map(async |(group, (broker, has_members))| {
+            let (is_named, mut facts) = (wanted.named.contains(&*group.id), GroupFacts::default());
+            facts.has_members = *has_members;
+            if is_named || wanted.others {
+                match self.offsets_of(group, &[*broker], is_named).await {
+                    Ok((offsets, _)) => {
+                        for found in offsets.iter().filter(|found| found.offset >= 0 || found.error_code != 0) {
+                            facts.offsets.entry(found.topic.to_string()).or_default().insert(found.index, found.offset);
+                            let failure = check("to tell its offsets", found.error_code).err().map(String::from);
+                            facts.failure = failure.or(facts.failure);
+                        }
+                    }
+                    Err(why) => facts.failure = Some(why.into()),
+                }
+            }
+            (group.id.to_string(), facts)
+        });
+        let topics = cluster.topics.keys().cloned().collect();
+        let around = Surroundings { topics, groups: facts.buffered(GROUPS_AT_ONCE).collect().await };
+        match &groups.failure {
+            Some(why) if wanted.named.iter().any(|id| !around.groups.contains_key(id)) => Err(why.to_string()),
+            _ => Ok((around, groups)),
+        }
+    }
+}
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Returns `TOPIC GROUP` for each topic in which a group of this broker has offsets. No topic has a blank in its name.
+    pub(super) async fn list_group_topics(&self) -> Result<Vec<String>, String> {
+        let (image, mut lines) = (self.host.image(), Vec::new());
+        for group in self.local_groups().await? {
+            let offsets = self.read_local(&group).await?.offsets;
+            let topics: BTreeSet<&str> =
+                offsets.keys().filter_map(|id| Some(&*image.topic_by_id(id.topic)?.name)).collect();
+            lines.extend(topics.iter().map(|topic| format!("{topic} {}", group.id)));
+        }
+        Ok(lines)
+    }
+
+    /// Returns what the copies in this cluster tell about the source. Unless that `is_gone`, each group may have members there.
+    pub(super) async fn survey_copies(self: &Rc<Self>, name: &str, is_gone: bool) -> Result<Surroundings, String> {
+        let request =
+            AlterMirrorRequest { action: Action::ListGroups as i8, name: name.to_owned(), ..Default::default() };
+        let lines = self.commit_on_all_brokers(&request).await?;
+        let topics = self.host.image().visible_topics().map(|topic| topic.name.to_string()).collect();
+        let mut around = Surroundings { topics, ..Surroundings::default() };
+        for (topic, group) in lines.iter().filter_map(|line| line.split_once(' ')) {
+            let facts = around.groups.entry(group.to_owned()).or_default();
+            facts.offsets.entry(topic.to_owned()).or_default();
+            facts.has_members = !is_gone;
+        }
+        Ok(around)
+    }
+}
