@@ -252,6 +252,9 @@ impl<H: MirrorHost> Mirrors<H> {
         only: Option<&Application>,
     ) -> Result<Vec<String>, SourceError> {
         let link = self.host.image().mirrors.links.get(&running.name).cloned();
+        if is_final && link.as_ref().is_some_and(|link| link.extras.groups && link.state == LinkState::Paused) {
+            return Err("the mirror was paused during the promotion".into());
+        }
         let Some(link) = link.filter(|link| link.extras.groups && link.state == LinkState::Active) else {
             running.offsets.note.take();
             return Ok(Vec::new());

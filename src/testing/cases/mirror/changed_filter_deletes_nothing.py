@@ -27,7 +27,7 @@ def offset(cluster, group, commit=None):
 
 def is_tiered(topic):
     admin = AdminClient(new.client())
-    return [*admin.describe_configs([ConfigResource("topic", topic)]).values()][0].result()["remote.storage.enable"].value == "true"
+    return next(iter(admin.describe_configs([ConfigResource("topic", topic)]).values())).result()["remote.storage.enable"].value == "true"
 
 
 def topics():
