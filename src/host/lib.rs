@@ -71,6 +71,13 @@ pub trait Host: 'static {
     /// Waits for the next image.
     fn image_changed(&self) -> impl Future<Output = ()>;
 
+    /// Returns the output of a future, or `None` as soon as the metadata make it obsolete.
+    fn unless<T>(
+        &self,
+        is_obsolete: impl Fn(&ClusterImage) -> bool,
+        future: impl Future<Output = T>,
+    ) -> impl Future<Output = Option<T>>;
+
     /// Waits until this shard has all changes that were confirmed before, also by other nodes.
     fn catch_up(&self, timeout_ms: i32) -> impl Future<Output = Result<(), CommandError>>;
 

@@ -229,6 +229,22 @@ impl ControllerHandle {
     pub async fn changed(&self) {
         self.0.changed.notified().await;
     }
+
+    /// Returns the output of a future, or `None` as soon as the metadata make it obsolete, such as a call to a broker that no
+    /// longer leads. A silent broker would hold that up until its timeout.
+    pub async fn unless<T>(
+        &self,
+        is_obsolete: impl Fn(&ClusterImage) -> bool,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut future = pin!(future);
+        while !self.look(&is_obsolete) {
+            if let Either::Left((output, _)) = select(future.as_mut(), pin!(self.changed())).await {
+                return Some(output);
+            }
+        }
+        None
+    }
 }
 
 /// Returns true for commands of which a shard sends one at a time. They need not wait behind those of clients, or behind

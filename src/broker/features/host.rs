@@ -66,6 +66,14 @@ impl<R: Runtime> Host for ShardHost<R> {
         self.shard.controller.changed()
     }
 
+    fn unless<T>(
+        &self,
+        is_obsolete: impl Fn(&ClusterImage) -> bool,
+        future: impl Future<Output = T>,
+    ) -> impl Future<Output = Option<T>> {
+        self.shard.controller.unless(is_obsolete, future)
+    }
+
     async fn catch_up(&self, timeout_ms: i32) -> Result<(), CommandError> {
         if self.config().quorum.is_alone() {
             Ok(())

@@ -14,6 +14,7 @@ use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::share::call::{
     APPEND, BACKLOG, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE,
 };
+use coreline_host::NoResponse;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -43,7 +44,8 @@ impl<H: ShareHost> Shares<H> {
         self.ask(leader, request).await
     }
 
-    /// Sends a request to a broker. The error is `REQUEST_TIMED_OUT` if that has not answered.
+    /// Sends a request to a broker. The error is `REQUEST_TIMED_OUT` if that has not answered in time, or before
+    /// another broker has taken over.
     pub(super) async fn ask(
         self: &Rc<Self>,
         broker: BrokerId,
@@ -52,7 +54,15 @@ impl<H: ShareHost> Shares<H> {
         if broker == self.host.node_id() {
             return self.answer(request).await;
         }
-        let response = self.host.call_broker(broker, 0, &request, ANSWERED_WITHIN).await;
+        let is_replaced = |image: &ClusterImage| match request.operation {
+            CLAIM | WRITE => self.host.coordinator_of(&request.group) != Some(broker),
+            _ => {
+                let leader = |id: PartitionId| Some(image.topic_by_id(id.topic)?.partition(id.index.0)?.leader);
+                request.ids().all(|id| leader(id) != Some(broker))
+            }
+        };
+        let response = self.host.unless(is_replaced, self.host.call_broker(broker, 0, &request, ANSWERED_WITHIN)).await;
+        let response = response.unwrap_or_else(|| Err(NoResponse(format!("broker {broker} is no longer the leader"))));
         let response = response.map_err(|error| CommandError::new(ErrorCode::RequestTimedOut, error.0))?;
         match ErrorCode::from(response.error_code) {
             ErrorCode::None => Ok(response),

@@ -18,7 +18,7 @@
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
 //! | `short_replicas` | a replica comes back with less than it acknowledged: each defence alone |
 //! | `overlapping_writes` | a leader sends records while it writes them, and may then lose them |
-//! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
+//! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor; how long calls wait for a silent broker |
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
 //! | `racks`, `rack_outages` | seeds with racks, and the check of `min.insync.racks`; the stall and the loss of a rack without seeds |
 //! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |

@@ -217,7 +217,8 @@ impl<R: Runtime> MarkerWriter<R> {
             } else {
                 // The next round has these parts, too, unless other brokers lead their partitions by then. That also
                 // holds for those that have gathered while the broker did not answer.
-                runtime.sleep(RETRY_BROKER).await;
+                let is_replaced = |image: &ClusterImage| leads_none(image, broker, &round);
+                transactions.shard().controller.unless(is_replaced, runtime.sleep(RETRY_BROKER)).await;
                 round.append(&mut queue.gathered.borrow_mut());
                 self.gather(&transactions, round);
             }
@@ -276,6 +277,13 @@ impl<R: Runtime> MarkerWriter<R> {
     }
 }
 
+/// Returns true if a broker leads no partition of a round any more. While it leads one, its response is awaited: it may be
+/// writing that marker, which must not come after a second one and the producer's next records.
+fn leads_none(image: &ClusterImage, broker: BrokerId, round: &[Part]) -> bool {
+    let leader = |(topic, index): &TopicPartition| Some(image.topic_or_trashed(topic)?.partition(*index)?.leader);
+    round.iter().flat_map(|part| &part.partitions).all(|partition| leader(partition) != Some(broker))
+}
+
 /// Writes the markers of a round on the broker that leads the partitions. Returns a code for each partition of each
 /// part, or `None` if the broker has not answered.
 async fn write_round<R: Runtime>(shard: &Shard<R>, broker: BrokerId, round: &[Part]) -> Option<Vec<Vec<ErrorCode>>> {
@@ -287,7 +295,8 @@ async fn write_round<R: Runtime>(shard: &Shard<R>, broker: BrokerId, round: &[Pa
     if markers.is_empty() {
         return Some(round.iter().map(|_| Vec::new()).collect());
     }
-    let written = other_brokers::write_markers(shard, broker, markers).await?;
+    let written =
+        other_brokers::write_markers(shard, broker, markers, |image| leads_none(image, broker, round)).await?;
     let code = |order: &Order, (topic, index): &TopicPartition| {
         let place = (order.producer.id.0, topic.to_string(), *index);
         written.get(&place).copied().unwrap_or(ErrorCode::NotLeaderOrFollower)

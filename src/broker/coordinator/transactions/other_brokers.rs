@@ -1,7 +1,9 @@
 //! Requests about transactions to other brokers: markers for partitions that they lead, and partitions to add or verify
-//! where they run the coordinator. Both are Kafka's own APIs between brokers.
+//! where they run the coordinator. Both are Kafka's own APIs between brokers. A call ends when the metadata name another
+//! broker for its work, so that a silent broker delays transactions no longer than the election does.
 
 use crate::Shard;
+use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::transactions::{Producer, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -11,6 +13,7 @@ use coreline_io::Runtime;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId};
 use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
 use std::time::Duration;
 
 /// The version of AddPartitionsToTxn that knows `TRANSACTION_ABORTABLE`.
@@ -23,25 +26,35 @@ const ADDED_WITHIN: Duration = Duration::from_secs(5);
 /// What became of each marker, by producer id, topic and partition.
 pub(super) type MarkerCodes = HashMap<(i64, String, i32), ErrorCode>;
 
-/// Has another broker write markers. Returns `None` if it has not answered: the markers may be written or not.
+/// Has another broker write markers. Returns `None` if it has not answered before it `is_replaced`, or in time: the markers
+/// may be written or not.
 pub(super) async fn write_markers<R: Runtime>(
     shard: &Shard<R>,
     broker: BrokerId,
     markers: Vec<Marker>,
+    is_replaced: impl Fn(&ClusterImage) -> bool,
 ) -> Option<MarkerCodes> {
     let Some(address) = shard.address_of(broker) else {
         tracing::debug!(%broker, "transaction markers wait: the broker is not registered");
         return None;
     };
+    if shard.controller.look(&is_replaced) {
+        return None;
+    }
     let request = WriteMarkersRequest { markers };
-    let WriteMarkersResponse(response) =
-        match shard.peers.call(&address, TRANSACTION_VERSION, &request, WRITTEN_WITHIN).await {
-            Ok(response) => response,
-            Err(error) => {
-                tracing::debug!(%broker, "transaction markers wait: {error}");
-                return None;
-            }
-        };
+    let mut call = pin!(shard.peers.call(&address, TRANSACTION_VERSION, &request, WRITTEN_WITHIN));
+    let response = match shard.controller.unless(is_replaced, call.as_mut()).await {
+        Some(Ok(WriteMarkersResponse(response))) => response,
+        Some(Err(error)) => {
+            tracing::debug!(%broker, "transaction markers wait: {error}");
+            return None;
+        }
+        None => {
+            // If the request arrived after the broker has become the leader again, it could end the next transaction.
+            shard.peers.give_up(&address);
+            return None;
+        }
+    };
     let mut codes = MarkerCodes::new();
     for marker in response.markers {
         for topic in marker.topics {
@@ -65,6 +78,7 @@ pub(super) async fn add_partitions<R: Runtime>(
     (id, producer): (&str, Producer),
     partitions: &[TopicPartition],
     verify_only: bool,
+    is_replaced: impl Fn(&ClusterImage) -> bool,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let address = shard.address_of(coordinator).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let transaction = AddPartitionsToTxnTransaction::default()
@@ -76,7 +90,8 @@ pub(super) async fn add_partitions<R: Runtime>(
     let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
     // The coordinator may wait until the previous transaction is complete. Others must not wait with it: the markers
     // that it waits for may be theirs.
-    match shard.peers.call_alone(&address, ADD_PARTITIONS, &request, ADDED_WITHIN).await {
+    let call = shard.peers.call_alone(&address, ADD_PARTITIONS, &request, ADDED_WITHIN);
+    match shard.controller.unless(is_replaced, call).await.ok_or(ErrorCode::CoordinatorLoadInProgress)? {
         Ok(response) => codes(response, partitions),
         Err(error) => {
             tracing::debug!(id, %coordinator, "the coordinator of a transaction has not answered: {error}");

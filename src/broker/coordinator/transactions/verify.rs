@@ -5,6 +5,7 @@ use super::kind::Transactions;
 use super::other_brokers;
 use crate::controller::settings::dynamic_values;
 use crate::cores::resolve::owned_without_replicas;
+use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, Response, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
@@ -47,7 +48,12 @@ pub(crate) async fn add_or_verify<R: Runtime>(
     let added = match coordinator_elsewhere(transactions, &asked.transactional_id) {
         Some(Ok(broker)) => {
             let of = (asked.transactional_id.as_str(), producer);
-            other_brokers::add_partitions(shard, broker, of, &partitions, asked.verify_only).await
+            let is_replaced = |image: &ClusterImage| {
+                let partition =
+                    Transactions::<R>::holder(image, of.0).and_then(|(topic, index)| topic.partition(index));
+                partition.and_then(|partition| image.leader_of(partition)) != Some(broker)
+            };
+            other_brokers::add_partitions(shard, broker, of, &partitions, asked.verify_only, is_replaced).await
         }
         Some(Err(code)) => Err(code),
         None => {
