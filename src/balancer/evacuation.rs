@@ -6,7 +6,6 @@ use super::move_constraints::Placement;
 use super::{DiskMove, Goal, Loads};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
-use coreline_cluster::controller::balancing::move_rules::check_racks;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_loads::ReplicaRow;
 use std::cmp::Reverse;
@@ -86,7 +85,9 @@ fn keeps_promised_racks(
     let known = topic.partition(partition.id.index.0).expect("the model is made from this image");
     let target: Vec<BrokerId> =
         partition.replicas.iter().map(|b| brokers[if *b == from { to } else { *b }].id).collect();
-    check_racks(image, goal.elections.of_topic(image, topic), known, &target)
+    let racks = goal.elections.of_topic(image, topic).racks;
+    racks
+        .check_move(image, known, &target)
         .map_err(|_| "fewer racks than min.insync.racks would be left; add a broker to its rack")
 }
 

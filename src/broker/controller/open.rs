@@ -209,7 +209,9 @@ impl<R: Runtime> Controller<R> {
             });
             self.spawn(TaskGroup::Cluster, "brokers watch", async |c| c.brokers.watch_brokers().await);
             self.spawn(TaskGroup::Cluster, "preferred leaders", async |c| c.brokers.return_leaders().await);
-            self.spawn(TaskGroup::Cluster, "rack defaults", async |c| rack_defaults::keep(&c.node, &c.submitter).await);
+            self.spawn(TaskGroup::Cluster, "rack defaults", async |c| {
+                rack_defaults::keep(&c.node, &c.submitter, &c.publisher).await
+            });
             self.spawn(TaskGroup::Cluster, "leaders with room", async |c| c.brokers.leave_full_disks().await);
             self.spawn(TaskGroup::Cluster, "room for metadata", async |c| c.quorum.look_for_room().await);
             self.spawn(TaskGroup::Cluster, "stall watch", async |c| c.stalls.watch_stalls().await);

@@ -4,6 +4,7 @@
 //! one file without the setting would end the promise without notice. Elections and the balancer must agree likewise.
 
 use super::node::Node;
+use super::published_images::Publisher;
 use super::submit::Submitter;
 use coreline_cluster::controller::{Command, CommandError, Outcome, RackSettings};
 use coreline_config::BrokerConfig;
@@ -12,7 +13,7 @@ use coreline_io::Runtime;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The pause between two looks. The file can be reloaded, and an operator can remove a default.
+/// The pause after an attempt to store a setting.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the settings that the file does not leave at their defaults.
@@ -23,14 +24,17 @@ fn of_file(config: &BrokerConfig) -> impl Iterator<Item = (&'static str, String)
 }
 
 /// Runs on each node of a cluster, and never returns.
-pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
+pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, publisher: &Publisher) {
     let mut logged = BTreeSet::new();
     loop {
-        node.runtime.sleep(PAUSE).await;
-        for (name, value) in of_file(&node.config) {
-            if node.image().broker_configs.get(&None).is_some_and(|defaults| defaults.contains_key(name)) {
-                continue;
-            }
+        let is_stored = |name| node.image().broker_configs.get(&None).is_some_and(|all| all.contains_key(name));
+        let missing: Vec<_> = of_file(&node.config).filter(|(name, _)| !is_stored(*name)).collect();
+        if missing.is_empty() {
+            // The file can be reloaded, and an operator can remove a default. The publisher tells of both.
+            publisher.changed().await;
+            continue;
+        }
+        for (name, value) in missing {
             match store(node, submitter, name, &value).await {
                 Ok(true) => tracing::info!(
                     "stored {name}={value} from this node's file as the cluster default; change it with `coreline setting set`"
@@ -42,6 +46,7 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
                 Ok(false) | Err(_) => {}
             }
         }
+        node.runtime.sleep(PAUSE).await;
     }
 }
 

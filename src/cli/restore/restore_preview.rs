@@ -7,14 +7,13 @@ use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted, printable};
-use coreline_cluster::controller::{PartitionImage, RackSettings, TopicImage};
+use coreline_cluster::controller::{RackSettings, TopicImage};
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_tiering::Bucket;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
 #[derive(Default)]
@@ -88,13 +87,10 @@ impl Survey {
     }
 
     fn add_racks(&mut self, Restore { new, plan, .. }: &Restore, config: &BrokerConfig) {
-        let racks = |partition: &PartitionImage| {
-            let known = partition.replicas.iter().filter_map(|id| plan.nodes.brokers.get(id)?.as_ref());
-            known.collect::<BTreeSet<_>>().len().max(1)
-        };
+        let rack_of = |id| plan.nodes.brokers.get(&id)?.as_deref();
         let is_short = |topic: &TopicImage| {
-            let min = RackSettings::of_node(config).of_topic(new, &topic.configs).min;
-            topic.partitions.iter().any(|partition| racks(partition) < min)
+            let racks = RackSettings::of_node(config).of_topic(new, &topic.configs);
+            topic.partitions.iter().any(|partition| racks.check_placement_by(&partition.replicas, rack_of).is_err())
         };
         let short = new.topics().filter(|topic| is_short(topic)).count();
         if short > 0 {

@@ -1,6 +1,6 @@
 //! What a topic's settings say about racks, and whether the placement of a partition's replicas allows that.
 
-use super::image::ClusterImage;
+use super::image::{ClusterImage, PartitionImage};
 use coreline_config::racks::{KEEP_RACKS, MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::ids::BrokerId;
@@ -26,6 +26,11 @@ impl Default for RackSettings {
 /// Returns the rack of a broker; `None` if it has none, or is not registered.
 pub(super) fn rack_of(image: &ClusterImage, id: BrokerId) -> Option<&str> {
     image.brokers.get(&id)?.rack.as_deref().filter(|rack| !rack.is_empty())
+}
+
+/// Returns the number of racks that these brokers are in.
+fn count_racks<'a>(ids: impl Iterator<Item = BrokerId>, rack_of: impl Fn(BrokerId) -> Option<&'a str>) -> usize {
+    ids.filter_map(rack_of).collect::<BTreeSet<_>>().len()
 }
 
 impl RackSettings {
@@ -67,11 +72,39 @@ impl RackSettings {
     /// # Errors
     /// They are in fewer. The message names the brokers and their racks.
     pub fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), String> {
-        let racks = || replicas.iter().filter_map(|id| rack_of(image, *id)).collect::<BTreeSet<_>>().len();
+        self.check_placement_by(replicas, |id| rack_of(image, id))
+    }
+
+    /// Checks that new replicas are in as many racks as `min.insync.racks` requires, or in no fewer than the present ones.
+    ///
+    /// # Errors
+    /// As [`Self::check_placement`].
+    pub fn check_move(
+        self,
+        image: &ClusterImage,
+        partition: &PartitionImage,
+        target: &[BrokerId],
+    ) -> Result<(), String> {
+        let rack_of = |id| rack_of(image, id);
+        let is_no_worse = || count_racks(target.iter().copied(), rack_of) >= count_racks(partition.target(), rack_of);
+        self.check_placement(image, target).or_else(|why| if is_no_worse() { Ok(()) } else { Err(why) })
+    }
+
+    /// As [`Self::check_placement`], for brokers that are not registered yet.
+    ///
+    /// # Errors
+    /// As [`Self::check_placement`].
+    pub fn check_placement_by<'a>(
+        self,
+        replicas: &[BrokerId],
+        rack_of: impl Fn(BrokerId) -> Option<&'a str>,
+    ) -> Result<(), String> {
+        let rack_of = |id| rack_of(id).filter(|rack| !rack.is_empty());
+        let racks = || count_racks(replicas.iter().copied(), rack_of);
         if self.min <= 1 || racks() >= self.min {
             return Ok(());
         }
-        let describe = |id: &BrokerId| match rack_of(image, *id) {
+        let describe = |id: &BrokerId| match rack_of(*id) {
             Some(rack) => format!("broker {id} in rack {rack}"),
             None => format!("broker {id} without broker.rack"),
         };

@@ -1,4 +1,4 @@
-//! Which replicas a reassignment may choose, and what it waits for before the old ones leave. The controller decides by these
+//! What a reassignment waits for before the old ones leave. The controller decides by these
 //! rules, and the balancer and the leaders explain a waiting move by them.
 //!
 //! As in Kafka, a move waits for the replicas that it adds, and for the others only if the replication factor shrinks. It also
@@ -14,7 +14,6 @@
 use crate::controller::elections::ElectionSettings;
 use crate::controller::{BrokerList, ClusterImage, PartitionImage, Shortfall};
 use coreline_formats::ids::BrokerId;
-use std::collections::BTreeSet;
 
 /// Why a reassignment is not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,23 +109,6 @@ pub(in crate::controller) fn loses_racks(
 ) -> bool {
     let complete = |of: &PartitionImage| of.isr.iter().chain(&of.eligible).copied().collect::<BrokerList>();
     settings.rule_for_writes(image, before).loses_racks(&complete(before), &complete(after))
-}
-
-/// Checks that new replicas are in as many racks as `min.insync.racks` requires, or in no fewer than the present ones.
-///
-/// # Errors
-/// A message for the user.
-pub fn check_racks(
-    image: &ClusterImage,
-    settings: ElectionSettings,
-    partition: &PartitionImage,
-    target: &[BrokerId],
-) -> Result<(), String> {
-    let racks = |ids: &[BrokerId]| {
-        ids.iter().filter_map(|id| image.brokers.get(id)?.rack.as_deref()).collect::<BTreeSet<_>>().len()
-    };
-    let is_no_worse = || racks(target) >= racks(&partition.target().collect::<BrokerList>());
-    settings.racks.check_placement(image, target).or_else(|why| if is_no_worse() { Ok(()) } else { Err(why) })
 }
 
 /// Returns a partition without some of its replicas, and without a reassignment.

@@ -63,7 +63,10 @@ pub(super) fn settle_topic(
     let settle = |(index, partition): (PartitionIndex, &PartitionImage)| {
         let settle = || rules.settle(partition, &rules.isr_after(partition, change.restarted));
         let settled = if rules.is_settled(partition) { None } else { settle() };
-        Some((index, settled.or_else(|| complete_waiting(image, rules.settings, partition, serves))?))
+        Some((
+            index,
+            settled.or_else(|| complete_waiting(image, (rules.settings, rules.leader_racks), partition, serves))?,
+        ))
     };
     (0..).map(PartitionIndex).zip(&topic.partitions).filter_map(settle).collect()
 }

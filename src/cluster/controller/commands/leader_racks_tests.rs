@@ -49,6 +49,23 @@ fn a_leader_that_is_slow_full_or_replaced_hands_over_to_the_best_rack() {
 }
 
 #[test]
+fn a_leader_that_a_move_takes_away_is_followed_by_one_in_the_best_rack() {
+    let mut cluster = preferring("a,b");
+    assert_eq!(cluster.reassign(Some(&[2, 3, 5])), Ok(()));
+    assert_eq!(cluster.state(), "5 | 2 3 5 | ", "complete at once");
+    assert_eq!(cluster.reassign(Some(&[1, 2, 3])), Ok(()));
+    cluster.alter_isr(&ids(&[1, 2, 3, 5]));
+    assert_eq!(cluster.state(), "3 | 1 2 3 | ", "complete when broker 1 is in sync");
+
+    assert_eq!(cluster.reassign(Some(&[1, 2, 3, 4, 5])), Ok(()));
+    cluster.alter_isr(&ids(&[1, 2, 3, 4]));
+    assert_eq!(cluster.elect(Election::InPlaceOf(BrokerId(3))), Ok(()));
+    assert_eq!(cluster.partition().leader.0, 4);
+    assert_eq!(cluster.reassign(None), Ok(()));
+    assert_eq!(cluster.state(), "3 | 1 2 3 | ", "cancelled");
+}
+
+#[test]
 fn existing_partitions_follow_the_setting_at_once_also_without_automatic_returns() {
     for interval in [Some(INTERVAL), None] {
         let (mut cluster, mut returns) = (cluster(), LeaderReturn::new(interval, Duration::ZERO));

@@ -223,3 +223,10 @@ fn the_value_in_a_file_becomes_the_default_only_if_there_is_none_and_the_replica
         assert_eq!(stored, expected, "replicas {replicas:?}, earlier default {earlier:?}");
     }
 }
+
+#[test]
+fn an_empty_rack_name_does_not_make_up_for_a_rack_that_a_move_gives_up() {
+    let mut cluster = Cluster::in_racks("abc", &[1, 2], 2);
+    cluster.image.brokers.values_mut().last().expect("broker 3").rack = Some(String::new());
+    assert_eq!(cluster.reassign(Some(&[1, 3])), Err(ErrorCode::InvalidReplicaAssignment));
+}

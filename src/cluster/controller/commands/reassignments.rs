@@ -14,10 +14,11 @@
 use super::new_replica_assignment::check_replicas;
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::BrokerList;
-use crate::controller::balancing::move_rules::{Wait, check_racks, loses_racks, without};
+use crate::controller::balancing::move_rules::{Wait, loses_racks, without};
 use crate::controller::core_placement::slot_of_shared;
 use crate::controller::elections::{ElectionSettings, NO_LEADER};
 use crate::controller::image::{ClusterImage, PartitionImage, Registration, TopicImage};
+use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
@@ -110,7 +111,9 @@ fn change(
         return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message));
     }
     let target: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
-    check_racks(image, settings, partition, &target)
+    settings
+        .racks
+        .check_move(image, partition, &target)
         .map_err(|why| CommandError::new(ErrorCode::InvalidReplicaAssignment, why))?;
     Ok(reassigned(partition, &target))
 }
@@ -140,7 +143,8 @@ fn cancel(
     }
     let own = topic.configs.get(UNCLEAN).map(|value| value.trim().eq_ignore_ascii_case("true"));
     let serves = |id| image.is_active(id) && !(context.may_have_ended)(id);
-    let after = cancelled(partition, own.unwrap_or(rules.unclean), serves);
+    let order = LeaderRacks::of_topic(image, topic).in_order(image, partition);
+    let after = cancelled(partition, &order, own.unwrap_or(rules.unclean), serves);
     let settings = context.elections.of_topic(image, topic);
     if after.as_ref().is_some_and(|after| loses_racks(image, settings, partition, after)) {
         let message = format!(
@@ -161,8 +165,13 @@ fn cancel(
 
 /// Returns a partition without the replicas that its reassignment adds. `None` if some of these have everything that was
 /// acknowledged, none of the others that have it `serves`, and an unclean election is not allowed. Brokers that are away
-/// may never come back.
-fn cancelled(partition: &PartitionImage, unclean: bool, serves: impl Fn(BrokerId) -> bool) -> Option<PartitionImage> {
+/// may never come back. `order` has the replicas in the order in which they lead.
+fn cancelled(
+    partition: &PartitionImage,
+    order: &[BrokerId],
+    unclean: bool,
+    serves: impl Fn(BrokerId) -> bool,
+) -> Option<PartitionImage> {
     let mut after = without(partition, &partition.adding);
     let with_everything = |of: &PartitionImage| of.isr.len() + of.eligible.len();
     let mut left = after.isr.iter().chain(&after.eligible);
@@ -172,7 +181,7 @@ fn cancelled(partition: &PartitionImage, unclean: bool, serves: impl Fn(BrokerId
     // Without any in-sync replica nobody leads, whatever the replicas are. Nor does anybody while logs are compared.
     if !partition.isr.is_empty() && partition.leader != NO_LEADER && !after.isr.contains(&after.leader) {
         let first = |among: &[BrokerId]| {
-            let found = || after.replicas.iter().copied().filter(move |id| among.contains(id));
+            let found = || order.iter().copied().filter(move |id| among.contains(id));
             found().find(|id| serves(*id)).or_else(|| found().next())
         };
         let leader = first(&after.isr).or_else(|| first(&after.eligible)).or_else(|| first(&after.replicas))?;
@@ -189,7 +198,7 @@ fn cancelled(partition: &PartitionImage, unclean: bool, serves: impl Fn(BrokerId
 /// afterwards, with another leader if the present one has left; `None` if the reassignment goes on, or there is none.
 fn complete_reassignment(
     image: &ClusterImage,
-    settings: ElectionSettings,
+    (settings, leader_racks): (ElectionSettings, LeaderRacks<'_>),
     partition: &PartitionImage,
     serves: impl Fn(BrokerId) -> bool,
 ) -> Option<PartitionImage> {
@@ -198,7 +207,8 @@ fn complete_reassignment(
     }
     let mut after = without(partition, &partition.removing);
     if !after.is_on(after.leader) {
-        after.leader = after.replicas.iter().copied().find(|id| after.isr.contains(id) && serves(*id))?;
+        let order = leader_racks.in_order(image, &after);
+        after.leader = order.iter().copied().find(|id| after.isr.contains(id) && serves(*id))?;
     }
     Some(with_epoch(partition, after))
 }
@@ -207,11 +217,11 @@ fn complete_reassignment(
 /// now, or for other settings.
 pub(super) fn complete_waiting(
     image: &ClusterImage,
-    settings: ElectionSettings,
+    (settings, leader_racks): (ElectionSettings, LeaderRacks<'_>),
     partition: &PartitionImage,
     serves: impl Fn(BrokerId) -> bool,
 ) -> Option<PartitionImage> {
-    let complete = complete_reassignment(image, settings, partition, serves)?;
+    let complete = complete_reassignment(image, (settings, leader_racks), partition, serves)?;
     let partition_epoch = partition.partition_epoch.wrapping_add(1);
     Some(at_least_registered(image, PartitionImage { partition_epoch, ..complete }))
 }
@@ -232,7 +242,7 @@ pub(super) fn complete_all(image: &ClusterImage, records: &mut [MetadataRecord],
         let MetadataRecord::PartitionsChanged { topic, partitions } = record else { continue };
         let mut moving = partitions.iter_mut().filter(|(_, partition)| partition.is_reassigning()).peekable();
         let Some(topic) = moving.peek().and_then(|_| image.topic_by_id(*topic)) else { continue };
-        let settings = context.elections.of_topic(image, topic);
+        let settings = (context.elections.of_topic(image, topic), LeaderRacks::of_topic(image, topic));
         for (_, partition) in moving {
             if let Some(complete) = complete_reassignment(image, settings, partition, serves) {
                 *partition = at_least_registered(image, complete);
@@ -286,7 +296,15 @@ mod tests {
 
     fn completed(partition: &PartitionImage, min_in_sync: usize) -> Option<PartitionImage> {
         let settings = ElectionSettings { min_in_sync, ..ElectionSettings::default() };
-        complete_reassignment(&ClusterImage::default(), settings, partition, |_| true)
+        complete_reassignment(&ClusterImage::default(), (settings, LeaderRacks::default()), partition, |_| true)
+    }
+
+    fn cancelled(
+        partition: &PartitionImage,
+        unclean: bool,
+        serves: impl Fn(BrokerId) -> bool,
+    ) -> Option<PartitionImage> {
+        super::cancelled(partition, &partition.replicas, unclean, serves)
     }
 
     /// Returns the replicas, those that are added, and those that are removed.
