@@ -19,6 +19,7 @@ use crate::disks::Disks;
 use crate::disks::space::{accepts_data, disk_space};
 use crate::security::ServerSecurity;
 use bytes::Bytes;
+use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
@@ -273,8 +274,8 @@ impl<R: Runtime> Endpoint<R> {
         rolling_restart_check::takes_part(&(serving.quorum)())?;
         match &serving.broker {
             Some(ServingShard { shard, .. }) => {
-                rolling_restart_check::is_replicated(&shard.runtime, &shard.image(), shard.node_id(), &self.history)
-                    .await
+                let node = (shard.node_id(), ElectionSettings::of_node(&shard.config));
+                rolling_restart_check::is_replicated(&shard.runtime, &shard.image(), node, &self.history).await
             }
             None => Ok(()),
         }

@@ -1,8 +1,13 @@
 //! Whether a rolling restart may go on to the next node. What is wrong with this node itself is in `problems`.
+//!
+//! A restart must wait for what will pass, and must stop at what a restart has caused, such as a broker that has returned in
+//! another rack. It must not wait for brokers that are gone, even if writes are refused without them: no node could be
+//! restarted until their site is back. That loses nothing, because replicas that leave too small an ISR stay eligible.
 
 use super::isr_change_counts::History;
 use crate::controller::QuorumStatus;
-use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_cluster::controller::elections::ElectionSettings;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, Shortfall};
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
 
@@ -32,8 +37,8 @@ pub(super) fn takes_part(quorum: &QuorumStatus) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that each partition with a replica on the broker `here` has all its replicas in sync. Then the broker may be
-/// restarted.
+/// Checks that each partition with a replica on the broker `here` has all its replicas in sync, and that these are
+/// enough. Then the broker may be restarted. `of_node` are the settings in its file.
 ///
 /// # Errors
 /// The number of partitions with a replica that is not in sync, and the broker of the first one. It names no topic: nobody
@@ -41,27 +46,47 @@ pub(super) fn takes_part(quorum: &QuorumStatus) -> Result<(), String> {
 pub(super) async fn is_replicated<R: Runtime>(
     runtime: &R,
     image: &ClusterImage,
-    here: BrokerId,
+    (here, of_node): (BrokerId, ElectionSettings),
     history: &History,
 ) -> Result<(), String> {
     let now = runtime.now();
     let is_gone = |id| history.is_gone(id, image, now);
-    let (mut first, mut count) = (None, 0);
+    let (mut first, mut count, mut shortfall) = (None, 0, None);
     for topic in image.topics() {
         for late in topic.partitions.iter().filter_map(|partition| awaited_replica(partition, here, &is_gone)) {
             first.get_or_insert(late);
             count += 1;
         }
+        let settings = of_node.of_topic(image, topic);
+        let own = || topic.partitions.iter().filter(|partition| partition.is_on(here));
+        shortfall = shortfall.or_else(|| own().find_map(|partition| lasting_shortfall(image, settings, partition)));
         runtime.yield_if_due().await;
     }
     let help = "coreline status lists the affected topics";
     match (first, count) {
-        (None, _) => Ok(()),
+        (None, _) => shortfall.map_or(Ok(()), |shortfall| {
+            Err(format!(
+                "a partition refuses writes although all its replicas are in sync ({shortfall}); check broker.rack, \
+                 reassign the partition, or run coreline rack lower; {help}"
+            ))
+        }),
         (Some(late), 1) => Err(format!("a replica on broker {late} is not in sync yet; {help}")),
         (Some(late), _) => {
             Err(format!("replicas of {count} partitions are not in sync yet, such as one on broker {late}; {help}"))
         }
     }
+}
+
+/// Returns why the in-sync replicas are not enough, if no replica is missing whose return could change that.
+fn lasting_shortfall(
+    image: &ClusterImage,
+    settings: ElectionSettings,
+    partition: &PartitionImage,
+) -> Option<Shortfall> {
+    let is_missing = |id: &BrokerId| !partition.isr.contains(id) && !partition.adding.contains(id);
+    let shortfall = settings.rule_for_writes(image, partition).shortfall(&partition.isr)?;
+    let is_served = partition.isr.iter().all(|id| image.is_active(*id));
+    (is_served && !partition.replicas.iter().any(is_missing)).then_some(shortfall)
 }
 
 /// Returns a replica that is not in sync yet; `None` if this broker does not have the partition, or if there is no such
@@ -83,7 +108,7 @@ fn awaited_replica(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_cluster::controller::MetadataRecord;
+    use coreline_cluster::controller::{MetadataRecord, RackSettings};
     use coreline_formats::ids::{PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
     use uuid::Uuid;
@@ -123,6 +148,37 @@ mod tests {
     }
 
     #[test]
+    fn too_few_racks_stop_a_rolling_restart_unless_a_site_is_lost() {
+        let (here, topic) = (BrokerId(1), TopicId(Uuid::from_u128(7)));
+        // Brokers beyond `racks` are gone.
+        let check = |racks: &[&str], isr: &[i32], min| {
+            let registered = |(id, rack): (i32, &&str)| {
+                let (id, host, rack) = (BrokerId(id), "h".to_owned(), Some((*rack).to_owned()));
+                let registered = MetadataRecord::BrokerRegistered { id, host, port: 1, rack, epoch: 1, member: None };
+                [registered, MetadataRecord::BrokerFenced { id, fenced: false }]
+            };
+            let (replicas, isr) = ([1, 2, 3].map(BrokerId).into(), isr.iter().copied().map(BrokerId).collect());
+            let partitions = vec![PartitionImage { leader: here, replicas, isr, ..PartitionImage::default() }];
+            let mut records: Vec<MetadataRecord> = (1..).zip(racks).flat_map(registered).collect();
+            records.push(MetadataRecord::TopicCreated { id: topic, name: "t".to_owned() });
+            records.push(MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(0), partitions });
+            let image = ClusterImage::from_records(1, &records);
+            let settings =
+                ElectionSettings { racks: RackSettings { min, ..RackSettings::default() }, ..Default::default() };
+            let world = SimWorld::new(1, SimOptions::default());
+            let runtime = world.node("broker").runtime();
+            world.block_on(is_replicated(&runtime, &image, (here, settings), &History::default()))
+        };
+        assert_eq!(check(&["a", "a", "b"], &[1, 2, 3], 2), Ok(()));
+        assert_eq!(check(&["a", "a", "a"], &[1, 2, 3], 1), Ok(()));
+        assert_eq!(check(&["a", "a"], &[1, 2], 2), Ok(()), "rack b is gone");
+        for third in ["a", ""] {
+            let why = check(&["a", "a", third], &[1, 2, 3], 2).expect_err("broker 3 has left rack b");
+            assert!(why.contains("min.insync.racks=2, racks in sync: 1"), "{why}");
+        }
+    }
+
+    #[test]
     fn whoever_asks_for_the_health_learns_no_names() {
         let (here, topic) = (BrokerId(1), TopicId(Uuid::from_u128(7)));
         let registered = |id| MetadataRecord::BrokerRegistered {
@@ -151,7 +207,7 @@ mod tests {
             );
             let world = SimWorld::new(1, SimOptions::default());
             let runtime = world.node("broker").runtime();
-            world.block_on(is_replicated(&runtime, &image, here, &History::default()))
+            world.block_on(is_replicated(&runtime, &image, (here, ElectionSettings::default()), &History::default()))
         };
         assert_eq!(check(vec![partition(&[1, 2])]), Ok(()));
         for late in 1..3 {

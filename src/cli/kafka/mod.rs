@@ -32,6 +32,7 @@ mod leader_election;
 mod log_dirs;
 mod message_formatter;
 mod metadata_quorum;
+mod min_isr;
 mod producer_perf_test;
 pub(super) mod reassign_partitions;
 pub(super) mod release_versions;

@@ -2,6 +2,7 @@
 
 use super::client_config::ConnectionArgs;
 use super::configs::key_and_value;
+use super::min_isr::{Minimums, Standing};
 use super::{IncludeList, TIMEOUT_MS, ToolResult, print, repeated};
 use crate::table::joined;
 use crate::terminal::note;
@@ -94,10 +95,10 @@ pub(super) struct Args {
     /// Only partitions without a leader.
     #[arg(long, conflicts_with_all = ["create", "list", "alter", "delete"])]
     unavailable_partitions: bool,
-    /// Only partitions with fewer in-sync replicas than min.insync.replicas.
+    /// Only partitions whose in-sync replicas do not meet min.insync.replicas or min.insync.racks.
     #[arg(long, conflicts_with_all = ["create", "list", "alter", "delete"])]
     under_min_isr_partitions: bool,
-    /// Only partitions with as many in-sync replicas as min.insync.replicas.
+    /// Only partitions that one in-sync replica less can put below min.insync.replicas or min.insync.racks.
     #[arg(long, conflicts_with_all = ["create", "list", "alter", "delete"])]
     at_min_isr_partitions: bool,
     /// The maximum number of partitions in one response.
@@ -285,6 +286,8 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
         || args.unavailable_partitions
         || args.under_min_isr_partitions
         || args.at_min_isr_partitions;
+    let counts_in_sync = args.under_min_isr_partitions || args.at_min_isr_partitions;
+    let minimums = if counts_in_sync { Minimums::ask(client, settings.values())? } else { Minimums::default() };
     let (mut out, mut without_leader) = (String::new(), Vec::new());
     for topic in describe_topics(client, &names, args.partition_size_limit_per_response)? {
         let name = topic.name.as_ref().map(|n| n.0.to_string()).unwrap_or_default();
@@ -307,11 +310,12 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
                 printable(&configs.join(",")),
             );
         }
-        let min_isr =
-            own.iter().find(|(k, _)| k == "min.insync.replicas").and_then(|(_, v)| v.parse().ok()).unwrap_or(1);
+        let of_topic = minimums.of_topic(own);
         let mut partitions = topic.partitions;
         partitions.sort_by_key(|p| p.partition_index);
-        let is_shown = |p: &&Partition| shows(args, p, replication_factor(p, moving(p)), min_isr);
+        let is_shown = |p: &&Partition| {
+            shows(args, p, replication_factor(p, moving(p)), minimums.standing(of_topic, p, moving(p)))
+        };
         for p in partitions.iter().filter(|p| !args.topics_with_overrides && is_shown(p)) {
             describe_partition(&mut out, &name, p, moving(p));
             if p.leader_id.0 < 0 {
@@ -342,13 +346,13 @@ fn warn_of_removed_brokers(client: &mut Client, without_leader: &[(String, Vec<B
     }
 }
 
-fn shows(args: &Args, p: &Partition, replicas: usize, min_isr: usize) -> bool {
+fn shows(args: &Args, p: &Partition, replicas: usize, standing: Standing) -> bool {
     let in_sync = p.isr_nodes.len();
     let wanted = [
         (args.under_replicated_partitions, in_sync < replicas),
         (args.unavailable_partitions, p.leader_id.0 < 0),
-        (args.under_min_isr_partitions, p.leader_id.0 < 0 || in_sync < min_isr),
-        (args.at_min_isr_partitions, in_sync == min_isr),
+        (args.under_min_isr_partitions, p.leader_id.0 < 0 || standing == Standing::Under),
+        (args.at_min_isr_partitions, standing == Standing::At),
     ];
     wanted.iter().all(|(asked, _)| !asked) || wanted.iter().any(|(asked, holds)| *asked && *holds)
 }
@@ -432,7 +436,14 @@ mod tests {
             let shown = flags.map(|flag| {
                 let line = format!("kafka-topics --bootstrap-server b:1 --describe --{flag}-partitions");
                 let args = Args::try_parse_from(line.split(' ')).expect("valid");
-                shows(&args, &partition, replication_factor(&partition, moving), 2)
+                let minimums = Minimums::default();
+                let settings = minimums.of_topic(&[("min.insync.replicas".to_owned(), "2".to_owned())]);
+                shows(
+                    &args,
+                    &partition,
+                    replication_factor(&partition, moving),
+                    minimums.standing(settings, &partition, moving),
+                )
             });
             assert_eq!(shown, expected, "{partition:?}");
         }
