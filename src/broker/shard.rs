@@ -22,10 +22,11 @@ use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_host::ShardCall;
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
-use coreline_jobs::Jobs;
+use coreline_jobs::{Job, Jobs};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{Blocking, Mesh, ShardId, Shutdown};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -55,6 +56,8 @@ pub struct Shard<R: Runtime> {
     pub coordinator_work: LongWork,
     /// The progress of this shard's background work.
     pub jobs: Jobs,
+    /// The jobs of the internal topics that this shard has failed to create, by name.
+    pub(crate) missing_internal_topics: RefCell<BTreeMap<&'static str, Job>>,
     /// Connections to other brokers.
     pub peers: Rc<Peers<R>>,
     /// The newest metadata, and the function that sends commands to the controller.

@@ -21,7 +21,7 @@ pub enum Kind {
     Mirror,
     /// A share group writes to its dead-letter topic.
     DeadLetters,
-    /// A coordinator works off the requests that wait behind its long steps.
+    /// A coordinator works off the requests that wait behind its long steps, or its internal topic is created.
     Coordinator,
 }
 

@@ -1,14 +1,21 @@
 //! The internal topics of coordinators. They are created with Kafka's settings when the first client looks for its
-//! coordinator.
+//! coordinator. One that the controller refuses is a stuck job until it exists.
 
 use crate::Shard;
 use coreline_cluster::controller::replica_placement::candidates;
-use coreline_cluster::controller::{Command, NewTopic, Outcome, RackSettings};
+use coreline_cluster::controller::{Command, CommandError, NewTopic, Outcome, RackSettings};
 use coreline_config::{self as config, BrokerConfig};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Kind;
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::collections::btree_map::Entry;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+/// The pause before a refused topic is asked for again.
+const RETRY: Duration = Duration::from_secs(5);
+const NEXT_STEP: &str = "start the missing brokers, or correct the setting that the message names";
 
 /// The name of an internal topic, and the broker settings that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +69,41 @@ impl InternalTopic {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE`: the client tries again.
     pub(crate) async fn ensure<R: Runtime>(&self, shard: &Rc<Shard<R>>) -> Result<(), ErrorCode> {
+        let Err(error) = self.create(shard).await else { return Ok(()) };
+        let cause = format!("the topic cannot be created: {}", error.message.trim_end_matches('.'));
+        let mut jobs = shard.missing_internal_topics.borrow_mut();
+        let job = match jobs.entry(self.name) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                tracing::warn!("failed to create topic {}; will retry: {}", self.name, error.message);
+                let retry = self.retry(shard.runtime.clone(), Rc::downgrade(shard));
+                drop(shard.runtime.spawn(TaskGroup::Background, "internal topic", retry));
+                new.insert(shard.jobs.track(Kind::Coordinator, self.name))
+            }
+        };
+        // Without an active controller, the next attempt may well succeed.
+        match error.code {
+            ErrorCode::RequestTimedOut | ErrorCode::NotController => {
+                job.waits_for(cause, "check the controller quorum")
+            }
+            _ => job.blocked(cause, NEXT_STEP),
+        }
+        Err(ErrorCode::CoordinatorNotAvailable)
+    }
+
+    /// Ends the job once the topic exists, also if no client asks for it again.
+    async fn retry<R: Runtime>(self, runtime: R, shard: Weak<Shard<R>>) {
+        loop {
+            runtime.sleep(RETRY).await;
+            let Some(shard) = shard.upgrade().filter(|shard| !shard.shutdown.is_requested()) else { return };
+            if self.ensure(&shard).await.is_ok() {
+                shard.missing_internal_topics.borrow_mut().remove(self.name);
+                return;
+            }
+        }
+    }
+
+    async fn create<R: Runtime>(&self, shard: &Shard<R>) -> Result<(), CommandError> {
         let image = shard.image();
         if image.topic(self.name).is_some() {
             return Ok(());
@@ -71,17 +113,13 @@ impl InternalTopic {
         let racks = RackSettings::of_node(&shard.config).of_topic(&image, &topic.configs).min;
         topic.replication_factor = topic.replication_factor.max(i16::try_from(racks).unwrap_or(i16::MAX));
         let command = Command::CreateTopics { topics: vec![topic], validate_only: false };
-        let error = match shard.controller.submit(command).await {
-            Ok(Outcome::Topics(outcomes)) => match outcomes.into_iter().next().map(|o| o.result) {
-                // Another request has created the topic meanwhile.
-                Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => return Ok(()),
-                Some(Err(error)) => error,
-                _ => return Ok(()),
+        match shard.controller.submit(command).await? {
+            Outcome::Topics(outcomes) => match outcomes.into_iter().next().map(|o| o.result) {
+                // Another request may have created the topic meanwhile.
+                Some(Err(error)) if error.code != ErrorCode::TopicAlreadyExists => Err(error),
+                _ => Ok(()),
             },
-            Ok(other) => unreachable!("expected an outcome for each topic, got {other:?}"),
-            Err(error) => error,
-        };
-        tracing::warn!("failed to create topic {}: {}", self.name, error.message);
-        Err(ErrorCode::CoordinatorNotAvailable)
+            other => unreachable!("expected an outcome for each topic, got {other:?}"),
+        }
     }
 }

@@ -145,6 +145,7 @@ pub(super) async fn open<R: Runtime>(
         current_request,
         gate: PartitionGate::default(),
         write_refusals: WriteRefusals::default(),
+        missing_internal_topics: std::cell::RefCell::default(),
         helpers: node.helpers.clone(),
         long_work: LongWork::new(node.long_helpers.clone()),
         coordinator_work: LongWork::new(node.coordinator_helpers.clone()),

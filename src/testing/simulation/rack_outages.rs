@@ -9,11 +9,15 @@ use crate::links::{Coordinates, find_coordinator};
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::racks::{MIN_RACKS, set};
+use crate::records::{self, Codec, RecordId};
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, scenario, with_cluster_of};
+use crate::stuck_jobs::reports;
 use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline::controller::features::FORMAT_VERSION;
+use coreline::error_code::ErrorCode;
+use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
@@ -109,6 +113,48 @@ fn a_rack_that_left_the_isr_has_everything_when_the_other_is_lost_and_writes_onc
         cluster.start(&RACK_A);
         cluster.write(1).await;
         cluster.check_all().await;
+    });
+}
+
+/// As in Kafka 4.4, where the high watermark stands still, too. `NOT_ENOUGH_REPLICAS_AFTER_APPEND` is its error for a write that
+/// the high watermark has passed before the ISR shrank, and such a write is acknowledged here.
+#[test]
+fn a_write_that_waits_while_the_isr_becomes_too_small_times_out() {
+    for (key, minimum) in [(MIN_RACKS, "2"), ("min.insync.replicas", "3")] {
+        with_two_racks(plan(), async |cluster| {
+            cluster.kill(&[B]);
+            cluster.all_tell("it has left the ISR", |partition| !partition.in_sync.contains(&B)).await;
+            cluster.start(&[B]);
+            cluster.all_in_sync().await;
+            cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
+            cluster.until("raise the minimum", async |world| set(world, Some(TOPIC), key, minimum).await).await;
+            cluster.write(1).await;
+            let leader = cluster.leader().await;
+            cluster.machine(B).pause();
+            // The first write waits for 2 s, and the follower leaves the ISR after 1 s.
+            for expected in [ErrorCode::RequestTimedOut, ErrorCode::NotEnoughReplicas] {
+                let (id, now_ms) = (RecordId { producer: 1, number: 0 }, cluster.world.client.wall_ms());
+                let batch = records::encode(0, id, &[100], false, now_ms, Codec::None, None);
+                let response = produce(&cluster.world, leader, ALL, batch).await.expect_err("too few replicas have it");
+                assert!(response.contains(&format!("error_code: {},", expected.code())), "{key}: {response}");
+            }
+            assert_eq!(cluster.latest(leader).await, Ok(cluster.end()), "{key}: the record is committed");
+        });
+    }
+}
+
+#[test]
+fn an_internal_topic_that_cannot_be_created_is_stuck_until_it_can() {
+    with_two_racks(plan(), async |cluster| {
+        cluster.hosts.all.iter_mut().for_each(|host| host.set(MIN_RACKS, "3"));
+        let connection = Connection::open_to(&cluster.world, "group", B).await.map_err(lost).expect("it runs");
+        let found = find_coordinator(&cluster.world, &connection, Coordinates::Group, "group").await.map_err(lost);
+        assert!(matches!(found, Ok(Err(_))), "{found:?}");
+        reports(cluster, B, Some(("coordinator", "min.insync.racks is 3"))).await;
+        // No client asks again.
+        cluster.hosts.all.iter_mut().for_each(|host| host.set(MIN_RACKS, "2"));
+        reports(cluster, B, None).await;
+        cluster.until("commit an offset", commit_offset).await;
     });
 }
 

@@ -366,6 +366,7 @@ impl Node {
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     write_refusals: WriteRefusals::default(),
+                    missing_internal_topics: std::cell::RefCell::default(),
                     helpers: coreline_shards::Blocking::inline(),
                     long_work: crate::long_work::LongWork::new(Blocking::inline()),
                     coordinator_work: crate::long_work::LongWork::new(Blocking::inline()),
