@@ -46,7 +46,7 @@ impl Minimums {
         let brokers = client.call(&MetadataRequest::default().with_topics(Some(Vec::new())))?.brokers.into_iter();
         let racks = brokers.filter_map(|broker| Some((BrokerId(broker.node_id.0), broker.rack?.to_string())));
         let racks = racks.filter(|(_, rack)| !rack.is_empty()).collect();
-        let survey = client.call(&DescribeRacksRequest { named_max: 0 })?;
+        let survey = client.call_version(&DescribeRacksRequest { named_max: 0 }, 0)?;
         // This needs a permission on the cluster, which Kafka's tool does not.
         if let Err(why) = check_code(survey.error_code, None) {
             note(format_args!("WARNING: assuming that {MIN_RACKS} is not lowered: {why}"));

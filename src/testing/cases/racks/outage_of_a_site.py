@@ -2,7 +2,7 @@
 
 Expected: `coreline status` predicts the loss; writes stop without b, also for a topic with its own min.insync.racks;
 `coreline rack lower` lets them go on; `restore` is refused until b is back; the leaders return to b; and a broker that
-restarts without its rack is named.
+restarts without its rack is named, and stops a rolling restart.
 """
 
 import json
@@ -23,6 +23,10 @@ with Cluster("coreline.cores=1", "coreline.leader.racks=b,nowhere") as cluster:
 
     def racks() -> Any:
         return json.loads(coreline("status", "--json").stdout)["racks"]
+
+    def under_min_isr() -> int:
+        words = ["kafka-topics", "--bootstrap-server", cluster.address(1), "--describe", "--topic", "orders", "--under-min-isr-partitions"]
+        return subprocess.check_output(words, executable=BINARY, text=True, timeout=60).count("Partition: ")
 
     def wait_for_partitions(leaders: set[int], in_sync: list[int]) -> None:
         def is_reached() -> bool:
@@ -47,7 +51,9 @@ with Cluster("coreline.cores=1", "coreline.leader.racks=b,nowhere") as cluster:
     wait_for_partitions({1, 2}, [1, 2])
     expect(coreline("rack", "lower", "--dry-run").returncode == 0, "the dry run fails")
     expect(cluster.produce("orders", [0], 100, 3, through=(1, 2)) == 0, "a write is acknowledged in one rack")
+    expect(under_min_isr() == 3, "kafka-topics does not count racks")
     expect(coreline("rack", "lower").returncode == 0, "min.insync.racks cannot be lowered")
+    until("kafka-topics knows of the lowering", lambda: under_min_isr() == 0)
     expect(cluster.produce("orders", [0, 1, 2], 100, through=(1, 2)) == 3, "writes are refused after lowering")
     expect(racks()["lowered_to"] == 1 and cluster.metric(1, "coreline_min_insync_racks_cap") == 1, "the lowering does not show")
     expect("3 partitions would refuse writes" in coreline("rack", "restore").stderr, "an early restore is not refused")
@@ -60,5 +66,7 @@ with Cluster("coreline.cores=1", "coreline.leader.racks=b,nowhere") as cluster:
     cluster.stop(3)
     cluster[3].configure({"broker.rack": None})
     cluster.start(3, seconds=90)
+    wait_for_partitions({1, 2, 3}, [1, 2, 3])
+    expect(cluster.health(1, "ready") == 503, "a rolling restart goes on although writes are refused")
     status = until("the broker is named", lambda: done if "it has no broker.rack" in (done := coreline("status")).stdout else None)
     finish(status.returncode == 1 and "fewer racks than min.insync.racks" in status.stdout, "the outage went as the manual says")
