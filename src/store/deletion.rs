@@ -88,6 +88,7 @@ impl<R: Runtime> Deletion<R> {
     }
 
     pub(crate) async fn delete(self: &Rc<Self>, id: PartitionId) -> Result<(), StoreError> {
+        self.flush_if_kept(id).await;
         let Some(partition) = self.take_out(id).await else { return Ok(()) };
         self.cleaner_queue.forget(id);
         // Nobody will flush this partition, so a commit that waits for space in the journal must not wait for its
@@ -139,7 +140,9 @@ impl<R: Runtime> Deletion<R> {
         let journaled = self.commits.journal_deletion(id).await;
         self.journal.release_all(id);
         self.files.forget_dir(&self.files.dir(&partition));
-        self.refused.remove(id).await;
+        if !partition.keeps_directory.get() {
+            self.refused.remove(id).await;
+        }
         let invalidated = match journaled {
             Ok(invalidated) => invalidated,
             Err(code) => {
@@ -152,6 +155,19 @@ impl<R: Runtime> Deletion<R> {
             return Ok(());
         }
         self.directories.remove_dir_of(&partition, &invalidated).await
+    }
+
+    /// Writes the records that only the journal has into a directory that stays. One that moves to another shard or disk is
+    /// flushed by that move.
+    async fn flush_if_kept(&self, id: PartitionId) {
+        let has_records = |partition: &Partition| partition.is_ready() || self.contents.holds(id);
+        let kept = self.partitions.get_active(id).filter(|found| found.keeps_directory.get() && has_records(found));
+        // The journal must be released in any case: on a full disk, all other partitions would wait for this one.
+        if let Some(partition) = kept
+            && let Err(error) = self.loader.flush_partition(&partition).await
+        {
+            tracing::error!(partition = %partition.dir_name(), %error, "the directory of a replica that has moved away lacks its newest records");
+        }
     }
 
     /// Repeats a deletion for which the journal had no space, and removes the directory only after that. If the

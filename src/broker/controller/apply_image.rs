@@ -3,6 +3,7 @@
 
 use super::settings::{dynamic_values, topic_config};
 use crate::disks::Stores;
+use coreline_cluster::controller::departed_replicas::may_delete_at_once;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::{BrokerConfig, resolve_cleaner};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
@@ -46,13 +47,18 @@ pub async fn apply_image<R: Runtime>(
     let deleted = gone.flat_map(|topic| here.partitions_of(topic).map(|(id, _)| (&*topic.name, id)));
     delete(store, deleted).await;
     let mut left = Vec::new();
-    for (topic, id) in difference.changed.iter().flat_map(|(before, topic)| here.left(before.as_deref(), topic)) {
-        let may_have_moved = new.partition(id).is_some_and(PartitionImage::is_between_cores);
-        // The files belong to the other core then.
-        if !(may_have_moved && store.is_handed_over(id).await) {
-            store.log(id).moves_away();
-            left.push((topic, id));
+    for (topic, id, before) in difference.changed.iter().flat_map(|(before, topic)| here.left(before.as_deref(), topic))
+    {
+        let is_between_cores = new.partition(id).is_some_and(PartitionImage::is_between_cores);
+        if is_between_cores && store.is_handed_over(id).await {
+            // The files belong to the other core.
+            continue;
         }
+        if !is_between_cores && !may_delete_at_once(new, node, id, before) {
+            store.keep_directory(id);
+        }
+        store.log(id).moves_away();
+        left.push((topic, id));
     }
     delete(store, left.into_iter()).await;
     store.remove_kept_aside(|id| new.partition(id).is_some_and(|partition| partition.is_on(node))).await;
@@ -138,15 +144,15 @@ impl Here {
         ShardId(partition.core_on(self.node, self.shards)) == self.shard && partition.is_on(self.node)
     }
 
-    /// Returns the partitions of a topic whose replica was on the shard and is not on this node any more.
+    /// Returns the partitions of a topic whose replica was on the shard and is not on this node any more, each as it was.
     fn left<'a>(
         self,
         before: Option<&'a TopicImage>,
         after: &'a TopicImage,
-    ) -> impl Iterator<Item = (&'a str, PartitionId)> {
+    ) -> impl Iterator<Item = (&'a str, PartitionId, &'a PartitionImage)> {
         let had = before.into_iter().flat_map(move |before| self.partitions_of(before));
         let is_gone = move |id: PartitionId| after.partition(id.index.0).is_some_and(|p| !p.is_on(self.node));
-        had.filter(move |(id, _)| is_gone(*id)).map(|(id, _)| (&*after.name, id))
+        had.filter(move |(id, _)| is_gone(*id)).map(|(id, before)| (&*after.name, id, before))
     }
 
     /// Returns the partitions of a topic that the shard owns.
@@ -322,8 +328,7 @@ mod tests {
         after.apply(&MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(4), partitions });
         let (old, new) = (before.topic("t").expect("made"), after.topic("t").expect("made"));
         let here = Here { node, shard: ShardId(0), shards: 1 };
-        let indexes = |found: Vec<(&str, PartitionId)>| found.iter().map(|(_, id)| id.index.0).collect::<Vec<_>>();
-        assert_eq!(indexes(here.left(Some(old), new).collect()), [0]);
+        assert_eq!(Vec::from_iter(here.left(Some(old), new).map(|(_, id, _)| id.index.0)), [0]);
     }
 
     /// This node has had a replica on another core, whose file still lists the segments.

@@ -1,5 +1,5 @@
-//! Frees the directories of [replicas that moved away](coreline_cluster::controller::departed_replicas) while this broker or
-//! their disk was down, and has the controller forget the departures of which nothing is left. The first shard decides.
+//! Frees the directories that [replicas have left behind](coreline_cluster::controller::departed_replicas), and has the
+//! controller forget the departures of which nothing is left. The first shard decides.
 //!
 //! The metadata do not show that a last in-sync replica has returned with fewer records, or that its disk is dead. So the
 //! leader must first confirm that it has all records of the directory.
@@ -49,10 +49,11 @@ const STOPPING: &str = "the node is stopping";
 /// A request to each shard.
 #[derive(Clone)]
 enum Step {
-    /// Find the leftovers of these partitions, each with the name in its directories.
-    Find(Vec<(PartitionId, Arc<str>)>),
+    /// Find the leftovers of these partitions, each with the name in its directories. The image with this index has taken
+    /// them from the node.
+    Find(u64, Vec<(PartitionId, Arc<str>)>),
     /// See [`Stores::remove_leftovers`](crate::disks::Stores::remove_leftovers).
-    Remove((PartitionId, u16, Arc<LoadHold>), Option<Arc<str>>),
+    Remove(Hold, Option<Arc<str>>),
 }
 
 impl ShardCall for Step {
@@ -65,20 +66,19 @@ impl ShardCall for Step {
 
 /// Departures whose replicas have left something behind.
 type Found = Vec<(Departure, Leftovers)>;
+/// The leftovers of partitions, and the errors of the others.
+type Search = (BTreeMap<PartitionId, Leftovers>, BTreeMap<PartitionId, String>);
+/// A partition that no shard may load from a disk.
+type Hold = (PartitionId, u16, Arc<LoadHold>);
 
 struct Departures<R: Runtime> {
     shard: Rc<Shard<R>>,
-    /// The departures from before this process. Only their files are removed here: a store deletes the others itself, and a
-    /// disk returns only with a restart.
-    earlier: BTreeSet<Departure>,
     /// The departures about which this process can do no more.
     finished: RefCell<BTreeSet<Departure>>,
 }
 
 pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
-    let (shard, image) = (Rc::clone(&host.shard), host.shard.image());
-    let earlier = if shard.id.0 == 0 { image.departed.of(shard.node_id()).collect() } else { BTreeSet::new() };
-    Rc::new(Departures { shard, earlier, finished: RefCell::default() })
+    Rc::new(Departures { shard: Rc::clone(&host.shard), finished: RefCell::default() })
 }
 
 impl<R: Runtime> Feature<R> for Departures<R> {
@@ -103,7 +103,11 @@ impl<R: Runtime> Departures<R> {
     async fn take(&self, step: Step) -> <Step as ShardCall>::Reply {
         let (store, mut found) = (&self.shard.store, Vec::new());
         match step {
-            Step::Find(partitions) => {
+            Step::Find(index, partitions) => {
+                // Until a shard has applied the image, it may still be closing these replicas.
+                if self.shard.image().index < index {
+                    return Err("a core lags behind the metadata".to_owned());
+                }
                 for (id, topic) in partitions {
                     found.push((id, store.find_leftovers(id, &topic).await));
                 }
@@ -126,29 +130,38 @@ impl<R: Runtime> Departures<R> {
 
     async fn run(&self) {
         let job = self.shard.jobs.track(Kind::Retention, "replicas that have moved away");
+        let has_none = |image: &ClusterImage| image.departed.of(self.shard.node_id()).next().is_none();
+        let mut before = self.shard.image();
         loop {
-            while self.shard.controller.look(|image| image.departed.of(self.shard.node_id()).next().is_none()) {
+            if has_none(&before) {
                 job.idle();
-                self.shard.controller.changed().await;
+                drop(before);
+                while self.shard.controller.look(has_none) {
+                    self.shard.controller.changed().await;
+                }
+                before = self.shard.image();
             }
+            // Long enough for the other shards to apply this image, too.
             self.shard.runtime.sleep(INTERVAL).await;
-            let mut failure = None;
-            for batch in self.due().await.chunks(BATCH_MAX) {
+            let image = self.shard.image();
+            let mut failure = Box::pin(self.free_deleted(&before, &image)).await.err();
+            for batch in self.due(&before, &image).await.chunks(BATCH_MAX) {
                 job.working();
-                match Box::pin(self.settle(batch)).await {
+                match Box::pin(self.settle(before.index, batch)).await {
                     Ok(()) if failure.is_none() => job.advanced(),
                     settled => failure = failure.or(settled.err()),
                 }
             }
             report(&job, failure);
+            before = image;
         }
     }
 
     /// Returns the departures that can be settled now. Those that wait for other replicas cost no I/O.
-    async fn due(&self) -> Vec<Departure> {
-        let (image, mut due) = (self.shard.image(), Vec::new());
-        for departure in image.departed.of(self.shard.node_id()) {
-            let is_in_sync = || image.partition(departure.0).is_some_and(|found| is_fully_in_sync(&image, found));
+    async fn due(&self, before: &ClusterImage, image: &ClusterImage) -> Vec<Departure> {
+        let mut due = Vec::new();
+        for departure in before.departed.of(self.shard.node_id()) {
+            let is_in_sync = || image.partition(departure.0).is_some_and(|found| is_fully_in_sync(image, found));
             // No leader answers for a topic in the trash.
             let is_visible = || image.visible_topic_by_id(departure.0.topic).is_some();
             if !self.finished.borrow().contains(&departure) && is_in_sync() && is_visible() {
@@ -159,12 +172,10 @@ impl<R: Runtime> Departures<R> {
         due
     }
 
-    /// Frees or keeps what these replicas have left. A partition that fails does not hold up the others.
-    async fn settle(&self, batch: &[Departure]) -> Result<(), String> {
-        let image = self.shard.image();
-        let named = batch.iter().filter_map(|(id, _)| Some((*id, image.topic_by_id(id.topic)?.directory.clone())));
-        let (mut all, mut failed) = (BTreeMap::<PartitionId, Leftovers>::new(), BTreeMap::new());
-        for (id, part) in self.take_on_all(Step::Find(named.collect())).await? {
+    /// Returns what these partitions have left on all shards, and why the others cannot be looked at.
+    async fn find(&self, index: u64, named: Vec<(PartitionId, Arc<str>)>) -> Result<Search, String> {
+        let (mut all, mut failed) = Search::default();
+        for (id, part) in self.take_on_all(Step::Find(index, named)).await? {
             match part {
                 Ok(Leftovers { epochs, end, disks }) => {
                     let known = all.entry(id).or_default();
@@ -175,14 +186,43 @@ impl<R: Runtime> Departures<R> {
                 Err(why) => drop(failed.insert(id, why)),
             }
         }
-        let found = batch.iter().filter(|(id, _)| !failed.contains_key(id));
-        let found = found.filter_map(|departure| Some((*departure, all.remove(&departure.0)?)));
-        let (gone, mut left): (Found, Found) = found.partition(|(_, leftovers)| leftovers.disks.is_empty());
-        left.retain(|(departure, _)| self.earlier.contains(departure));
+        all.retain(|id, _| !failed.contains_key(id));
+        Ok((all, failed))
+    }
+
+    /// Frees the leftovers of the topics whose deletion this node has seen between two images, also those that it has kept.
+    async fn free_deleted(&self, before: &ClusterImage, image: &ClusterImage) -> Result<(), String> {
+        for (id, _) in before.departed.of(self.shard.node_id()).filter(|(id, _)| image.topic_by_id(id.topic).is_none())
+        {
+            let Some(topic) = before.topic_by_id(id.topic) else { continue };
+            let (found, _) = self.find(before.index, vec![(id, topic.directory.clone())]).await?;
+            if let Some(holds) = found.get(&id).and_then(|leftovers| self.hold(id, leftovers)) {
+                self.remove(holds, &topic.directory).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Frees or keeps what these replicas have left. A partition that fails does not hold up the others.
+    async fn settle(&self, index: u64, batch: &[Departure]) -> Result<(), String> {
+        let image = self.shard.image();
+        let named = batch.iter().filter_map(|(id, _)| Some((*id, image.topic_by_id(id.topic)?.directory.clone())));
+        let (mut all, mut failed) = self.find(index, named.collect()).await?;
+        let found = batch.iter().filter_map(|departure| Some((*departure, all.remove(&departure.0)?)));
+        let (gone, left): (Found, Found) = found.partition(|(_, leftovers)| leftovers.disks.is_empty());
         // A directory that is freed now is missing in the next round, which then forgets its departure.
         let freed = self.free(left).await;
         self.forget(gone.into_iter().map(|(departure, _)| departure).collect()).await?;
         failed.pop_first().map_or(freed, |(id, why)| Err(format!("{}: {why}", image.partition_name(id))))
+    }
+
+    /// Keeps all shards from loading the leftovers of a partition; `None` while another deletion of it waits.
+    fn hold(&self, id: PartitionId, leftovers: &Leftovers) -> Option<Vec<Hold>> {
+        leftovers
+            .disks
+            .iter()
+            .map(|disk| Some((id, *disk, Arc::new(self.shard.store.hold_loads(id, *disk)?))))
+            .collect()
     }
 
     fn verdict(&self, image: &ClusterImage, (id, last): Departure, leftovers: &Leftovers) -> Result<(), Kept> {
@@ -230,11 +270,7 @@ impl<R: Runtime> Departures<R> {
                 Err(why) => Err(why),
             };
             match verdict {
-                Ok(()) => {
-                    let hold = |disk: &u16| Some((id, *disk, Arc::new(self.shard.store.hold_loads(id, *disk)?)));
-                    let holds: Option<Vec<_>> = leftovers.disks.iter().map(hold).collect();
-                    held.extend(holds.map(|holds| (departure, leftovers, holds)));
-                }
+                Ok(()) => held.extend(self.hold(id, &leftovers).map(|holds| (departure, leftovers, holds))),
                 // The metadata have changed since the round began.
                 Err(Kept::NotInSync | Kept::NotRecorded) => {}
                 Err(why @ (Kept::Rollback | Kept::UncleanElection | Kept::NotOnLeader)) => {
@@ -273,7 +309,7 @@ impl<R: Runtime> Departures<R> {
         outcome
     }
 
-    async fn remove(&self, holds: Vec<(PartitionId, u16, Arc<LoadHold>)>, topic: &Arc<str>) -> Result<(), String> {
+    async fn remove(&self, holds: Vec<Hold>, topic: &Arc<str>) -> Result<(), String> {
         for held in holds {
             self.take_on_all(Step::Remove(held.clone(), None)).await?;
             self.take_on_all(Step::Remove(held, Some(Arc::clone(topic)))).await?;

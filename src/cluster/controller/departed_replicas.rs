@@ -1,8 +1,9 @@
 //! Records that a replica has left a broker, until that broker confirms that it has no files of it.
 //!
-//! A broker deletes a replica at the moment at which it leaves. One that was down, or whose disk was, finds the directory
-//! later. That the metadata do not assign it to the broker proves nothing, because they may have been rolled back. The
-//! *departure* is the recorded decision, and [`judge`] compares it with the newest record in the directory:
+//! A broker deletes a replica at once only if it [was in sync until it left](may_delete_at_once). Any other replica leaves its
+//! directory behind, as do those of a broker or a disk that was down. That the metadata do not assign it to the broker proves
+//! nothing, because they may have been rolled back. The *departure* is the recorded decision, and [`judge`] compares it with
+//! the newest record in the directory:
 //!
 //! ```text
 //! leader epoch              3     4     5 (unclean)     6     7 (the replica has left)
@@ -84,11 +85,14 @@ impl DepartedReplicas {
     }
 }
 
+fn is_recording(image: &ClusterImage) -> bool {
+    image.features.has_recorded_decisions() && are_recorded(image)
+}
+
 impl ClusterImage {
     /// Notes the replicas that leave or return with a change of partitions, before that is applied.
     pub(super) fn note_departures(&mut self, topic: TopicId, changed: &[(PartitionIndex, PartitionImage)]) {
-        let is_recording = self.features.has_recorded_decisions() && are_recorded(self);
-        let Some(known) = self.topic_by_id(topic).filter(|_| is_recording).cloned() else { return };
+        let Some(known) = self.topic_by_id(topic).filter(|_| is_recording(self)).cloned() else { return };
         for (index, after) in changed {
             let Some(before) = known.partition(index.0).filter(|before| before.replicas != after.replicas) else {
                 continue;
@@ -190,6 +194,18 @@ pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> boo
     image.leader_of(partition).is_some() && !partition.is_reassigning() && partition.replicas.iter().all(is_in_sync)
 }
 
+/// Returns true if a broker may delete a replica that `image` has taken from it, without a look at its records. `before` is the
+/// partition as the broker last knew it, which is long ago if it was paused or cut off.
+///
+/// A replica that was in sync in its last leader epoch has no committed record that the leader of that epoch lacked. Without
+/// departures, nothing would ever free the directory, so it is deleted as in Kafka.
+#[must_use]
+pub fn may_delete_at_once(image: &ClusterImage, broker: BrokerId, id: PartitionId, before: &PartitionImage) -> bool {
+    let is_last_epoch = image.departed.last_epoch(broker, id) == Some(before.leader_epoch);
+    let is_clean = image.partition(id).is_some_and(|after| after.unclean_epoch <= before.leader_epoch);
+    !is_recording(image) || before.isr.contains(&broker) && is_last_epoch && is_clean
+}
+
 /// Decides whether a broker may free a directory of a partition that it has no replica of. `newest` is the leader epoch of
 /// the newest record in it; 0 if that is unknown.
 ///
@@ -285,6 +301,19 @@ pub(super) mod tests {
             set(&mut image, partition.clone());
             assert_eq!(judge(&image, GONE, ID, LeaderEpoch(newest)), expected, "{partition:?}, epoch {newest}");
         }
+    }
+
+    #[test]
+    fn only_a_replica_that_was_in_sync_until_it_left_is_deleted_at_once() {
+        let known = |epoch| on(&[2, 3, 1], epoch);
+        let mut image = recorded();
+        assert!(may_delete_at_once(&image, GONE, ID, &known(6)));
+        assert!(!may_delete_at_once(&image, GONE, ID, &known(5)), "it has missed an election");
+        let lagging = PartitionImage { isr: [BrokerId(2)].into(), ..known(6) };
+        assert!(!may_delete_at_once(&image, GONE, ID, &lagging));
+        assert!(may_delete_at_once(&after_move(&[]), GONE, ID, &lagging), "nothing else would free it");
+        set(&mut image, PartitionImage { unclean_epoch: LeaderEpoch(8), ..on(&[2, 3], 8) });
+        assert!(!may_delete_at_once(&image, GONE, ID, &known(6)), "records were given up after the move");
     }
 
     #[test]

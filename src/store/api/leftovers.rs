@@ -1,8 +1,8 @@
-//! What a replica has left behind that moved to other brokers while this node or its disk was down: its directory, and the
+//! What a replica has left behind that moved to other brokers while it was out of sync: its directory, and the
 //! records that were [kept aside](LogStore::keep_unknown) in a second one. The caller decides whether they may go.
 
 use crate::file_names::EPOCHS_FILE;
-use crate::files::scan::SCAN_BYTES;
+use crate::files::scan::scan_file;
 use crate::partition::Partition;
 use crate::types::{PartitionSpec, Role, StoreError};
 use crate::{LateDeletions, LogStore};
@@ -11,10 +11,9 @@ use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
-use coreline_formats::log::segment::{FileKind, ScanEnd, file_name, parse_file_name, scan};
+use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
 use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -69,30 +68,21 @@ impl<R: Runtime> LogStore<R> {
             let file = self.rt.open(&dir.join(file_name(base, FileKind::Log)), options).await?;
             // After a crash, the last entry of the index may be beyond the end of the segment.
             for start in [u64::from(OffsetEntry::lookup(&index, base, i64::MAX)), 0] {
-                if let Some(end) = self.end_after(&file, start, base).await? {
-                    return Ok(Some(end));
+                let mut end = None;
+                scan_file(
+                    &self.rt,
+                    |at, len| file.read_at(at, len),
+                    (base, start),
+                    None,
+                    |header, _, _| end = Some(LogEnd::after(header)),
+                )
+                .await?;
+                if end.is_some() {
+                    return Ok(end);
                 }
             }
         }
         Ok(None)
-    }
-
-    async fn end_after(&self, file: &R::File, mut position: u64, base: i64) -> IoResult<Option<LogEnd>> {
-        let (mut end, mut want) = (None::<LogEnd>, SCAN_BYTES);
-        loop {
-            let bytes = file.read_at(position, want).await?;
-            let (used, stop) = scan(&bytes, end.map_or(base, |end| end.offset.0), |header, _| {
-                end = Some(LogEnd::after(header));
-                ControlFlow::Continue(())
-            });
-            match stop {
-                ScanEnd::More(needed) if bytes.len() == want => {
-                    (position, want) = (position + used as u64, needed.max(SCAN_BYTES))
-                }
-                ScanEnd::More(_) | ScanEnd::Invalid => return Ok(end),
-            }
-            self.rt.yield_if_due().await;
-        }
     }
 
     /// Returns true if this store has records of a partition that it keeps aside.

@@ -131,6 +131,14 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Makes the [deletion](Self::delete) that follows write a partition's records to its directory, and leave that as a
+    /// [leftover](Self::leftovers).
+    pub fn keep_directory(&self, id: PartitionId) {
+        if let Some(partition) = self.partitions.get(id).or_else(|| self.partitions.departed(id)) {
+            partition.keeps_directory.set(true);
+        }
+    }
+
     /// Deletes a partition: its appends fail, its directory is renamed, and then removed in the background.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use coreline_formats::log::batch;
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::segment::{FileKind, ScanEnd, scan};
-use coreline_io::Runtime;
+use coreline_io::{IoResult, Runtime};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -43,37 +43,13 @@ impl<R: Runtime> PartitionFiles<R> {
         partition: &Rc<Partition>,
         base: i64,
         start: u64,
-        mut read: Option<Bytes>,
-        mut found: impl FnMut(&RecordBatchHeader, &[u8], u64),
+        read: Option<Bytes>,
+        found: impl FnMut(&RecordBatchHeader, &[u8], u64),
     ) -> Result<u64, StoreError> {
         let file = self.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
-        let (mut position, mut expected, mut want) = (start, base, SCAN_BYTES);
-        let mut buffer = Bytes::new();
-        loop {
-            let from = position + buffer.len() as u64;
-            let (more, at_end) = match read.take() {
-                Some(read) => (read.clone(), read.len() < MARK_READ_BYTES),
-                None => {
-                    let more = file.read_at(from, want).await.map_err(StoreError::io("read a segment"))?;
-                    let at_end = more.len() < want;
-                    (more, at_end)
-                }
-            };
-            buffer = if buffer.is_empty() { more } else { [&buffer[..], &more[..]].concat().into() };
-            let (used, end) = scan(&buffer, expected, |header, at| {
-                found(header, &buffer[at..at + header.size_in_bytes()], position + at as u64);
-                expected = header.next_offset().0;
-                ControlFlow::Continue(())
-            });
-            buffer.advance(used);
-            position += used as u64;
-            match end {
-                ScanEnd::Invalid => return Ok(position),
-                ScanEnd::More(_) if at_end => return Ok(position),
-                ScanEnd::More(needed) => want = needed.saturating_sub(buffer.len()).max(SCAN_BYTES),
-            }
-            self.rt.yield_if_due().await;
-        }
+        scan_file(&self.rt, |at, len| file.read_at(at, len), (base, start), read, found)
+            .await
+            .map_err(StoreError::io("read a segment"))
     }
 
     /// Returns the position in a complete segment at which a scan for offset `from` must begin. This is the position
@@ -89,6 +65,43 @@ impl<R: Runtime> PartitionFiles<R> {
         let bytes = file.read_at(position, batch::HEADER_LEN).await.map_err(StoreError::io("read a segment"))?;
         let good = batch::parse_header(&bytes).is_ok_and(|h| may_begin_at(&h, base, from));
         Ok(if good { position } else { 0 })
+    }
+}
+
+/// Scans the segment at `base` from the position `start` on. See [`PartitionFiles::scan_on`].
+pub(crate) async fn scan_file<F: Future<Output = IoResult<Bytes>>>(
+    rt: &impl Runtime,
+    read_at: impl Fn(u64, usize) -> F,
+    (base, start): (i64, u64),
+    mut read: Option<Bytes>,
+    mut found: impl FnMut(&RecordBatchHeader, &[u8], u64),
+) -> IoResult<u64> {
+    let (mut position, mut expected, mut want) = (start, base, SCAN_BYTES);
+    let mut buffer = Bytes::new();
+    loop {
+        let from = position + buffer.len() as u64;
+        let (more, at_end) = match read.take() {
+            Some(read) => (read.clone(), read.len() < MARK_READ_BYTES),
+            None => {
+                let more = read_at(from, want).await?;
+                let at_end = more.len() < want;
+                (more, at_end)
+            }
+        };
+        buffer = if buffer.is_empty() { more } else { [&buffer[..], &more[..]].concat().into() };
+        let (used, end) = scan(&buffer, expected, |header, at| {
+            found(header, &buffer[at..at + header.size_in_bytes()], position + at as u64);
+            expected = header.next_offset().0;
+            ControlFlow::Continue(())
+        });
+        buffer.advance(used);
+        position += used as u64;
+        match end {
+            ScanEnd::Invalid => return Ok(position),
+            ScanEnd::More(_) if at_end => return Ok(position),
+            ScanEnd::More(needed) => want = needed.saturating_sub(buffer.len()).max(SCAN_BYTES),
+        }
+        rt.yield_if_due().await;
     }
 }
 

@@ -100,6 +100,8 @@ pub(super) struct Partition {
     pub(super) has_checkpoint: Cell<bool>,
     /// True while the partition moves to another shard. Requests no longer find it, but flushes do until it has left.
     pub(super) leaving: Cell<bool>,
+    /// True if the directory stays when the partition is removed from the store.
+    pub(super) keeps_directory: Cell<bool>,
 }
 
 /// A broker may have tens of thousands of partitions, most of them idle, so their state must be small. The test
@@ -142,6 +144,7 @@ impl Partition {
             has_light_batches: Cell::new(false),
             has_checkpoint: Cell::new(false),
             leaving: Cell::new(false),
+            keeps_directory: Cell::new(false),
         }
     }
 

@@ -1,4 +1,4 @@
-//! A replica moves away while its broker or its disk is down. Its directory must be freed afterwards, but never while it has
+//! A replica moves away while its broker is down or paused, or its disk is dead. Its directory must be freed afterwards, but never while it has
 //! the only copy of an acknowledged record.
 
 use crate::admin::raise_level;
@@ -34,11 +34,14 @@ const ROUND_MS: u64 = 5000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Story {
     BrokerIsDown,
+    BrokerIsPaused,
     DiskIsDead,
     /// The broker gets the replica back at about the moment at which it frees the directory.
     ReplicaReturns,
     /// The broker has acknowledged records alone, which an unclean election gives up.
     UncleanElection,
+    /// The same, but the broker is paused, and learns of the move with the replica open.
+    UncleanElectionDuringPause,
 }
 
 /// The finale, for 3 brokers that are all voters.
@@ -47,7 +50,8 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     hosts.until("all servers become voters", has_all).await;
     let rng = world.rng();
     let (gone, step) = (rng.index(3), 1 + rng.index(2));
-    let story = pick(&rng, &[Story::BrokerIsDown, Story::ReplicaReturns, Story::UncleanElection]);
+    let paused = pick(&rng, &[Story::BrokerIsPaused, Story::UncleanElectionDuringPause]);
+    let story = pick(&rng, &[Story::BrokerIsDown, Story::ReplicaReturns, Story::UncleanElection, paused]);
     play(world, hosts, story, [gone, (gone + step) % 3, (gone + 2 * step) % 3]).await;
 }
 
@@ -124,18 +128,21 @@ async fn play(world: &Rc<World>, hosts: &mut Hosts, story: Story, [gone, stays, 
     write(hosts, &mut writer, &mut acknowledged).await;
 
     world.fault(&format!("the replica of {} moves away: {story:?}", hosts.all[gone].name()));
+    let is_paused = matches!(story, Story::BrokerIsPaused | Story::UncleanElectionDuringPause);
+    let is_unclean = matches!(story, Story::UncleanElection | Story::UncleanElectionDuringPause);
+    let silence = |host: &mut Host| if is_paused { host.node().pause() } else { kill(host) };
     match story {
-        Story::BrokerIsDown | Story::ReplicaReturns => kill(&mut hosts.all[gone]),
+        Story::BrokerIsDown | Story::BrokerIsPaused | Story::ReplicaReturns => silence(&mut hosts.all[gone]),
         Story::DiskIsDead => {
             let own = files(world, &hosts.all[gone]);
             let dir = if own.iter().any(|path| path.starts_with(DISK_A)) { DISK_A } else { DISK_B };
             hosts.all[gone].keeps_offline_disks = true;
             hosts.all[gone].node().disk_faults(|faults| Sickness::Dead.cause(faults, dir));
         }
-        Story::UncleanElection => {
+        Story::UncleanElection | Story::UncleanElectionDuringPause => {
             kill(&mut hosts.all[stays]);
             write(hosts, &mut writer, &mut acknowledged).await;
-            kill(&mut hosts.all[gone]);
+            silence(&mut hosts.all[gone]);
             hosts.all[stays].start_after(Duration::ZERO);
             hosts.until("hold an unclean election", async || elect(world, stays).await).await;
         }
@@ -149,11 +156,15 @@ async fn play(world: &Rc<World>, hosts: &mut Hosts, story: Story, [gone, stays, 
         hosts.all[gone].node().disk_faults(DiskFaults::clear);
     }
     assert!(!files(world, &hosts.all[gone]).is_empty(), "the directory is still there");
-    hosts.all[gone].start_after(Duration::ZERO);
+    if is_paused {
+        hosts.all[gone].node().resume();
+    } else {
+        hosts.all[gone].start_after(Duration::ZERO);
+    }
     hosts.wait_until_ready().await;
 
     match story {
-        Story::BrokerIsDown | Story::DiskIsDead => {
+        Story::BrokerIsDown | Story::BrokerIsPaused | Story::DiskIsDead => {
             let is_forgotten = async || {
                 let image = world.metadata.image();
                 let id = image.topic(TOPIC).expect("it was created").partition_id(0);
@@ -169,9 +180,9 @@ async fn play(world: &Rc<World>, hosts: &mut Hosts, story: Story, [gone, stays, 
             // Only the new replica has the records from now on.
             move_to(world, hosts, &[gone]).await;
         }
-        Story::UncleanElection => hosts.pass(ms(ROUND_MS + 1000)).await,
+        Story::UncleanElection | Story::UncleanElectionDuringPause => hosts.pass(ms(2 * ROUND_MS + 1000)).await,
     }
-    check(world, hosts, gone, &acknowledged, story == Story::UncleanElection).await;
+    check(world, hosts, gone, &acknowledged, is_unclean).await;
 }
 
 /// Fails the run unless each acknowledged record is in the partition, or still in a segment on the broker that it has left.
@@ -215,6 +226,7 @@ fn tell(mut scenario: Scenario, story: Story) {
 #[test]
 fn the_directory_is_freed_after_the_broker_or_its_disk_returns() {
     tell(scenario(), Story::BrokerIsDown);
+    tell(scenario(), Story::BrokerIsPaused);
     let cluster = scenario().cluster.map(ClusterPlan::with_default_timeouts);
     tell(Scenario { log_dirs: &[DISK_A, DISK_B], cluster, ..scenario() }, Story::DiskIsDead);
 }
@@ -222,4 +234,5 @@ fn the_directory_is_freed_after_the_broker_or_its_disk_returns() {
 #[test]
 fn the_only_copy_of_acknowledged_records_is_kept_after_an_unclean_election() {
     tell(scenario(), Story::UncleanElection);
+    tell(scenario(), Story::UncleanElectionDuringPause);
 }

@@ -72,6 +72,11 @@ impl<R: Runtime> Stores<R> {
         }
     }
 
+    /// See [`LogStore::keep_directory`]. During a move between disks, two stores have the partition.
+    pub fn keep_directory(&self, id: PartitionId) {
+        self.all().for_each(|(store, _)| store.keep_directory(id));
+    }
+
     /// See [`LogStore::delete`].
     ///
     /// # Errors

@@ -37,9 +37,12 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns this shard's part of the leftovers of a partition. `topic` is the name in the topic's directories.
-    pub(crate) async fn find_leftovers(&self, id: PartitionId, topic: &str) -> Result<Leftovers, String> {
+    pub(crate) async fn find_leftovers(&self, id: PartitionId, topic: &Arc<str>) -> Result<Leftovers, String> {
         let mut found = Leftovers::default();
         for (disk, store) in self.by_disk() {
+            if self.several().is_some_and(|shard| shard.disks.is_busy(&(Arc::clone(topic), id.index.0), disk)) {
+                return Err("its directory is still in use".to_owned());
+            }
             let (epochs, end) = self.unless_hung(disk, store.leftovers(id, topic)).await?;
             found.end = found.end.max(end);
             if store.keeps_aside(id) {

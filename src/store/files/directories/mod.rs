@@ -98,12 +98,15 @@ impl<R: Runtime> Directories<R> {
         self.renames[partition.unsigned_abs() as usize % self.renames.len()].acquire(1).await
     }
 
-    /// Renames the directory of a deleted partition, and removes it in the background.
+    /// Renames the directory of a deleted partition, and removes it in the background, unless the partition keeps it.
     pub(crate) async fn remove_dir_of(
         self: &Rc<Self>,
         partition: &Partition,
         invalidated: &Invalidated,
     ) -> Result<(), StoreError> {
+        if partition.keeps_directory.get() {
+            return Ok(());
+        }
         let dir = self.files.dir(partition);
         let mut renamed = self.rename_away(partition, partition.id.topic, DELETED_SUFFIX, invalidated).await;
         if renamed.as_ref().is_err_and(StoreError::is_full) {
