@@ -132,7 +132,7 @@ fn each_command_does_what_its_action_does() {
         assert_eq!(by_action, by_command, "{command}");
     }
     let (status, page) = act(&nodes[0], &login("admin"), "delete-topic", "topic=_schemas&step=apply&confirm=_schemas");
-    assert!(status == 409 && page.contains("holds all schemas"), "{page}");
+    assert!(status == 409 && page.contains("holds the schemas of the registry"), "{page}");
     assert!(!nodes[0].log().contains("%s"), "the log has no record");
     nodes.into_iter().for_each(Node::stop);
 }
