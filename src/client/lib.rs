@@ -226,7 +226,12 @@ fn check_coreline(code: i16, message: Option<&str>) -> Result<(), Trouble> {
 
 /// Sends a request that only Coreline knows.
 pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::Response, String> {
-    client.call_version(request, 0).map_err(|e| format!("{e} (only Coreline brokers support this request)"))
+    client.call_version(request, 0).map_err(|e| {
+        // Kafka closes the connection at an unknown API, which looks the same as a failure.
+        format!(
+            "{e} (either the broker has failed, and may have carried out a part of the request, or it is not Coreline)"
+        )
+    })
 }
 
 /// Groups values by their keys, such as partitions by their topics. The values of a key keep their order.

@@ -18,7 +18,7 @@ pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, Troub
 pub fn describe_with_details(client: &mut Client, name: &str) -> Result<Vec<(MirrorRow, LinkDetails)>, Trouble> {
     let response = call_coreline(client, &DescribeMirrorRequest { name: name.to_owned(), ..Default::default() })?;
     check_coreline(response.error_code, response.error_message.as_deref())?;
-    let mut details: BTreeMap<String, LinkDetails> = match &response.copies.0[..] {
+    let mut details: BTreeMap<String, LinkDetails> = match &response.details_json.0[..] {
         [] => BTreeMap::new(),
         json => {
             serde_json::from_slice(json).map_err(|error| format!("cannot read the description of mirrors: {error}"))?

@@ -7,11 +7,11 @@ use coreline_cluster::controller::mirrors::Copied;
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_config::BrokerConfig;
-use coreline_security::Principal;
-use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind};
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::acl_matching::{Acls, Verdict, address};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::settings::ClientSecurity;
+use coreline_security::{Acl, Principal};
 use std::collections::BTreeSet;
 
 /// Why copied ACLs have no effect on a broker.
@@ -92,6 +92,23 @@ impl Guard {
                 first_few(&names, ", ")
             )
         })
+    }
+
+    /// Returns ACLs that keep topics closed whose ACLs at the source, `there`, are all missing from those here, `after`. Any ACL
+    /// closes a topic, so each one only denies, to a user that does not exist.
+    #[must_use]
+    pub fn closing_acls(&self, there: &Acls, after: &Acls, topics: &BTreeSet<&str>) -> Vec<Acl> {
+        let exposed = topics.iter().filter(|topic| self.is_open(after, topic) && !self.is_open(there, topic));
+        let closing = |topic: &&str| Acl {
+            resource: ResourceKind::Topic,
+            pattern: PatternKind::Literal,
+            name: (*topic).to_owned(),
+            principal: Principal::user("coreline-mirror-placeholder"),
+            host: "*".to_owned(),
+            operation: Operation::All,
+            permission: Permission::Deny,
+        };
+        exposed.map(closing).collect()
     }
 
     /// Returns true if every client may use a topic, because no ACL is about it.

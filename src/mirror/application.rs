@@ -8,8 +8,9 @@ use crate::first_few;
 use crate::topic_selection::{Selection, is_purged_by_streams};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE, Moved, first_name, only_reads};
-use coreline_cluster::controller::mirrors::{Link, TopicState};
+use coreline_cluster::controller::mirrors::{Link, LinkState, MirroredTopic, TopicState};
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::quota::EntityPart;
 use coreline_security::{Acl, Principal};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +32,8 @@ pub struct Surroundings {
     pub topics: BTreeSet<String>,
     /// Its groups.
     pub groups: BTreeMap<String, GroupFacts>,
+    /// The end of each partition of the topics that move, if the source has told them.
+    pub ends: BTreeMap<String, Vec<i64>>,
 }
 
 impl Surroundings {
@@ -73,6 +76,8 @@ pub struct Move {
     pub named: Application,
     /// The named groups that have not moved yet.
     pub waiting: BTreeSet<String>,
+    /// The topics of this cluster that the source mirrors, so that a group can return with its offsets in them.
+    pub own_topics: BTreeSet<String>,
 }
 
 impl Move {
@@ -111,7 +116,7 @@ impl Move {
                 "Mirror '{name}' does not copy the offsets of group {group}. See `coreline mirror describe`."
             ));
         }
-        Ok(Some(Self { named, waiting }))
+        Ok(Some(Self { named, waiting, own_topics: BTreeSet::new() }))
     }
 
     /// Adds the internal topics that a link mirrors.
@@ -146,13 +151,22 @@ impl Move {
         if let Some(group) = self.waiting.iter().find(|id| !around.groups.contains_key(*id) && !has_acl(id)) {
             return Err(format!("The source has no group '{group}'."));
         }
-        for topic in self.needs(around).iter().filter(|_| is_strict) {
-            let why = match state(image, link, topic) {
-                None => "is not in this mirror".to_owned(),
-                Some(TopicState::Stopped(why)) => format!("has stopped ({why})"),
-                Some(TopicState::Rewinding) => "is still being rewound".to_owned(),
-                Some(_) => continue,
-            };
+        let internal = around.internal_topics(&self.waiting);
+        for topic in self.needs(around).difference(&self.own_topics).filter(|_| is_strict) {
+            let why =
+                match of_same_source(image, link, topic).map(|(mirrored, by)| (&mirrored.link, &mirrored.state, by)) {
+                    None => "is in no mirror of this source".to_owned(),
+                    Some((_, TopicState::Stopped(why), _)) => format!("has stopped ({why})"),
+                    Some((_, TopicState::Rewinding, _)) => "is still being rewound".to_owned(),
+                    Some((other, ..)) if other == link => continue,
+                    Some((other, state, _)) if *state != TopicState::Promoted && internal.contains(topic) => {
+                        format!("must first be promoted in mirror {other}")
+                    }
+                    Some((other, _, by)) if !self.waiting.iter().all(|group| copies_group(by, group)) => {
+                        format!("is in mirror {other}, and that is paused or does not copy the group")
+                    }
+                    Some(_) => continue,
+                };
             return Err(format!(
                 "The application uses topic {topic}, which {why}. Correct that, or use --ignore-warnings to move without its \
                  records and offsets."
@@ -161,10 +175,82 @@ impl Move {
         Ok(())
     }
 
+    /// Checks that each named user and id has something to move, because a misspelt one would leave the real one behind.
+    ///
+    /// # Errors
+    /// One has neither an ACL nor a quota.
+    pub fn check_names(&self, image: &ClusterImage, link: &Link) -> Result<(), String> {
+        let mut known = Application::default();
+        image.mirrors.applications_from(&link.source_cluster_id).for_each(|(_, moved)| known.merge(moved));
+        for acl in image.security.acls.iter() {
+            known.users.insert(acl.principal.to_string());
+            let ids = self.named.transactional_ids.iter().filter(|id| acl.is_about(ResourceKind::TransactionalId, id));
+            known.transactional_ids.extend(ids.cloned());
+        }
+        for (entity, _) in image.security.quotas.iter() {
+            if let Some(EntityPart::Named(name)) = &entity.user {
+                known.users.insert(Principal::user(name).to_string());
+            }
+            if let Some(EntityPart::Named(id)) = &entity.client_id {
+                known.client_ids.insert(id.clone());
+            }
+        }
+        let lists = [
+            ("--user", &self.named.users, &known.users),
+            ("--client-id", &self.named.client_ids, &known.client_ids),
+            ("--transactional-id", &self.named.transactional_ids, &known.transactional_ids),
+        ];
+        match lists.into_iter().find_map(|(flag, named, known)| Some((flag, named.difference(known).next()?))) {
+            Some((flag, name)) => Err(format!("No ACL or quota is about '{name}'. Correct {flag}, or leave it out.")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the other links of the source that copy offsets of these groups.
+    #[must_use]
+    pub fn other_links(
+        image: &ClusterImage,
+        link: &str,
+        groups: &BTreeSet<String>,
+        around: &Surroundings,
+    ) -> BTreeSet<String> {
+        let topics = around.read_by(groups);
+        let found = topics.iter().filter_map(|topic| of_same_source(image, link, topic));
+        let found =
+            found.filter(|(topic, by)| topic.link != link && groups.iter().any(|group| copies_group(by, group)));
+        found.map(|(topic, _)| topic.link.clone()).collect()
+    }
+
+    /// Returns the groups that read the topics without being named: those that are taken along, and those that are left behind.
+    /// A consumer that assigns its partitions is no member, so only one that has nothing left to read counts as idle.
+    #[must_use]
+    pub fn other_readers(
+        &self,
+        image: &ClusterImage,
+        (name, link): (&str, &Link),
+        around: &Surroundings,
+    ) -> (Vec<String>, Vec<String>) {
+        let moved = image.mirrors.moved(&link.source_cluster_id);
+        let is_drained = |(topic, offsets): (&String, &BTreeMap<i32, i64>)| {
+            let promoted = of_same_source(image, name, topic).filter(|(topic, _)| topic.state == TopicState::Promoted);
+            let ends = promoted.map(|(topic, _)| &topic.ends).or(around.ends.get(topic));
+            ends.is_some_and(|ends| (0..).zip(ends).all(|(index, end)| offsets.get(&index).unwrap_or(&0) >= end))
+        };
+        let (mut along, mut left_behind) = (Vec::new(), Vec::new());
+        for (id, facts) in &around.groups {
+            let is_known = self.named.groups.contains(id) || moved.has(ResourceKind::Group, id);
+            if !is_known && facts.offsets.keys().any(|topic| self.named.topics.contains(topic)) {
+                let is_idle = facts.failure.is_none() && !facts.has_members && facts.offsets.iter().all(is_drained);
+                if is_idle && copies_group(link, id) { &mut along } else { &mut left_behind }.push(id.clone());
+            }
+        }
+        (along, left_behind)
+    }
+
     /// Returns why the groups cannot move yet.
     #[must_use]
     pub fn obstacle(&self, around: &Surroundings) -> Option<String> {
-        self.waiting.iter().find_map(|id| match around.groups.get(id)? {
+        self.named.groups.iter().find_map(|id| match around.groups.get(id)? {
             GroupFacts { has_members: true, .. } => Some(format!(
                 "group {id} still has members at the source; stop them, and note that Kafka Streams and static members stay until \
                  their sessions time out"
@@ -197,30 +283,16 @@ impl Move {
                 || moved.has(ResourceKind::Topic, topic)
                 || state(image, name, topic) == Some(&TopicState::Promoted)
         };
-        let (selection, mut left_behind) = (Selection::of(link).ok(), Vec::new());
-        let others = around
-            .groups
-            .iter()
-            .filter(|(id, _)| !self.named.groups.contains(*id) && !moved.has(ResourceKind::Group, id));
-        for (id, facts) in
-            others.filter(|(_, facts)| facts.offsets.keys().any(|topic| self.named.topics.contains(topic)))
-        {
-            let is_copied =
-                facts.failure.is_none() && selection.as_ref().is_some_and(|selection| selection.has_group(id));
-            if is_copied && !facts.has_members && facts.offsets.keys().all(is_here) {
-                application.groups.insert(id.clone());
-            } else {
-                left_behind.push(id.clone());
-            }
-        }
+        let (along, left_behind) = self.other_readers(image, (name, link), around);
+        application.groups.extend(along);
         application.reads = &around.read_by(&application.groups) - &application.topics;
         let acls: Vec<&Acl> = image.security.acls.iter().collect();
         let sides = Sides::new(&application, &moved, around);
         application.prefixes = acls.iter().filter_map(|acl| sides.own_prefix(acl, &application, around)).collect();
-        let mut advice = sides.add_users(&acls, &mut application);
+        let mut advice = sides.add_users(&acls, &moved, &mut application);
         if !left_behind.is_empty() {
             advice.push(format!(
-                "These groups read the promoted topics, and get no new records at the source; move them with --group: {}",
+                "These groups stay at the source, where the promoted topics get no new records; move them with --group: {}",
                 first_few(&left_behind, ", ")
             ));
         }
@@ -244,6 +316,19 @@ pub fn principal(user: &str) -> String {
 
 fn state<'a>(image: &'a ClusterImage, link: &str, topic: &str) -> Option<&'a TopicState> {
     image.mirrors.topic(image.topic(topic)?.id).filter(|topic| topic.link == link).map(|topic| &topic.state)
+}
+
+/// Returns a topic and its link, if that has the same source as `link`.
+fn of_same_source<'a>(image: &'a ClusterImage, link: &str, topic: &str) -> Option<(&'a MirroredTopic, &'a Link)> {
+    let (links, topic) = (&image.mirrors.links, image.mirrors.topic(image.topic(topic)?.id)?);
+    let by = links.get(&topic.link)?;
+    (by.source_cluster_id == links.get(link)?.source_cluster_id).then_some((&**topic, &**by))
+}
+
+fn copies_group(link: &Link, group: &str) -> bool {
+    link.extras.groups
+        && link.state != LinkState::Paused
+        && Selection::of(link).is_ok_and(|selection| selection.has_group(group))
 }
 
 /// The topics or the groups of a source, by where they are after a move.
@@ -314,9 +399,11 @@ impl Sides {
     }
 
     /// Finds the users of an application, unless they were named. Returns advice.
-    fn add_users(&self, acls: &[&Acl], application: &mut Application) -> Vec<String> {
+    fn add_users(&self, acls: &[&Acl], moved: &Moved<'_>, application: &mut Application) -> Vec<String> {
         // For each resource, those whose ACLs name it most exactly: an operator who may write everywhere is not the application.
         let mut closest: BTreeMap<(ResourceKind, &str), (usize, BTreeSet<String>)> = BTreeMap::new();
+        // The resources and exactness of ACLs that are about nothing else.
+        let mut exclusive = BTreeSet::new();
         let (mut readers, mut reads_elsewhere) = (BTreeSet::new(), BTreeSet::new());
         let mut elsewhere: BTreeMap<String, Vec<&Acl>> = BTreeMap::new();
         for acl in acls.iter().filter(|acl| acl.permission == Permission::Allow) {
@@ -335,29 +422,47 @@ impl Sides {
             } else {
                 first_name(acl).len()
             };
+            let is_exclusive = exactness > 0 && side.has_all_of(acl);
             for name in covered(acl, &side.moving).filter(|_| acl.operation.implies(needed)) {
+                exclusive.extend(is_exclusive.then_some(((acl.resource, name.as_str()), exactness)));
                 let best = closest.entry((acl.resource, name)).or_default();
                 if exactness > best.0 {
                     *best = (exactness, BTreeSet::new());
                 }
                 best.1.extend((exactness == best.0).then(|| user.clone()));
             }
-            if side.has_all_of(acl) {
-                readers.extend((exactness > 0 && covered(acl, &side.moving).next().is_some()).then_some(user));
+            if is_exclusive {
+                readers.extend(covered(acl, &side.moving).next().is_some().then_some(user));
             } else if acl.operation.implies(needed) || !only_reads(acl.operation) {
                 elsewhere.entry(user).or_default().push(acl);
             } else {
                 reads_elsewhere.insert(user);
             }
         }
-        if application.users.is_empty() {
-            let mut found: BTreeSet<String> = closest.into_values().flat_map(|(_, users)| users).collect();
-            found.extend(
-                readers.into_iter().filter(|user| !elsewhere.contains_key(user) && !reads_elsewhere.contains(user)),
-            );
-            (application.shared_users, application.users) =
-                found.into_iter().partition(|user| user == EVERYONE || elsewhere.contains_key(user));
+        // Of several users whose ACLs are about other applications too, any may be a bystander.
+        let (mut found, mut unclear) = (BTreeSet::new(), BTreeSet::new());
+        for (resource, (exactness, users)) in closest {
+            if users.len() == 1 || exclusive.contains(&(resource, exactness)) { &mut found } else { &mut unclear }
+                .extend(users);
         }
+        if application.users.is_empty() {
+            let only_reads_it = |user: &String| !elsewhere.contains_key(user) && !reads_elsewhere.contains(user);
+            found.extend(readers.into_iter().filter(|user| only_reads_it(user) && !moved.has_user(user)));
+            let is_shared = |user: &String| user == EVERYONE || elsewhere.contains_key(user) || moved.has_user(user);
+            (application.shared_users, application.users) = found.into_iter().partition(is_shared);
+        } else {
+            unclear.extend(found);
+        }
+        let has_moved = |user: &String| {
+            application.users.contains(user) || application.shared_users.contains(user) || moved.has_user(user)
+        };
+        let unclear: Vec<String> = unclear.into_iter().filter(|user| !has_moved(user)).collect();
+        let unclear = (!unclear.is_empty()).then(|| {
+            format!(
+                "These users may belong to the application, but their ACLs still follow the source; move the right ones with --user: {}",
+                first_few(&unclear, ", ")
+            )
+        });
         let advice = elsewhere
             .iter()
             .filter(|(user, _)| application.users.contains(*user) || application.shared_users.contains(*user));
@@ -370,11 +475,11 @@ impl Sides {
             let effect = if application.users.contains(user) {
                 "Those ACLs move with it. If the application uses these, add them with --topic or --group"
             } else {
-                "Its quotas and its ACLs on anything else, such as transactional ids, still follow the source. If the application \
+                "Its quotas and its ACLs on anything else, such as mirrored topics, still follow the source. If the application \
                  uses these, add them with --topic or --group; or use --user or --transactional-id"
             };
             format!("{user} may also write or use what stays at the source: {names}. {effect}")
         });
-        advice.collect()
+        advice.chain(unclear).collect()
     }
 }

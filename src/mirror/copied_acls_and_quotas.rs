@@ -4,6 +4,7 @@
 //! which of its ACLs the promoted cluster has revoked.
 
 use crate::first_few;
+use crate::group_offset_ownership::Handover;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceSecurity;
@@ -22,6 +23,8 @@ pub struct Copies {
     pub echoes: BTreeSet<Copied>,
     /// Those that a promotion has handed over to the cluster that responds.
     pub handed_over: BTreeSet<Copied>,
+    /// What it has of groups.
+    pub groups: Handover,
 }
 
 impl Copies {
@@ -29,8 +32,11 @@ impl Copies {
     #[must_use]
     pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
         let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().collect();
-        let mut copies =
-            Self { echoes: held_by(left_behind(cluster_id)), handed_over: held_by(moved_from(cluster_id)) };
+        let mut copies = Self {
+            echoes: held_by(left_behind(cluster_id)),
+            handed_over: held_by(moved_from(cluster_id)),
+            groups: Handover::of(image, cluster_id),
+        };
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
             let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };
             set.extend(image.mirrors.copies_of(name).cloned());
@@ -79,23 +85,25 @@ fn is_about_any(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
     topics.range(first_name(acl)..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
 }
 
-/// Names the ACLs that the source has added for applications that have moved here, which a mirror does not copy.
+/// Names the ACLs with a permission that the source has added for applications that have moved here, which a mirror does not copy.
 #[must_use]
-pub fn withheld(image: &ClusterImage, cluster_id: &str, security: &SourceSecurity) -> Vec<String> {
+pub fn withheld(
+    image: &ClusterImage,
+    cluster_id: &str,
+    security: &SourceSecurity,
+    permission: Permission,
+) -> Option<String> {
     let moved = image.mirrors.moved(cluster_id);
     let is_new =
         |acl: &&Acl| !image.security.acls.contains(acl) && !image.mirrors.is_copy(&Copied::Acl((*acl).clone()));
     let acls: Vec<&Acl> =
         security.acls.iter().flatten().filter(is_new).filter(|acl| !moved.admits(acl, false)).collect();
-    let note = |(permission, verb)| {
-        let name = |acl: &&Acl| {
-            format!("{} {} on {} {}", acl.principal, acl.operation.name(), acl.resource.name().to_lowercase(), acl.name)
-        };
-        let names: Vec<String> = acls.iter().filter(|acl| acl.permission == permission).map(name).collect();
-        (!names.is_empty()).then(|| {
-            let names = first_few(&names, "; ");
-            format!("the source now {verb} what belongs to applications that have moved; if that is meant for this cluster too, add the ACLs here: {names}")
-        })
+    let name = |acl: &&Acl| {
+        format!("{} {} on {} {}", acl.principal, acl.operation.name(), acl.resource.name().to_lowercase(), acl.name)
     };
-    [(Permission::Deny, "denies"), (Permission::Allow, "allows")].into_iter().filter_map(note).collect()
+    let names: Vec<String> = acls.iter().filter(|acl| acl.permission == permission).map(name).collect();
+    (!names.is_empty()).then(|| {
+        let (names, verb) = (first_few(&names, "; "), if permission == Permission::Deny { "denies" } else { "allows" });
+        format!("the source now {verb} what belongs to applications that have moved; add these ACLs here if they are meant for this cluster too, or else remove them there: {names}")
+    })
 }

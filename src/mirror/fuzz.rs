@@ -47,7 +47,7 @@ pub(super) fn uses(input: &[u8]) -> bool {
         decode::<m::SaslHandshakeRequest>(input).map(drop),
         decode::<m::DescribeUserScramCredentialsRequest>(input).map(drop),
         decode::<m::DescribeShareGroupOffsetsRequest>(input).map(drop),
-        decode::<DescribeMirrorRequest>(input).map(|response| drop(Copies::decode(&response.copies.0))),
+        decode::<DescribeMirrorRequest>(input).map(|response| drop(Copies::decode(&response.details_json.0))),
     ];
     decoded.iter().any(Option::is_some)
 }
@@ -203,7 +203,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             |group: ShareGroup| group.with_topics(one(|topic: ShareTopic| topic.with_partitions(plain()))),
         ))),
         seed::<DescribeMirrorRequest>(&DescribeMirrorResponse {
-            copies: Appended(Copies::default().encode()),
+            details_json: Appended(Copies::default().encode()),
             origins: one(|origin| Origin { ends: plain(), ..origin }),
             ..DescribeMirrorResponse::default()
         }),

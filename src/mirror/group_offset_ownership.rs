@@ -4,7 +4,55 @@
 //! topics have the mark, the source owns the group, and they follow it in both directions. One offset without it makes this
 //! cluster the owner, until the group is deleted here.
 
-use coreline_cluster::controller::mirrors::MirroredTopic;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use uuid::Uuid;
+
+/// What a cluster tells its former source about groups. Its other offsets may be stale copies of those that the former source has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Handover {
+    /// The groups that have moved to it.
+    pub moved: BTreeSet<String>,
+    /// The topics that it has promoted one by one. Only the promotion of a whole mirror moves all groups.
+    pub single_topics: BTreeSet<String>,
+    /// The topics that it still mirrors, by their ids at the former source. Their offsets are the same in both clusters.
+    pub mirrored: BTreeSet<Uuid>,
+}
+
+impl Handover {
+    /// Returns what this cluster has got from the one with this id.
+    #[must_use]
+    pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
+        let mut handover = Self::default();
+        for (_, application) in image.mirrors.applications_from(cluster_id) {
+            handover.moved.extend(application.groups.iter().cloned());
+            handover.single_topics.extend(application.topics.iter().cloned());
+        }
+        for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
+            for (id, topic) in image.mirrors.topics_of(name) {
+                let Some(local) = image.topic_by_id(id) else { continue };
+                match topic.state {
+                    TopicState::Mirroring => _ = handover.mirrored.insert(topic.source_id),
+                    TopicState::Promoted if link.state == LinkState::Promoted => {
+                        _ = handover.single_topics.remove(&*local.name)
+                    }
+                    TopicState::Promoted => _ = handover.single_topics.insert(local.name.to_string()),
+                    _ => {}
+                }
+            }
+        }
+        handover
+    }
+
+    /// Returns true if a group has stayed at the former source when a topic left.
+    #[must_use]
+    pub fn has_left_behind(&self, group: &str, topic: &str) -> bool {
+        self.single_topics.contains(topic) && !self.moved.contains(group)
+    }
+}
 
 /// The cluster that decides about an offset here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +64,7 @@ pub enum Owner {
     SourceIfKnown,
     /// A client of this cluster has committed it.
     Here,
-    /// The topic is from before copies were marked.
+    /// The topic is from before copies were marked, or is this cluster's own.
     Unknown,
 }
 

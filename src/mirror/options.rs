@@ -4,6 +4,7 @@ use coreline_cluster::controller::mirrors::LinkChange;
 use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The most bytes of the options of one request.
 const BYTES_MAX: usize = 256 << 10;
@@ -18,6 +19,23 @@ pub struct Options {
     pub change: LinkChange,
     /// For a change: topics, groups and users whose applications follow the source again.
     pub forget: Application,
+    /// For the last copy of offsets before a move.
+    pub last_copy: LastCopy,
+}
+
+/// Limits the last copy of offsets to the groups that move, and to the offsets of other groups in the topics that move.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LastCopy {
+    /// The topics that move. They are sent as those of the request, which the first release knows, too.
+    #[serde(skip)]
+    pub topics: BTreeSet<String>,
+    /// The groups that move.
+    pub groups: BTreeSet<String>,
+    /// Those of them that the command refuses if they were used here. The others then keep their offsets.
+    pub required: BTreeSet<String>,
+    /// True to only find those that were used here.
+    pub is_dry_run: bool,
 }
 
 impl Options {

@@ -30,7 +30,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(180);
 const WAIT_SECONDS_MAX: u64 = 65_535;
 /// The arguments of `alter`, which needs one of them.
-const CHANGES: [&str; 12] = [
+const CHANGES: [&str; 14] = [
     "from",
     "throttle",
     "topics",
@@ -43,6 +43,8 @@ const CHANGES: [&str; 12] = [
     "forget_topics",
     "forget_groups",
     "forget_users",
+    "forget_client_ids",
+    "forget_transactional_ids",
 ];
 
 /// Mirror topics from Kafka or another Coreline cluster with the same offsets, and take them over.
@@ -106,6 +108,12 @@ enum Command {
         /// The same for the application with this user.
         #[arg(long = "forget-user", value_name = "USER")]
         forget_users: Vec<String>,
+        /// The same for the application with this client id.
+        #[arg(long = "forget-client-id", value_name = "ID")]
+        forget_client_ids: Vec<String>,
+        /// The same for the application with this transactional id.
+        #[arg(long = "forget-transactional-id", value_name = "ID")]
+        forget_transactional_ids: Vec<String>,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -132,7 +140,7 @@ enum Command {
     Promote {
         /// The name of the mirror.
         name: String,
-        /// Promote only this topic, with the users that write it and the idle groups that read nothing else. Can be repeated.
+        /// Promote only this topic, with the users that write it and the idle groups that have read all of it. Can be repeated.
         #[arg(long = "topic", value_name = "TOPIC")]
         topics: Vec<String>,
         /// Move this group, with its users and the internal topics of Kafka Streams. The topics that it reads stay mirrored. Can
@@ -192,10 +200,21 @@ impl Command {
             Self::Plan(link) | Self::Create { link, .. } | Self::Reverse { link, .. } => {
                 options.change = link.filters.change(None)
             }
-            Self::Alter { topics, filters, forget_topics, forget_groups, forget_users, .. } => {
+            Self::Alter {
+                topics,
+                filters,
+                forget_topics,
+                forget_groups,
+                forget_users,
+                forget_client_ids,
+                forget_transactional_ids,
+                ..
+            } => {
                 options.change = filters.change(topics.clone());
                 let (topics, groups, users) = (set(forget_topics), set(forget_groups), set(forget_users));
-                options.forget = Application { topics, groups, users, ..Application::default() };
+                let (client_ids, transactional_ids) = (set(forget_client_ids), set(forget_transactional_ids));
+                options.forget =
+                    Application { topics, groups, users, client_ids, transactional_ids, ..Application::default() };
             }
             Self::Promote { groups, users, client_ids, transactional_ids, .. } => {
                 let [groups, users, client_ids, transactional_ids] =

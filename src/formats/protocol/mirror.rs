@@ -37,7 +37,7 @@ pub struct DescribeMirrorResponse {
     pub origins: Vec<Origin>,
     /// JSON. To `origins_in`, `coreline_mirror::copied_acls_and_quotas::Copies`; with `mirrors`, the
     /// `coreline_cluster::controller::mirrors::LinkDetails` of each, by name.
-    pub copies: Appended,
+    pub details_json: Appended,
 }
 
 /// Bytes at the end of a message, which older versions neither send nor read. They are left out if they are empty.
@@ -327,7 +327,7 @@ pub struct AlterMirrorResponse {
 }
 
 encoded_as_fields!(DescribeMirrorRequest { name, is_local, origins_in });
-encoded_as_fields!(DescribeMirrorResponse { error_code, error_message, mirrors, local, origins, copies });
+encoded_as_fields!(DescribeMirrorResponse { error_code, error_message, mirrors, local, origins, details_json });
 encoded_as_fields!(Origin { id, source_id, since_ms, is_reversible, promoted_ms, ends });
 encoded_as_fields!(Progress { partitions, written_at_source, problems });
 encoded_as_fields!(MirrorRow { name, source, source_cluster_id, pattern, state, throttle, topics, problems });

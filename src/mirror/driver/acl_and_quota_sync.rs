@@ -14,12 +14,13 @@ use crate::source_response_parsing::Cluster;
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, SourceSecurity, security_records};
-use coreline_cluster::controller::mirrors::{Copied, Link};
+use coreline_cluster::controller::mirrors::{Copied, Extras, Link};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_security::Resource;
-use coreline_security::acl_binding::Operation;
+use coreline_security::acl_binding::{Operation, Permission};
+use coreline_security::acl_matching::Acls;
 use coreline_security::authorizer::Rights;
 use futures_util::future::join_all;
 use std::sync::Arc;
@@ -29,12 +30,14 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<H: MirrorHost> Mirrors<H> {
-    /// Returns the ACLs and quotas of the source, and which of them came from here.
+    /// Returns the ACLs and quotas of the source, and which of them came from here. If only the quotas cannot be read, that is
+    /// added to `failures`, because revocations must still arrive.
     async fn read_rights(
         &self,
-        link: &Link,
+        (name, link): (&str, &Link),
         source: &Source<H>,
         cluster: &Cluster,
+        failures: &mut Vec<SourceError>,
     ) -> Result<SourceSecurity, SourceError> {
         if !link.extras.acls && !link.extras.quotas {
             return Ok(SourceSecurity::default());
@@ -45,27 +48,45 @@ impl<H: MirrorHost> Mirrors<H> {
         let topics = selection.topics(cluster).map(|(name, _)| name).chain(cluster.topics.keys());
         let topics: Vec<&str> = topics.take(10).map(String::as_str).collect();
         let copies = async || match source.origins(&own_id, &topics).await {
-            Ok(found) => Ok(Copies::decode(&found.unwrap_or_default().copies.0)?),
+            Ok(found) => Ok(Copies::decode(&found.unwrap_or_default().details_json.0)?),
             // A mirror that copies only quotas need not have the permission to ask.
             Err(_) if !link.extras.acls || !selects_any && !source.is_known_as_coreline() => Ok(Copies::default()),
             Err(why) => Err(why),
         };
         // Before and after, because the source may copy or remove one in between.
-        let (before, mut security, after) = (copies().await?, source.security(link.extras).await?, copies().await?);
+        let before = copies().await?;
+        let mut security = source.security(Extras { quotas: false, ..link.extras }).await?;
+        match source.security(Extras { acls: false, ..link.extras }).await {
+            Ok(found) => security.quotas = found.quotas,
+            Err(why) => failures.push(why),
+        }
         before.add_to(&mut security);
-        after.add_to(&mut security);
+        copies().await?.add_to(&mut security);
         let image = self.host.image();
         if !security.handed_over.is_empty() {
             let here = image.topics().map(|topic| &*topic.name).collect();
             let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).collect();
             keep_for_topics_that_stayed(&mut security, &here, &selected);
         }
+        let guard = Guard::of(self.host.config()).filter(|guard| guard.rules.allows_without_acl);
+        let mut there = Acls::default();
+        security.acls.iter().flatten().filter(|_| guard.is_some()).for_each(|acl| there.set(acl, true));
         // A controller of an older version does not know of echoes.
         let echoes = &security.echoes;
         if let Some(acls) = &mut security.acls {
             acls.retain(|acl| image.security.acls.contains(acl) || !echoes.contains(&Copied::Acl(acl.clone())));
             // A copy that a changed filter no longer selects stays until the source revokes it.
             acls.retain(|acl| image.security.acls.contains(acl) || selection.has_acl(acl));
+        }
+        if let Some(guard) = guard {
+            // With those of other links, which would otherwise remove each other's ACLs.
+            let mirrored =
+                image.topics().filter(|topic| image.mirrors.read_only(topic.id).is_some()).map(|topic| &*topic.name);
+            let new =
+                selection.topics(cluster).map(|(name, _)| name.as_str()).filter(|name| image.topic(name).is_none());
+            let closing =
+                guard.closing_acls(&there, &acls_after(&image, name, &security), &mirrored.chain(new).collect());
+            security.acls.iter_mut().for_each(|acls| acls.extend(closing.iter().cloned()));
         }
         Ok(security)
     }
@@ -76,12 +97,13 @@ impl<H: MirrorHost> Mirrors<H> {
         (source, cluster): (&Source<H>, &Cluster),
         left: &mut Leftovers,
     ) -> Result<(), SourceError> {
-        let mut security = self.read_rights(link, source, cluster).await?;
+        let mut security = self.read_rights((name, link), source, cluster, &mut left.failures).await?;
         let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
         if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
             left.notes.push(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
         }
-        left.notes.extend(withheld(&image, &link.source_cluster_id, &security));
+        left.notes.extend(withheld(&image, &link.source_cluster_id, &security, Permission::Allow));
+        left.denials = withheld(&image, &link.source_cluster_id, &security, Permission::Deny);
         if security_records(&image, name, &security).is_empty() {
             return Ok(());
         }
@@ -103,7 +125,7 @@ impl<H: MirrorHost> Mirrors<H> {
         operator: &Rights,
     ) -> Result<Vec<String>, CommandError> {
         let refuse = |why: String| Err(invalid(format!("The mirror is refused, because {why}, or use --no-acls.")));
-        let security = match self.read_rights(link, source, cluster).await {
+        let security = match self.read_rights(("", link), source, cluster, &mut Vec::new()).await {
             Ok(security) if security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) => security,
             Err(why) if link.extras.acls => return refuse(format!("{why}. Correct that and try again")),
             _ => return Ok(Vec::new()),

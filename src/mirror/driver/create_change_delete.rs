@@ -217,7 +217,9 @@ impl<H: MirrorHost> Mirrors<H> {
         submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         let image = self.host.image();
         let moved = image.mirrors.applications_from(&link.source_cluster_id);
-        warnings.extend(moved.map(|(_, moved)| format!("Not copied, because it has moved here: {}", moved.in_words())));
+        warnings.extend(moved.map(|(_, moved)| {
+format!("Not copied, because it has moved here: {}. After a rehearsal, use the --forget flags of `coreline mirror alter`.", moved.in_words())
+}));
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
             Ok(left) => warnings.into_iter().chain(left.into_messages()).collect(),

@@ -11,12 +11,11 @@ use super::source_error::{SourceError, check};
 use super::source_groups::SourceGroups;
 use super::topic_and_settings_sync::INTERVAL;
 use crate::first_few;
-use crate::group_offset_ownership::{self as rules, Owner, Step};
+use crate::group_offset_ownership::{self as rules, Handover, Owner, Step};
 use crate::host::MirrorHost;
-use crate::options::Options;
+use crate::options::{LastCopy, Options};
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::image::TopicImage;
-use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_coordinators::groups::copied_offsets::Changes;
@@ -79,13 +78,25 @@ struct Pass<'a, H: MirrorHost> {
     /// The high watermarks here.
     ends: Offsets,
     is_final: bool,
-    /// Limits a final pass to the groups of an application, and to the offsets of other groups in its topics.
-    only: Option<&'a Application>,
+    /// Limits a final pass to an application.
+    only: Option<&'a LastCopy>,
+    handover: Handover,
 }
 
 impl<H: MirrorHost> Pass<'_, H> {
+    /// Returns true if this is the last pass for a group, as that of a whole mirror is for all.
     fn moves(&self, group: &Group) -> bool {
-        self.only.is_some_and(|only| only.groups.contains(&*group.id))
+        self.is_final && self.only.is_none_or(|only| only.groups.contains(&*group.id))
+    }
+
+    /// Returns true if the group moves with an application.
+    fn is_listed(&self, group: &Group) -> bool {
+        self.only.is_some() && self.moves(group)
+    }
+
+    /// Returns true for a topic of this cluster that a group has read in the source's mirror of it, before it moves back.
+    fn is_own_input(&self, group: &Group, id: TopicId) -> bool {
+        self.moves(group) && self.handover.moved.contains(&*group.id) && self.handover.mirrored.contains(&id.0)
     }
 
     /// Returns a topic in which the offsets of a group follow the source. A stopped topic may be another one there. A group that
@@ -100,13 +111,16 @@ impl<H: MirrorHost> Pass<'_, H> {
 
     /// Returns true if this pass copies the offsets of a group in a topic.
     fn copies(&self, image: &ClusterImage, group: &Group, id: TopicId) -> bool {
-        let is_named =
-            |only: &Application| image.topic_by_id(id).is_some_and(|topic| only.topics.contains(&*topic.name));
-        self.following(image, group, id).is_some() && (self.moves(group) || self.only.is_none_or(is_named))
+        let is_named = |only: &LastCopy| image.topic_by_id(id).is_some_and(|topic| only.topics.contains(&*topic.name));
+        self.is_own_input(group, id)
+            || self.following(image, group, id).is_some() && (self.moves(group) || self.only.is_none_or(is_named))
     }
 
     /// Returns the offset up to which a partition is mirrored, and whether that is final.
     fn end(&self, image: &ClusterImage, id: PartitionId) -> Option<(i64, bool)> {
+        if self.handover.mirrored.contains(&id.topic.0) {
+            return Some((i64::MAX, true));
+        }
         match image.mirrors.topic(id.topic).filter(|topic| topic.state != TopicState::Mirroring) {
             Some(topic) => {
                 Some((usize::try_from(id.index.0).ok().and_then(|at| topic.ends.get(at)).map_or(0, |end| *end), true))
@@ -126,6 +140,9 @@ fn with_owners<H: MirrorHost>(
     copied: &Offsets,
 ) -> BTreeMap<PartitionId, (i64, Owner)> {
     let owned = local.offsets.iter().filter_map(|(id, (offset, is_copy))| {
+        if pass.is_own_input(group, id.topic) {
+            return Some((*id, (*offset, Owner::Unknown)));
+        }
         let topic = pass.following(image, group, id.topic)?;
         let owner = match group.is_share {
             true => Owner::of_start(topic, local.has_had_members),
@@ -138,14 +155,31 @@ fn with_owners<H: MirrorHost>(
     owned.collect()
 }
 
+/// Returns true if a group has stayed here while a reversed topic was away, so that the source has only a stale copy of it. An
+/// offset there beyond the common end proves that the group has run there, even if it was never moved.
+fn has_stayed(
+    image: &ClusterImage,
+    (handover, group): (&Handover, &Group),
+    mut never_copied: impl Iterator<Item = PartitionId>,
+    there: &BTreeMap<PartitionId, (i64, String)>,
+) -> bool {
+    let rewind = |id: &PartitionId| image.mirrors.topic(id.topic)?.rewind(id.index.0);
+    let is_left = |id: PartitionId| {
+        rewind(&id).is_some()
+            && image.topic_by_id(id.topic).is_some_and(|topic| handover.has_left_behind(&group.id, &topic.name))
+    };
+    never_copied.any(is_left)
+        && !there.iter().any(|(id, (offset, _))| rewind(id).is_some_and(|rewind| *offset > rewind.common_end))
+}
+
 impl<H: MirrorHost> Mirrors<H> {
     /// Carries out `CopyOffsets`, `RewindOffsets` or `ListGroups` for the groups that this broker coordinates.
     pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
-        let only = Application { topics: request.topics.iter().cloned().collect(), ..Options::of(request)?.named };
+        let only = LastCopy { topics: request.topics.iter().cloned().collect(), ..Options::of(request)?.last_copy };
         let call = match Action::from_wire(request.action) {
             Some(Action::RewindOffsets) => MirrorCall::RewindOffsets(request.topics.clone()),
             Some(Action::ListGroups) => MirrorCall::ListGroups,
-            _ if only == Application::default() => MirrorCall::CopyOffsets(request.name.clone()),
+            _ if only == LastCopy::default() => MirrorCall::CopyOffsets(request.name.clone()),
             _ => MirrorCall::CopyOffsetsOf(request.name.clone(), Box::new(only)),
         };
         match self.call(self.host.last_shard(), call).await {
@@ -235,7 +269,7 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn copy_last_offsets(
         self: &Rc<Self>,
         name: &str,
-        only: Option<&Application>,
+        only: Option<&LastCopy>,
     ) -> Result<Vec<String>, String> {
         let running =
             self.find(name).ok_or_else(|| format!("broker {} does not run the mirror yet", self.host.node_id()))?;
@@ -249,13 +283,15 @@ impl<H: MirrorHost> Mirrors<H> {
         self: &Rc<Self>,
         running: &Running<H>,
         is_final: bool,
-        only: Option<&Application>,
+        only: Option<&LastCopy>,
     ) -> Result<Vec<String>, SourceError> {
         let link = self.host.image().mirrors.links.get(&running.name).cloned();
         if is_final && link.as_ref().is_some_and(|link| link.extras.groups && link.state == LinkState::Paused) {
             return Err("the mirror was paused during the promotion".into());
         }
-        let Some(link) = link.filter(|link| link.extras.groups && link.state == LinkState::Active) else {
+        // A group can still move after the promotion of its mirror.
+        let Some(link) = link.filter(|link| link.extras.groups && (link.state == LinkState::Active || only.is_some()))
+        else {
             running.offsets.note.take();
             return Ok(Vec::new());
         };
@@ -283,7 +319,8 @@ impl<H: MirrorHost> Mirrors<H> {
         let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
         let (image, selection) = (self.host.image(), Selection::of(&link)?);
         let moved = image.mirrors.moved(&link.source_cluster_id);
-        for group in groups.extract_if(.., |group| moved.has(ResourceKind::Group, &group.id)) {
+        let is_named = |group: &Group| only.is_some_and(|only| only.groups.contains(&*group.id));
+        for group in groups.extract_if(.., |group| moved.has(ResourceKind::Group, &group.id) && !is_named(group)) {
             if only.is_none()
                 && !source.lacks_states
                 && source.listed.get(&group).is_some_and(|(_, has_members)| *has_members)
@@ -298,8 +335,9 @@ impl<H: MirrorHost> Mirrors<H> {
             failure =
                 failure.filter(|_| only.groups.iter().any(|id| source.listed.keys().all(|group| *group.id != **id)));
         }
-        let mut pass = Pass { running, source, ends: Offsets::new(), is_final, only };
+        let mut pass = Pass { running, source, ends: Offsets::new(), is_final, only, handover: Handover::default() };
         if !groups.is_empty() {
+            pass.handover = self.handover(&running.name, &running.source).await?;
             let rows =
                 self.progress_of_cluster(&running.name).await.partitions.into_iter().filter(|(_, row)| row.end >= 0);
             let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
@@ -309,7 +347,11 @@ impl<H: MirrorHost> Mirrors<H> {
         let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
         for (group, result) in groups.iter().zip(results) {
             let remark = match result {
-                Ok(Some(Remark::InUseHere | Remark::OwnedHere)) if pass.moves(group) => Some(Remark::UsedHere),
+                Ok(Some(Remark::InUseHere | Remark::OwnedHere))
+                    if only.is_some_and(|only| only.required.contains(&*group.id)) =>
+                {
+                    Some(Remark::UsedHere)
+                }
                 Ok(remark) => remark,
                 Err(error) if error.is_forbidden && only.is_some() && !pass.moves(group) => Some(Remark::Forbidden),
                 Err(error) => {
@@ -339,8 +381,9 @@ impl<H: MirrorHost> Mirrors<H> {
             return Ok((is_concerned && has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share)
                 .then_some(Remark::OnlyHere));
         }
+        let is_dry_run = pass.only.is_some_and(|only| only.is_dry_run);
         let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
-        let (mut found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final).await?;
+        let (mut found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final && !is_dry_run).await?;
         let key = |id: &PartitionId| Some((Arc::clone(&self.host.image().topic_by_id(id.topic)?.name), id.index.0));
         let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
         running.source.add_unlisted(group, coordinator, copies.collect(), &mut found).await?;
@@ -365,17 +408,28 @@ impl<H: MirrorHost> Mirrors<H> {
                 }
             }
         }
-        let owned_here = (has(Owner::Here) && !there.is_empty()).then_some(Remark::OwnedHere);
-        if has(Owner::Here) {
+        let never_copied = here.iter().filter(|(id, (_, owner))| {
+            *owner == Owner::SourceIfKnown && !before.contains_key(id) && (!group.is_share || local.has_had_members)
+        });
+        let is_owned_here =
+            has(Owner::Here) || has_stayed(&image, (&pass.handover, group), never_copied.map(|(id, _)| *id), &there);
+        let owned_here = (is_owned_here && !there.is_empty()).then_some(Remark::OwnedHere);
+        if is_dry_run {
+            return Ok(owned_here);
+        }
+        if is_owned_here {
             // Without a start offset, a share group would skip the jobs that wait in a partition.
             there.retain(|id, _| group.is_share && !here.contains_key(id));
             if there.is_empty() {
                 return Ok(owned_here);
             }
         }
+        let has_moved = image.mirrors.links.get(&running.name).is_some_and(|link| {
+            pass.is_listed(group) && image.mirrors.moved(&link.source_cluster_id).has(ResourceKind::Group, &group.id)
+        });
         let marks = !group.is_share && image.features.has_recorded_decisions();
         let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
-        let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys()).copied().collect();
+        let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys().filter(|_| !is_owned_here)).copied().collect();
         for id in ids.into_iter().filter(|id| pass.copies(&image, group, id.topic)) {
             let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
             let Some((end, is_last)) = pass.end(&image, id) else {
@@ -383,14 +437,20 @@ impl<H: MirrorHost> Mirrors<H> {
                 failure = pass.is_final.then(|| format!("{} has no leader", image.partition_name(id)).into());
                 continue;
             };
-            if pass.moves(group) && !is_last && source > Some(end) {
+            if pass.is_listed(group) && !is_last && source > Some(end) {
                 self.check_is_beyond_source(running, id, end).await?;
             }
-            seen.extend(source.map(|source| (id, source)));
+            // The source may tidy up after what has moved, which deletes nothing here.
+            if source.is_none() && (is_last || has_moved) {
+                continue;
+            }
+            let is_own = pass.is_own_input(group, id.topic);
+            seen.extend(source.filter(|_| !is_own).map(|source| (id, source)));
             let here = here.get(&id).copied();
             let Some(step) = (rules::Offsets { source, before, here, end }).step(marks) else { continue };
             let offset = if let Step::Commit(offset) = step { Some(offset) } else { None };
-            lowered.extend((offset < here.map(|(here, _)| here)).then_some(id.topic));
+            // No fetcher notices that a promoted topic was created again at the source.
+            lowered.extend((!is_own && (is_last || offset < here.map(|(here, _)| here))).then_some(id.topic));
             changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
         }
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.

@@ -1,6 +1,6 @@
 //! The messages between cores about mirrors.
 
-use coreline_cluster::controller::mirrors::applications::Application;
+use crate::options::LastCopy;
 use coreline_formats::protocol::mirror::Progress;
 use coreline_host::ShardCall;
 
@@ -12,7 +12,7 @@ pub enum MirrorCall {
     /// To the last shard: copy the group offsets of the mirror with this name now, for a promotion.
     CopyOffsets(String),
     /// As `CopyOffsets`, only for the groups of an application and for other groups' offsets in its topics.
-    CopyOffsetsOf(String, Box<Application>),
+    CopyOffsetsOf(String, Box<LastCopy>),
     /// To the last shard: name the groups of this broker and their topics.
     ListGroups,
     /// To the last shard: move the group offsets of these topics back, for a reversal.

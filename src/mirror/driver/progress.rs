@@ -78,7 +78,7 @@ impl<H: MirrorHost> Mirrors<H> {
             vec![Box::pin(self.describe(name)).await?]
         };
         Ok(DescribeMirrorResponse {
-            copies: report::details(&self.host.image(), &mirrors),
+            details_json: report::details(&self.host.image(), &mirrors),
             mirrors,
             ..Default::default()
         })

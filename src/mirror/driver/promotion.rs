@@ -3,7 +3,8 @@
 //! ```text
 //! copy topics, settings and ACLs once more                       ┐
 //! wait until both clusters have had the same ends for a second   │ not with --force;
-//! have every broker copy group offsets; compare the ends again   ┘ a failure changes nothing
+//! have every broker copy group offsets; compare the ends again   │ a failure changes nothing
+//! copy ACLs and quotas, which may have changed during the wait   ┘
 //! BeginPromotion   leaders stop fetching, and seal their partitions
 //! EndPromotion     once the markers are on all in-sync replicas
 //! ```
@@ -18,10 +19,11 @@ use super::create_change_delete::{Caller, invalid};
 use super::group_offset_copying::USED_HERE;
 use super::source_client::{Listing, Source};
 use super::source_survey::Wanted;
+use super::topic_and_settings_sync::Leftovers;
 use crate::application::{GroupFacts, Move, Surroundings};
 use crate::first_few;
 use crate::host::MirrorHost;
-use crate::options::Options;
+use crate::options::{LastCopy, Options};
 use crate::promotion::{losses, obstacle};
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
@@ -33,7 +35,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, TopicRow, flag, partition_state};
 use coreline_io::{Clock, Monotonic};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +78,16 @@ pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> R
     Move::new(image, (name, find_link(image, name)?), &request.topics, named).map_err(invalid)
 }
 
+/// Refuses a move if the notes of its last copy of offsets name a group that was used here.
+pub(super) fn check_unused(notes: &[String]) -> Result<(), CommandError> {
+    match notes.iter().find(|note| note.starts_with(USED_HERE)) {
+        Some(note) => Err(invalid(format!(
+            "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// One promotion in progress.
 struct Promotion<'a, H: MirrorHost> {
     mirrors: &'a Rc<Mirrors<H>>,
@@ -112,6 +124,43 @@ impl<H: MirrorHost> Mirrors<H> {
         caller.check_waits()?;
         promotion.finish(ends, application).await?;
         Ok(promotion.messages)
+    }
+
+    /// Tells a move which topics of this cluster its groups may have read at the source.
+    pub(super) async fn find_own_topics(
+        &self,
+        name: &str,
+        source: &Source<H>,
+        moving: &mut Move,
+    ) -> Result<(), String> {
+        if !moving.waiting.is_empty() {
+            let (handover, image) = (self.handover(name, source).await?, self.host.image());
+            let own = handover.mirrored.iter().filter_map(|id| Some(image.topic_by_id(TopicId(*id))?.name.to_string()));
+            moving.own_topics = own.filter(|_| moving.waiting.iter().any(|id| handover.moved.contains(id))).collect();
+        }
+        Ok(())
+    }
+
+    /// Copies the last offsets of a move, in each mirror that has topics of its groups. Returns notes about groups.
+    pub(super) async fn copy_for_move(
+        self: &Rc<Self>,
+        name: &str,
+        mut last: LastCopy,
+        around: &Surroundings,
+    ) -> Result<Vec<String>, String> {
+        let (others, mut notes) = (Move::other_links(&self.host.image(), name, &last.groups, around), Vec::new());
+        // An empty request would stand for the whole mirror.
+        if last.topics.is_empty() && last.groups.is_empty() {
+            return Ok(notes);
+        }
+        for name in std::iter::once(name.to_owned()).chain(others) {
+            let topics = std::mem::take(&mut last.topics).into_iter().collect();
+            let options = Options { last_copy: last.clone(), ..Options::default() };
+            let request =
+                options.request(Action::CopyOffsets, AlterMirrorRequest { name, topics, ..Default::default() });
+            notes.extend(self.commit_on_all_brokers(&request).await?);
+        }
+        Ok(notes)
     }
 
     /// Returns the surroundings of an application by the copies here. Topics alone must be promoted even if no coordinator responds.
@@ -174,9 +223,44 @@ impl<H: MirrorHost> Promotion<'_, H> {
         self.request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0
     }
 
-    /// Returns the move, if it has groups that have not moved yet.
+    /// Returns the move, if it names groups. The offsets of those that have moved before are copied again.
     fn with_groups(&self) -> Option<&Move> {
-        self.moving.as_ref().filter(|moving| !moving.waiting.is_empty())
+        self.moving.as_ref().filter(|moving| !moving.named.groups.is_empty())
+    }
+
+    /// Returns true if the command will record a move, after which the source no longer changes its ACLs and quotas.
+    fn records_move(&self) -> bool {
+        let image = self.mirrors.host.image();
+        let mut moving = self.moving.iter().zip(image.mirrors.links.get(&self.request.name));
+        image.features.has_recorded_decisions() && moving.any(|(moving, link)| !moving.is_recorded(&image, link))
+    }
+
+    /// Copies ACLs and quotas for the last time. A move holds for all mirrors of its source, so each of them does.
+    async fn copy_last_rights(&self, (source, cluster): (&Source<H>, &Cluster)) -> Result<(), String> {
+        let (host, own, records_move) = (&*self.mirrors.host, &self.request.name, self.records_move());
+        let image = host.image();
+        let id = &find_link(&image, own).map_err(|error| error.message)?.source_cluster_id;
+        for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *id) {
+            let is_due = records_move || self.moving.is_none() && name == own;
+            if !is_due || link.state == LinkState::Promoted || !link.extras.acls && !link.extras.quotas {
+                continue;
+            }
+            let mut left = Leftovers::default();
+            if name == own {
+                self.mirrors.follow_rights((name, link), (source, cluster), &mut left).await?;
+            } else if link.state == LinkState::Active {
+                let other = Source::new(host, name, link)?;
+                self.mirrors
+                    .follow_rights((name, link), (&other, &other.metadata(Listing::All).await?), &mut left)
+                    .await?;
+            }
+            left.failures.pop().map_or(Ok(()), Err)?;
+            // The controller ignores the copies of a paused mirror.
+            if host.image().mirrors.links.get(name).is_some_and(|link| link.state == LinkState::Paused) {
+                return Err(format!("mirror '{name}' is paused"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks the groups that move, and adds their internal topics.
@@ -200,6 +284,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
             self.messages.push(format!("{} Then repeat this command.", error.message));
             return Ok(None);
         }
+        moving.check_names(&image, link).map_err(invalid)?;
         let around = match self.around.take() {
             Some(around) => around,
             None => self.mirrors.survey_without_source(name, moving, self.request.flags & flag::FORCE != 0).await?,
@@ -231,11 +316,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Returns the ends here, once all partitions have a leader.
     async fn give_up_source(&mut self) -> Result<Ends, CommandError> {
-        if let Some(moving) = self.with_groups() {
+        if let Some(moving) = self.with_groups().filter(|moving| !moving.waiting.is_empty()) {
             let around = self.mirrors.survey_without_source(&self.request.name, moving, true).await?;
             self.take_in(&around)?;
             self.around = Some(around);
             self.messages.push("The groups keep the offsets that were last copied, and may repeat records.".to_owned());
+        }
+        if self.records_move() {
+            self.messages.push("The users keep the ACLs and quotas that were last copied; check them.".to_owned());
         }
         loop {
             self.caller.check_waits()?;
@@ -256,8 +344,8 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let (mirrors, name) = (self.mirrors, self.request.name.as_str());
         let link = find_link(&mirrors.host.image(), name)?.clone();
         let has_begun = self.moving.is_some() || !self.topics(|state| *state == TopicState::Promoting)?.is_empty();
-        let is_resumed = has_begun && self.pending()?.is_empty() && self.with_groups().is_none();
-        if is_resumed || link.state == LinkState::Promoted {
+        let is_resumed = has_begun && self.pending()?.is_empty() && !self.records_move();
+        if (is_resumed || link.state == LinkState::Promoted) && self.with_groups().is_none() {
             return Ok(Ends::new());
         }
         if link.state == LinkState::Paused {
@@ -266,6 +354,9 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let unreachable = |why: String| invalid(format!("{why}. If the source is gone, use --force."));
         let source = Source::new(&*mirrors.host, name, &link).map_err(invalid)?;
         let cluster = source.metadata(Listing::All).await.map_err(unreachable)?;
+        if let Some(moving) = &mut self.moving {
+            mirrors.find_own_topics(name, &source, moving).await.map_err(unreachable)?;
+        }
         let (mut only, mut around) =
             (self.moving.as_ref().map(|moving| moving.named.topics.clone()), Surroundings::default());
         if let Some((moving, only)) = self.with_groups().zip(only.as_mut()) {
@@ -295,15 +386,16 @@ impl<H: MirrorHost> Promotion<'_, H> {
                     continue;
                 }
             };
-            if let Some(note) = notes.iter().find(|note| note.starts_with(USED_HERE) && self.is_strict()) {
-                return Err(invalid(format!(
-                    "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
-                )));
+            if self.is_strict() {
+                check_unused(&notes)?;
             }
             // A topic that the groups read may have stopped meanwhile, or be new to them.
             if let Some((moving, around)) = self.with_groups().zip(self.around.as_ref()) {
                 moving.check(&mirrors.host.image(), name, around, self.is_strict()).map_err(invalid)?;
             }
+            Box::pin(self.copy_last_rights((&source, &cluster))).await.map_err(|why| {
+                invalid(format!("Cannot copy the last ACLs and quotas: {why}. Correct that, or use --force to keep the older copies."))
+            })?;
             self.messages.extend(notes);
             return Ok(quiet.0.ends);
         }
@@ -343,9 +435,9 @@ impl<H: MirrorHost> Promotion<'_, H> {
     ) -> Result<Position, String> {
         let mut groups = Vec::new();
         if let Some(moving) = self.with_groups() {
-            let (mut around, _) = source.survey(cluster, Wanted { named: &moving.waiting, others: false }).await?;
+            let (mut around, _) = source.survey(cluster, Wanted { named: &moving.named.groups, others: false }).await?;
             moving.obstacle(&around).map_or(Ok(()), Err)?;
-            groups.extend(moving.waiting.iter().filter_map(|id| around.groups.remove(id)));
+            groups.extend(moving.named.groups.iter().filter_map(|id| around.groups.remove(id)));
         }
         Ok(Position { ends: self.source_ends(source, topics).await?, groups })
     }
@@ -357,7 +449,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
         topics: &Topics,
         quiet: &mut (Position, Monotonic),
     ) -> Result<Vec<String>, String> {
-        let (mirrors, runtime) = (self.mirrors, self.mirrors.host.runtime());
+        let runtime = self.mirrors.host.runtime();
         let position = self.position((source, cluster), topics).await?;
         let why = position.why_not(&quiet.0);
         if position != quiet.0 {
@@ -372,26 +464,44 @@ impl<H: MirrorHost> Promotion<'_, H> {
         {
             return Err(why);
         }
-        let (mut request, mut options) =
-            (AlterMirrorRequest { name: self.request.name.clone(), ..Default::default() }, Options::default());
-        if let Some(moving) = &self.moving {
-            request.topics = topics.keys().map(|topic| topic.to_string()).collect();
-            options.named.groups.clone_from(&moving.waiting);
-            // Before the offsets are copied, so that a group which is idle now has committed its last ones.
-            if self.around.is_none()
-                && mirrors.host.image().mirrors.links.get(&request.name).is_some_and(|link| link.extras.groups)
-            {
-                let wanted = Wanted { named: &moving.named.groups, others: !topics.is_empty() };
-                self.around = Some(source.survey(cluster, wanted).await?.0);
-            }
-        }
-        let request = options.request(Action::CopyOffsets, request);
-        let notes = mirrors.commit_on_all_brokers(&request).await.map_err(|why| format!("group offsets: {why}"))?;
+        let notes = self.copy_last_offsets((source, cluster), topics, &quiet.0.ends).await;
+        let notes = notes.map_err(|why| format!("group offsets: {why}"))?;
         let position = self.position((source, cluster), topics).await?;
         if position != quiet.0 {
             return Err(position.why_not(&quiet.0));
         }
         Ok(notes)
+    }
+
+    async fn copy_last_offsets(
+        &mut self,
+        (source, cluster): (&Source<H>, &Cluster),
+        topics: &Topics,
+        ends: &Ends,
+    ) -> Result<Vec<String>, String> {
+        let (name, image) = (self.request.name.clone(), self.mirrors.host.image());
+        let Some(moving) = &self.moving else {
+            let request = AlterMirrorRequest { action: Action::CopyOffsets as i8, name, ..Default::default() };
+            return self.mirrors.commit_on_all_brokers(&request).await;
+        };
+        let link = find_link(&image, &name).map_err(|error| error.message)?;
+        if !link.extras.groups {
+            return Ok(Vec::new());
+        }
+        // Before the offsets are copied, so that a group which is idle now has committed its last ones.
+        if self.around.is_none() {
+            let wanted = Wanted { named: &moving.named.groups, others: !moving.named.topics.is_empty() };
+            let ends = ends.iter().map(|(topic, ends)| (topic.to_string(), ends.clone())).collect();
+            self.around = Some(Surroundings { ends, ..source.survey(cluster, wanted).await?.0 });
+        }
+        let around = self.around.as_ref().expect("it was just read");
+        let mut groups: BTreeSet<String> = moving.named.groups.clone();
+        if self.records_move() {
+            groups.extend(moving.other_readers(&image, (&name, link), around).0);
+        }
+        let topics = topics.keys().map(|topic| topic.to_string()).collect();
+        let last = LastCopy { topics, groups, required: moving.waiting.clone(), is_dry_run: false };
+        self.mirrors.copy_for_move(&name, last, around).await
     }
 
     async fn finish(&mut self, ends: Ends, application: Option<Application>) -> Result<(), CommandError> {

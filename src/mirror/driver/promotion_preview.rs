@@ -5,13 +5,14 @@ use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
 use super::offsets_state::Group;
-use super::promotion::read_move;
+use super::promotion::{check_unused, read_move};
 use super::source_client::{Listing, Source};
 use super::source_error::{SourceError, check};
 use super::source_survey::Wanted;
 use crate::application::{Move, Surroundings};
 use crate::first_few;
 use crate::host::MirrorHost;
+use crate::options::LastCopy;
 use crate::source_activity::{Member, Preview, Producer, Reader, Writers};
 use crate::source_response_parsing::Cluster;
 use coreline_cluster::controller::CommandError;
@@ -58,13 +59,35 @@ impl<H: MirrorHost> Mirrors<H> {
             }
         }
         if let Some(moving) = &mut moving {
-            let around = match &seen {
-                Some((_, _, around)) => around.clone(),
+            let mut around = match &seen {
+                Some((source, _, around)) => {
+                    self.find_own_topics(name, source, moving).await.map_err(invalid)?;
+                    around.clone()
+                }
                 None => self.survey_without_source(name, moving, is_forced).await?,
             };
             let is_strict = request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0;
             moving.check(&image, name, &around, is_strict).map_err(invalid)?;
+            moving.check_names(&image, link).map_err(invalid)?;
             moving.add_internal_topics(&image, name, &around);
+            if let Some((source, cluster, _)) = &seen {
+                let names: Vec<Arc<str>> = moving.named.topics.iter().map(|topic| topic.as_str().into()).collect();
+                // The look at the writers names a failure.
+                let ends = source.ends(cluster, &names).await.unwrap_or_default();
+                around.ends = ends.into_iter().map(|(topic, ends)| (topic.to_string(), ends)).collect();
+            }
+            if is_strict {
+                let last = LastCopy {
+                    groups: waiting.clone(),
+                    required: waiting.clone(),
+                    is_dry_run: true,
+                    ..LastCopy::default()
+                };
+                match Box::pin(self.copy_for_move(name, last, &around)).await {
+                    Ok(notes) => check_unused(&notes)?,
+                    Err(why) => drop(preview.not_checked.insert(format!("whether the groups were used here; {why}"))),
+                }
+            }
             if image.features.has_recorded_decisions() {
                 let (application, advice) = moving.decide(&image, (name, link), &around);
                 (preview.application, preview.advice) = (Some(application), advice);

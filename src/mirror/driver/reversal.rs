@@ -4,13 +4,17 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::create_change_delete::{Caller, invalid};
+use super::source_client::Source;
+use super::source_error::SourceError;
 use crate::copied_acls_and_quotas::Copies;
+use crate::group_offset_ownership::Handover;
 use crate::host::MirrorHost;
 use crate::topic_selection::Selection;
 use crate::{first_few, reversal};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, check_new_link};
 use coreline_cluster::controller::mirrors::TopicState;
+use coreline_cluster::controller::mirrors::applications::FOLLOWS_AGAIN;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
 use coreline_io::Clock;
@@ -24,9 +28,21 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(crate) async fn origins(&self, cluster_id: &str) -> Result<DescribeMirrorResponse, CommandError> {
         self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
         let image = self.host.image();
-        let (origins, copies) =
+        let (origins, details_json) =
             (reversal::origins(&image, cluster_id), Appended(Copies::of(&image, cluster_id).encode()));
-        Ok(DescribeMirrorResponse { origins, copies, ..Default::default() })
+        Ok(DescribeMirrorResponse { origins, details_json, ..Default::default() })
+    }
+
+    /// Asks the source of a reversed link what had moved there. Other links have no use for it.
+    pub(super) async fn handover(&self, name: &str, source: &Source<H>) -> Result<Handover, SourceError> {
+        let image = self.host.image();
+        let reversed = image.mirrors.topics_of(name).filter(|(_, topic)| !topic.rewinds.is_empty());
+        let topics: Vec<&str> = reversed.filter_map(|(id, _)| Some(&*image.topic_by_id(id)?.name)).take(10).collect();
+        if topics.is_empty() {
+            return Ok(Handover::default());
+        }
+        let found = source.origins(&image.cluster_id, &topics).await?.unwrap_or_default();
+        Ok(Copies::decode(&found.details_json.0)?.groups)
     }
 
     pub(super) async fn reverse(
@@ -74,7 +90,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let origins = source.origins(&self.host.image().cluster_id, &[topic]).await.map_err(invalid)?;
         let origins = origins.ok_or_else(|| invalid("Only a mirror between two Coreline clusters can be reversed."))?;
         let image = self.host.image();
-        let (topics, refusals) = reversal::reversible(&image, &selection, &cluster, &origins.origins);
+        let (topics, mut refusals) = reversal::reversible(&image, &selection, &cluster, &origins.origins);
         let has_begun = image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == cluster.id)
             && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
         if !topics.is_empty() {
@@ -90,7 +106,8 @@ impl<H: MirrorHost> Mirrors<H> {
                     .collect());
             }
             caller.check_waits()?;
-            submit(&*self.host, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
+            let done = submit(&*self.host, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
+            refusals.extend(done.into_iter().filter(|text| text.starts_with(FOLLOWS_AGAIN)));
         } else if !has_begun && !refusals.is_empty() {
             return Err(invalid(format!("There is nothing to reverse. {}.", first_few(&refusals, "; "))));
         } else if !has_begun {

@@ -50,7 +50,8 @@ impl<H: MirrorHost> Source<H> {
             (group.id.to_string(), facts)
         });
         let topics = cluster.topics.keys().cloned().collect();
-        let around = Surroundings { topics, groups: facts.buffered(GROUPS_AT_ONCE).collect().await };
+        let around =
+            Surroundings { topics, groups: facts.buffered(GROUPS_AT_ONCE).collect().await, ..Default::default() };
         match &groups.failure {
             Some(why) if wanted.named.iter().any(|id| !around.groups.contains_key(id)) => Err(why.to_string()),
             _ => Ok((around, groups)),

@@ -36,12 +36,14 @@ pub(super) struct Leftovers {
     pub(super) notes: Vec<String>,
     /// What has failed, and is tried again.
     pub(super) failures: Vec<SourceError>,
+    /// Names the denials that are not copied. Users have more permissions here until an operator acts.
+    pub(super) denials: Option<String>,
 }
 
 impl Leftovers {
     /// Returns the notes and the failures, for the operator.
     pub(super) fn into_messages(self) -> impl Iterator<Item = String> {
-        self.notes.into_iter().chain(self.failures.into_iter().map(String::from))
+        self.notes.into_iter().chain(self.denials).chain(self.failures.into_iter().map(String::from))
     }
 }
 
@@ -109,12 +111,15 @@ impl<H: MirrorHost> Mirrors<H> {
             match left.failures.iter().find(|failure| failure.is_forbidden).or(left.failures.first()) {
                 Some(failure) => failure.report(job, &running.name),
                 // Other rounds leave out what may have failed.
-                None if is_full => job.idle(),
+                None if is_full => match &left.denials {
+                    Some(denials) => job.blocked(denials, see_describe(&running.name)),
+                    None => job.idle(),
+                },
                 None => {}
             }
             left.failures.into_iter().for_each(|failure| running.note_problem(failure.why));
             if is_full {
-                running.notes.replace(left.notes);
+                running.notes.replace(left.notes.into_iter().chain(left.denials).collect());
             }
             self.note_caught_up(&running.name, surveyor).await?;
         } else {
@@ -150,11 +155,13 @@ impl<H: MirrorHost> Mirrors<H> {
             submit(&*self.host, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
         }
         // Before the topics, so that a new topic is not readable for those whom the source denies it.
-        if is_full || !survey.changed.is_empty() {
-            let followed = self.follow_rights((name, link), (source, cluster), &mut left).await;
-            left.failures.extend(followed.err());
-        }
         let mut topics = survey.changed;
+        if (is_full || !topics.is_empty())
+            && let Err(why) = self.follow_rights((name, link), (source, cluster), &mut left).await
+        {
+            left.failures.push(why);
+            topics.retain(|topic| !link.extras.acls || self.host.image().topic(&topic.name).is_some());
+        }
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
         topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name)));
         for some in topics.chunks(TOPICS_AT_ONCE) {

@@ -1,17 +1,20 @@
 //! What moves with an application, and what the source can change afterwards.
 
 use super::metadata::{Bed, link};
+use crate::acl_lockout::Guard;
 use crate::application::{GroupFacts, Move, Surroundings};
 use crate::copied_acls_and_quotas::{Copies, withheld};
+use crate::group_offset_ownership::Handover;
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::mirrors::applications::{Application, Moved};
-use coreline_cluster::controller::mirrors::{Copied, LinkChange};
+use coreline_cluster::controller::mirrors::{Copied, Extras, Link, LinkChange};
 use coreline_formats::ids::LeaderEpoch;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::acl_matching::{Acls, Verdict};
+use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_security::{Acl, Principal};
 use proptest::prelude::*;
@@ -58,7 +61,15 @@ fn around(topics: &str, groups: &[(&str, &str)]) -> Surroundings {
         let offsets = set(reads).into_iter().map(|topic| (topic, [(0, 1)].into())).collect();
         (id.trim_end_matches('!').to_owned(), GroupFacts { offsets, has_members: id.ends_with('!'), failure: None })
     };
-    Surroundings { topics: set(topics), groups: groups.iter().map(group).collect() }
+    Surroundings {
+        topics: set(topics),
+        groups: groups.iter().map(group).collect(),
+        ends: [("a".to_owned(), vec![1, 0])].into(),
+    }
+}
+
+fn with_groups() -> Link {
+    Link { extras: Extras { groups: true, ..link().extras }, ..link() }
 }
 
 impl Bed {
@@ -77,7 +88,9 @@ impl Bed {
     fn decide(&self, topics: &str, groups: &str) -> Application {
         let named = Application { topics: set(topics), groups: set(groups), ..Application::default() };
         let all = around("a ab in other", &[("g", "in"), ("idle", "a"), ("busy!", "a"), ("both", "a other")]);
-        Move { waiting: named.groups.clone(), named }.decide(&self.image, ("m", &link()), &all).0
+        Move { waiting: named.groups.clone(), named, ..Move::default() }
+            .decide(&self.image, ("m", &with_groups()), &all)
+            .0
     }
 
     /// Moves the topic `a`, and the group `g`, which reads `in`.
@@ -124,6 +137,8 @@ fn users_are_those_whose_acls_name_the_application_most_exactly() {
         ("+u write topic a, +u read group busy", "", "User:u"),
         ("+u write topic a~", "", "User:u"),
         ("+u all topic *", "", "User:u"),
+        ("+u read group *, +x read group *", "", ""),
+        ("+u write topic a~, +x write topic a~", "", ""),
         ("+* write topic a", "", "User:*"),
         ("+r read topic a, +x read topic a, +x read group both, +y read topic a, +y read topic other", "User:r", ""),
         ("-u write topic a, +mirror read topic *", "", ""),
@@ -141,7 +156,13 @@ fn the_source_changes_only_the_acls_of_applications_that_stayed() {
         ("+u write topic a, +u write id tx, +x write topic other", "", "+u write topic a, +u write id tx"),
         ("+u write topic a", "-u write topic *, +u read topic other, -* write topic a", "+u write topic a"),
         ("+u write topic a, +u write topic other", "", "+u write topic a"),
-        ("+u all topic *, +u read group g~", "", "+u all topic a, +u read topic in, +u read group g~"),
+        ("+u all topic *, +u read group g~", "", "+u all topic a, +u read group g~"),
+        ("+u read group g, +u read group busy, +u read topic in", "", "+u read group g"),
+        (
+            "+u write topic a",
+            "-u read topic other, -u read topic in, -u write id tx",
+            "+u write topic a, -u read topic other",
+        ),
         (
             "+u read group g, +u read group busy, +u write id g-~, +u write id busy",
             "",
@@ -168,12 +189,11 @@ fn what_is_deleted_here_does_not_return_and_a_later_denial_is_named() {
     bed.move_a();
     acls(texts).into_iter().for_each(|acl| bed.set_acl(acl, false));
     assert_eq!(bed.follow_acls(texts), acls("+x write topic other, -y read topic *"));
-    assert_eq!(withheld(&bed.image, "", &source(texts)), [""; 0]);
-    let notes = withheld(&bed.image, "", &source("-u write topic a"));
-    assert!(
-        matches!(&notes[..], [note] if note.contains("denies") && note.ends_with("User:u WRITE on topic a")),
-        "{notes:?}"
-    );
+    for permission in [Permission::Allow, Permission::Deny] {
+        assert_eq!(withheld(&bed.image, "", &source(texts), permission), None);
+    }
+    let note = withheld(&bed.image, "", &source("-u write topic a"), Permission::Deny).expect("it is named");
+    assert!(note.contains("denies") && note.ends_with("User:u WRITE on topic a"), "{note}");
     assert_eq!(bed.follow_acls(""), acls("-y read topic a"), "nothing remains of an ACL that was deleted here");
     bed.delete_a();
     bed.follow("a", 2, None).expect("ignored");
@@ -203,21 +223,21 @@ fn quotas_move_with_their_user_or_client_id() {
 }
 
 #[test]
-fn a_move_outlasts_its_link_but_neither_a_rehearsal_nor_a_reversal() {
+fn a_move_outlasts_its_link_and_its_topics_but_not_a_reversal() {
     let moved = || {
         let mut bed = Bed::with_acls("+u write topic a, +x write topic other");
         bed.move_a();
         bed
     };
-    for is_rehearsal in [false, true] {
+    for is_deleted in [false, true] {
         let mut bed = moved();
-        if is_rehearsal {
+        if is_deleted {
             bed.delete_a();
         }
         bed.mirror(MirrorCommand::Delete).expect("deleted");
         bed.mirror(MirrorCommand::Create(link().into())).expect("created");
-        assert_eq!(bed.has_moved(), !is_rehearsal);
-        assert_eq!(bed.follow_acls(""), acls(if is_rehearsal { "" } else { "+u write topic a" }));
+        assert!(bed.has_moved());
+        assert_eq!(bed.follow_acls(""), acls("+u write topic a"));
     }
 
     let mut bed = moved();
@@ -256,6 +276,57 @@ fn new_records_wait_for_the_feature_level_and_filters_never_leave_out_a_denial()
     assert_eq!(["g1", "g2", "h"].map(|id| selection.has_group(id)), [true, false, false]);
     let some = ["+u read topic a", "+x read topic a", "-x read topic a"];
     assert_eq!(some.map(|text| selection.has_acl(&acl(text))), [true, false, true]);
+}
+
+#[test]
+fn a_group_without_members_is_taken_along_only_if_it_has_read_every_partition() {
+    let (bed, named) = (Bed::with_acls(""), Application { topics: set("a"), ..Application::default() });
+    let moving = Move { named, ..Move::default() };
+    for (ends, is_taken) in [(Some([1, 0]), true), (Some([2, 0]), false), (Some([1, 1]), false), (None, false)] {
+        let ends = ends.into_iter().map(|ends| ("a".to_owned(), ends.to_vec())).collect();
+        let all = Surroundings { ends, ..around("a", &[("job", "a")]) };
+        let (along, left) = moving.other_readers(&bed.image, ("m", &with_groups()), &all);
+        assert_eq!((along.len(), left.len()), if is_taken { (1, 0) } else { (0, 1) }, "{all:?}");
+    }
+}
+
+#[test]
+fn a_user_moves_once_and_must_exist() {
+    let mut bed = Bed::with_acls("+r read topic a, +r read group g");
+    let begin = |application: Application| MirrorCommand::BeginMove(Vec::new(), application.into());
+    bed.mirror(begin(bed.decide("", "g"))).expect("moved");
+    assert_eq!(bed.decide("a", "").users, set(""));
+    let with_user = |user| Application { users: set(user), ..Application::default() };
+    let check = |user| Move { named: with_user(user), ..Move::default() }.check_names(&bed.image, &link());
+    assert!(check("User:r").is_ok() && check("User:typo").is_err_and(|why| why.contains("--user")));
+
+    bed.mirror(begin(with_user("User:r"))).expect("moved");
+    let said = bed.mirror(MirrorCommand::Forget(Application { groups: set("g"), ..Application::default() }.into()));
+    let expected =
+        ["Follows the source again: groups g; reading in", "Stays here with another application: users User:r"];
+    assert_eq!(said.expect("forgotten"), expected);
+}
+
+#[test]
+fn a_former_source_learns_which_groups_have_left_it() {
+    let mut bed = Bed::with_acls("");
+    assert_eq!(Handover::of(&bed.image, "").mirrored, [Uuid::from_u128(1)].into());
+    bed.move_a();
+    let stayed = |bed: &Bed| ["g", "busy"].map(|group| Handover::of(&bed.image, "").has_left_behind(group, "a"));
+    assert_eq!(stayed(&bed), [false, true]);
+    bed.mirror(MirrorCommand::EndPromotion { topics: Vec::new(), ends_link: true, now_ms: 8 }).expect("promoted");
+    assert_eq!(stayed(&bed), [false, false]);
+}
+
+#[test]
+fn only_a_topic_that_is_closed_at_the_source_and_open_here_gets_a_placeholder() {
+    let guard =
+        Guard { rules: AuthorizerRules { super_users: Vec::new(), allows_without_acl: true }, nodes: Vec::new() };
+    let [there, here] = ["+u read topic a~", "+x read topic ab"].map(|texts| Bed::with_acls(texts).image.security.acls);
+    assert_eq!(
+        guard.closing_acls(&there, &here, &["a", "ab", "other"].into()),
+        [acl("-coreline-mirror-placeholder all topic a")]
+    );
 }
 
 fn any_acl() -> impl Strategy<Value = String> {

@@ -249,10 +249,10 @@ proptest! {
         let echoes = users.iter().map(|user| coreline_cluster::controller::mirrors::Copied::Acl(acl(user))).collect();
         let copies = Copies { echoes, ..Copies::default() };
         let released = Bytes::from([&[0, 0, 0xff, 0xff][..], &[0; 20]].concat());
-        let read = |mut bytes: Bytes| Copies::decode(&DescribeMirrorResponse::decode(&mut bytes, 0).expect("valid").copies.0);
+        let read = |mut bytes: Bytes| Copies::decode(&DescribeMirrorResponse::decode(&mut bytes, 0).expect("valid").details_json.0);
         prop_assert_eq!(read(released.clone()), Ok(Copies::default()));
         let mut bytes = BytesMut::new();
-        DescribeMirrorResponse { copies: Appended(copies.encode()), ..Default::default() }.encode(&mut bytes, 0).expect("valid");
+        DescribeMirrorResponse { details_json: Appended(copies.encode()), ..Default::default() }.encode(&mut bytes, 0).expect("valid");
         prop_assert!(bytes.starts_with(&released));
         prop_assert_eq!(read(bytes.freeze()), Ok(copies));
     }

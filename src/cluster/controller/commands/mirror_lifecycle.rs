@@ -81,7 +81,7 @@ pub enum MirrorCommand {
     BeginMove(Vec<(TopicId, Vec<i64>)>, Box<Application>),
     /// Change the filters or the tiering of new topics.
     Select(Box<LinkChange>),
-    /// Let the applications with these topics, groups or users follow the source again.
+    /// Let the applications with these topics, groups, users or ids follow the source again.
     Forget(Box<Application>),
 }
 
@@ -170,10 +170,7 @@ fn changes(
         image.features.require_recorded_decisions("This use of a mirror")?;
     }
     match command {
-        MirrorCommand::Create(_) => {
-            create(image, name, link, context, &mut changes)?;
-            moved_applications::forget_rehearsals(image, source, &mut changes);
-        }
+        MirrorCommand::Create(_) => create(image, name, link, context, &mut changes)?,
         MirrorCommand::Select(change) => changes.link(name, change.applied_to(link.clone()), "changed"),
         MirrorCommand::Forget(names) => moved_applications::forget(image, source, names, &mut changes)?,
         MirrorCommand::Reverse(_, topics) => {

@@ -3,8 +3,8 @@
 use super::CommandError;
 use super::mirror_lifecycle::{Changes, refuse};
 use crate::controller::image::ClusterImage;
-use crate::controller::mirrors::applications::Application;
-use crate::controller::mirrors::{LinkState, MirrorChange};
+use crate::controller::mirrors::MirrorChange;
+use crate::controller::mirrors::applications::{Application, FOLLOWS_AGAIN};
 use crate::controller::records::MetadataRecord;
 use std::collections::BTreeSet;
 
@@ -33,48 +33,52 @@ pub(super) fn forget(
     names: &Application,
     changes: &mut Changes,
 ) -> Result<(), CommandError> {
-    let has = |known: &Application| known.overlaps(names) || !known.users.is_disjoint(&names.users);
-    let mut found = Application::default();
-    for (number, known) in image.mirrors.applications_from(source).filter(|(_, known)| has(known)) {
-        set(changes, source, number, None);
-        changes.texts.push(format!("Follows the source again: {}", known.in_words()));
-        found.merge(known);
+    let lists = |of: &Application| {
+        [&of.topics, &of.groups, &of.users, &of.client_ids, &of.transactional_ids].map(BTreeSet::clone)
+    };
+    let named = lists(names);
+    let has = |known: &Application| lists(known).iter().zip(&named).any(|(known, named)| !known.is_disjoint(named));
+    let (mut found, mut kept) = (Application::default(), Application::default());
+    for (number, known) in image.mirrors.applications_from(source) {
+        if has(known) {
+            set(changes, source, number, None);
+            found.merge(known);
+        } else {
+            kept.merge(known);
+        }
     }
-    let missing = [(&names.topics, &found.topics), (&names.groups, &found.groups), (&names.users, &found.users)];
-    match missing.into_iter().find_map(|(named, found)| named.difference(found).next()) {
-        Some(name) => refuse(format!("No application has moved here with '{name}'. See `coreline mirror describe`.")),
-        None => Ok(()),
+    let all = lists(&found);
+    if let Some(name) = named.iter().zip(&all).find_map(|(named, found)| named.difference(found).next()) {
+        return refuse(format!("No application has moved here with '{name}'. See `coreline mirror describe`."));
     }
+    report_forgotten(found, &kept, changes);
+    Ok(())
 }
 
-/// A new link begins a second attempt for the applications of which no topic is left here, as after a rehearsal. While
-/// another link follows the source, the move is still the same one.
-pub(super) fn forget_rehearsals(image: &ClusterImage, source: &str, changes: &mut Changes) {
-    if image.mirrors.links.values().any(|link| link.source_cluster_id == source && link.state != LinkState::Promoted) {
-        return;
-    }
-    for (number, known) in image.mirrors.applications_from(source) {
-        if known.all_topics().all(|topic| image.topic(topic).is_none()) {
-            set(changes, source, number, None);
-        }
+/// Tells what follows the source again, which is nothing that the applications that are `kept` have, too.
+fn report_forgotten(mut forgotten: Application, kept: &Application, changes: &mut Changes) {
+    let mut stays = Application::default();
+    stays.users.extend(forgotten.users.extract_if(.., |user| kept.users.contains(user)));
+    stays.users.extend(forgotten.shared_users.extract_if(.., |user| kept.users.contains(user)));
+    stays.client_ids.extend(forgotten.client_ids.extract_if(.., |id| kept.client_ids.contains(id)));
+    for (text, names) in [(FOLLOWS_AGAIN, forgotten), ("Stays here with another application", stays)] {
+        changes.texts.extend((names != Application::default()).then(|| format!("{text}: {}", names.in_words())));
     }
 }
 
 /// The applications of topics that are reversed have moved back. Only their other topics remain here.
 pub(super) fn forget_reversed(image: &ClusterImage, source: &str, reversed: &BTreeSet<String>, changes: &mut Changes) {
+    let (mut forgotten, mut kept) = (Application::default(), Application::default());
     for (number, known) in image.mirrors.applications_from(source) {
         let topics: BTreeSet<String> = known.topics.difference(reversed).cloned().collect();
-        if known.all_topics().any(|topic| reversed.contains(topic)) {
-            // A consumer whose input has moved back may still have its own output here.
-            let stays = topics == known.topics && !topics.is_empty();
-            if !stays {
-                set(
-                    changes,
-                    source,
-                    number,
-                    (!topics.is_empty()).then(|| Application { topics, ..Application::default() }),
-                );
-            }
+        // A consumer whose input has moved back may still have its own output here.
+        let has_output_here = topics == known.topics && !topics.is_empty();
+        if has_output_here || !known.all_topics().any(|topic| reversed.contains(topic)) {
+            kept.merge(known);
+            continue;
         }
+        forgotten.merge(&Application { topics: &known.topics - &topics, ..known.clone() });
+        set(changes, source, number, (!topics.is_empty()).then(|| Application { topics, ..Application::default() }));
     }
+    report_forgotten(forgotten, &kept, changes);
 }

@@ -4,7 +4,7 @@
 //!
 //! | ACL | added at the source | removed at the source | removed here |
 //! | --- | --- | --- | --- |
-//! | any of a user that only `shop` has | not copied | stays | stays removed |
+//! | any of a user that only `shop` has | copied only if it denies a topic or group that `shop` does not use | stays | stays removed |
 //! | on `t-orders`, for a user that `shop` shares, or for `User:*` | not copied | stays | stays removed |
 //! | on `t-orders`, for another user | copied if it denies | stays if it denies | stays removed |
 //! | on the prefix `t-` | copied | narrowed to `t-orders` if it denies or is for a user of `shop` | returns if it denies |
@@ -18,6 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The principal that stands for every client.
 pub const EVERYONE: &str = "User:*";
+
+/// The beginning of the message about a move that has ended.
+pub const FOLLOWS_AGAIN: &str = "Follows the source again";
 
 /// What a promotion has handed over to this cluster. It names things, so the decision outlasts their deletion here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,6 +188,22 @@ impl<'a> Moved<'a> {
             || self.holders(acl).iter().any(|by| user == EVERYONE || by.shared_users.contains(&user))
     }
 
+    /// Returns true if all ACLs and quotas of a principal have moved.
+    #[must_use]
+    pub fn has_user(&self, principal: &str) -> bool {
+        self.users.contains(principal)
+    }
+
+    /// Returns true if an ACL is about topics or groups that no application of its principal has or reads.
+    fn is_beside_its_user(&self, acl: &Acl) -> bool {
+        let user = acl.principal.to_string();
+        let mut concerned = self.uses_of(acl).iter().map(|used| used.by).chain(self.holders(acl));
+        matches!(acl.resource, ResourceKind::Topic | ResourceKind::Group)
+            && self.has_user(&user)
+            && !first_name(acl).is_empty()
+            && !concerned.any(|by| by.users.contains(&user) || by.shared_users.contains(&user))
+    }
+
     /// Returns true if the quotas of an entity have moved.
     #[must_use]
     pub fn owns_quota(&self, entity: &QuotaEntity) -> bool {
@@ -205,7 +224,8 @@ impl<'a> Moved<'a> {
     #[must_use]
     pub fn admits(&self, acl: &Acl, was_copied: bool) -> bool {
         if self.owns_acl(acl) {
-            return false;
+            // Otherwise a prefix that has moved with the user would open a new topic that the source closes to it.
+            return acl.permission == Permission::Deny && !was_copied && self.is_beside_its_user(acl);
         }
         let (is_exclusive, user) = (!self.holders(acl).is_empty(), acl.principal.to_string());
         if acl.permission == Permission::Deny {
@@ -236,8 +256,9 @@ impl<'a> Moved<'a> {
             } else if used.is_input && !only_reads(acl.operation) {
                 continue;
             }
-            let users = used.by.users.iter().chain(&used.by.shared_users);
-            let users = users.filter(|own| (user == EVERYONE || **own == user) && !(used.is_input && *own == EVERYONE));
+            // A shared user may be another application, so the source still decides what it reads of mirrored topics.
+            let users = used.by.users.iter().chain(used.by.shared_users.iter().filter(|_| !used.is_input));
+            let users = users.filter(|own| user == EVERYONE || **own == user);
             remainder.extend(users.filter_map(|own| Some(Acl { principal: Principal::parse(own)?, ..narrow.clone() })));
         }
         remainder

@@ -92,5 +92,9 @@ fn a_group_waits_until_the_mirror_has_reached_its_offset_and_is_refused_after_a_
         target.until("move the group", async |world| try_alter(world, Action::Promote, &request).await).await;
         alter(target, Action::Pause, 0).await;
         has_offset(target, "ahead", source.end()).await;
+
+        // A pause that begins during a promotion must fail its last copy of offsets.
+        let refusal = try_alter(&target.world, Action::CopyOffsets, &AlterMirrorRequest::default()).await;
+        assert!(refusal.as_ref().is_err_and(|why| why.contains("paused during the promotion")), "{refusal:?}");
     });
 }
