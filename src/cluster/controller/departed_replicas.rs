@@ -197,13 +197,17 @@ pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> boo
 /// Returns true if a broker may delete a replica that `image` has taken from it, without a look at its records. `before` is the
 /// partition as the broker last knew it, which is long ago if it was paused or cut off.
 ///
-/// A replica that was in sync in its last leader epoch has no committed record that the leader of that epoch lacked. Without
-/// departures, nothing would ever free the directory, so it is deleted as in Kafka.
+/// A replica that was in sync until it left has no committed record that the leader lacks, and one that was being added has
+/// only what it copied. Both hold only if the broker has missed no change of the partition. Without departures, nothing would
+/// ever free the directory, so it is deleted as in Kafka.
 #[must_use]
 pub fn may_delete_at_once(image: &ClusterImage, broker: BrokerId, id: PartitionId, before: &PartitionImage) -> bool {
-    let is_last_epoch = image.departed.last_epoch(broker, id) == Some(before.leader_epoch);
-    let is_clean = image.partition(id).is_some_and(|after| after.unclean_epoch <= before.leader_epoch);
-    !is_recording(image) || before.isr.contains(&broker) && is_last_epoch && is_clean
+    let is_covered = |after: &PartitionImage| {
+        let is_next = before.partition_epoch.checked_add(1) == Some(after.partition_epoch);
+        is_next && after.unclean_epoch <= before.leader_epoch && is_fully_in_sync(image, after)
+    };
+    let has_followed = before.isr.contains(&broker) || before.adding.contains(&broker);
+    !is_recording(image) || has_followed && image.partition(id).is_some_and(is_covered)
 }
 
 /// Decides whether a broker may free a directory of a partition that it has no replica of. `newest` is the leader epoch of
@@ -305,15 +309,22 @@ pub(super) mod tests {
 
     #[test]
     fn only_a_replica_that_was_in_sync_until_it_left_is_deleted_at_once() {
-        let known = |epoch| on(&[2, 3, 1], epoch);
-        let mut image = recorded();
-        assert!(may_delete_at_once(&image, GONE, ID, &known(6)));
-        assert!(!may_delete_at_once(&image, GONE, ID, &known(5)), "it has missed an election");
-        let lagging = PartitionImage { isr: [BrokerId(2)].into(), ..known(6) };
-        assert!(!may_delete_at_once(&image, GONE, ID, &lagging));
+        let (known, after) = (on(&[2, 3, 1], 6), PartitionImage { partition_epoch: 1, ..on(&[2, 3], 7) });
+        let only_leader = || [BrokerId(2)].into();
+        let lagging = PartitionImage { isr: only_leader(), ..known.clone() };
+        for (before, after, expected, case) in [
+            (&known, after.clone(), true, "it was in sync"),
+            (&lagging, after.clone(), false, "it lagged"),
+            (&PartitionImage { adding: [GONE].into(), ..lagging.clone() }, after.clone(), true, "a cancelled move"),
+            (&known, PartitionImage { partition_epoch: 2, ..after.clone() }, false, "it has missed a change"),
+            (&known, PartitionImage { unclean_epoch: LeaderEpoch(7), ..after.clone() }, false, "records were given up"),
+            (&known, PartitionImage { isr: only_leader(), ..after.clone() }, false, "another replica lags"),
+        ] {
+            let mut image = recorded();
+            set(&mut image, after);
+            assert_eq!(may_delete_at_once(&image, GONE, ID, before), expected, "{case}");
+        }
         assert!(may_delete_at_once(&after_move(&[]), GONE, ID, &lagging), "nothing else would free it");
-        set(&mut image, PartitionImage { unclean_epoch: LeaderEpoch(8), ..on(&[2, 3], 8) });
-        assert!(!may_delete_at_once(&image, GONE, ID, &known(6)), "records were given up after the move");
     }
 
     #[test]
