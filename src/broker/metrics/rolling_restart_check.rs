@@ -58,7 +58,8 @@ pub(super) async fn is_replicated<R: Runtime>(
             count += 1;
         }
         let settings = of_node.of_topic(image, topic);
-        let own = || topic.partitions.iter().filter(|partition| partition.is_on(here));
+        // Nobody writes to a topic in the trash, and nothing makes it meet a rule that came later.
+        let own = || topic.partitions.iter().filter(|partition| partition.is_on(here) && !topic.is_trashed());
         shortfall = shortfall.or_else(|| own().find_map(|partition| lasting_shortfall(image, settings, partition)));
         runtime.yield_if_due().await;
     }
