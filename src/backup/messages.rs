@@ -39,7 +39,7 @@ impl Phase {
         match topic {
             STATE_TOPIC => None,
             OFFSETS_TOPIC | "__share_group_state" => Some(Self::Offsets),
-            schema_ids::TOPIC | schema_ids::LOCAL_TOPIC => Some(Self::Schemas),
+            name if schema_ids::is_registry_topic(name) => Some(Self::Schemas),
             _ => Some(Self::Records),
         }
     }

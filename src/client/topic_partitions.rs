@@ -1,5 +1,6 @@
 //! The partitions of topics, with their eligible leader replicas (KIP-966).
 
+use super::leaders::Leaders;
 use super::topic_name;
 use coreline_connection::Client;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
@@ -45,6 +46,22 @@ pub fn describe_topics(
             }
         }
     }
+}
+
+/// Returns the topics whose names begin with a prefix, without a listing of all topics. It is meant for a few small ones.
+pub fn names_with_prefix(leaders: &mut Leaders, prefix: &str) -> Result<Vec<String>, String> {
+    let (mut names, mut cursor) = (Vec::new(), Some(Cursor::default().with_topic_name(topic_name(prefix))));
+    while cursor.as_ref().is_some_and(|cursor| cursor.topic_name.starts_with(prefix)) {
+        let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(8).with_cursor(cursor);
+        let response = leaders.call_any(|client| client.call(&request))?;
+        names.extend(response.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())));
+        cursor = response
+            .next_cursor
+            .map(|next| Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index));
+    }
+    names.retain(|name: &String| name.starts_with(prefix));
+    names.dedup();
+    Ok(names)
 }
 
 /// Describes topics as brokers of Kafka before 3.8 do, which have no eligible leader replicas.

@@ -23,11 +23,13 @@ pub enum Kind {
     DeadLetters,
     /// A coordinator works off the requests that wait behind its long steps, or its internal topic is created.
     Coordinator,
+    /// The schema registry reads its topics.
+    Schemas,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Replication,
         Self::Compaction,
         Self::Retention,
@@ -38,6 +40,7 @@ impl Kind {
         Self::Mirror,
         Self::DeadLetters,
         Self::Coordinator,
+        Self::Schemas,
     ];
 
     /// Returns the name in metrics and in JSON.
@@ -54,6 +57,7 @@ impl Kind {
             Self::Mirror => "mirror",
             Self::DeadLetters => "dead_letters",
             Self::Coordinator => "coordinator",
+            Self::Schemas => "schemas",
         }
     }
 
@@ -61,6 +65,7 @@ impl Kind {
     pub(crate) const fn noun(self) -> &'static str {
         match self {
             Self::DeadLetters => "dead-letter",
+            Self::Schemas => "schema registry",
             _ => self.name(),
         }
     }
@@ -70,7 +75,7 @@ impl Kind {
     pub const fn next_step(self) -> &'static str {
         match self {
             Self::Compaction | Self::Retention => "check the disk and the log of this broker",
-            Self::Replication | Self::Move | Self::Repair | Self::DeadLetters => {
+            Self::Replication | Self::Move | Self::Repair | Self::DeadLetters | Self::Schemas => {
                 "check the disks of the brokers involved, and the network between them"
             }
             Self::Tiering | Self::Backup => "check that this broker can reach the object store",

@@ -4,6 +4,7 @@ use coreline_config::Endpoint;
 use coreline_coordinators::groups::{Client, Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::{LogHost, NoResponse};
 use coreline_io::Monotonic;
@@ -23,6 +24,9 @@ pub trait MirrorHost: LogHost {
 
     /// Creates an empty set of connections to another cluster.
     fn connections(&self, security: ClientSecurity, client_id: String) -> Self::Connections;
+
+    /// Returns the way to the schema registry of this node.
+    fn schemas(&self) -> KnownSchemas;
 
     /// Returns true while a partition moves to another shard. Nothing may be written to it then.
     fn is_moving(&self, id: PartitionId) -> bool;

@@ -20,6 +20,7 @@
 //! | `application` | what moves with the topics and groups that an operator names |
 //! | `source_activity` | who still uses topics at the source |
 //! | `promotion` | what a promotion waits for |
+//! | `shared_schemas` | whether schema ids mean the same in both clusters |
 //! | `reversal` | how a former source becomes the mirror |
 //! | `report` | the response to DescribeMirror |
 //! | `verify` | compares the batches of both clusters |
@@ -43,6 +44,7 @@ pub mod options;
 pub mod promotion;
 pub mod report;
 pub mod reversal;
+pub mod shared_schemas;
 pub mod source_activity;
 pub mod source_response_parsing;
 #[cfg(test)]

@@ -22,6 +22,7 @@ use coreline_cluster::controller::commands::ReversedTopic;
 use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState};
 use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::mirror::Origin;
 use std::collections::BTreeMap;
@@ -51,7 +52,10 @@ pub fn reversible(
 ) -> (Vec<ReversedTopic>, Vec<String>) {
     let origins: BTreeMap<_, _> = origins.iter().map(|origin| (origin.id, origin)).collect();
     let (mut topics, mut refusals) = (Vec::new(), Vec::new());
-    for (name, there) in selection.topics(source) {
+    // A local log has one writer, so there is nothing to rewind. Beside one, `_schemas` is still needed by the applications here.
+    let has_log = source.topics.keys().filter_map(|name| LocalLog::parse(name)).any(|log| log.is_of(&source.id));
+    let stays = |name: &str| is_local_log(name) || name == schema_ids::TOPIC && has_log && selection.is_partial;
+    for (name, there) in selection.topics(source).filter(|(name, _)| !stays(name)) {
         let local = image.topic(name).filter(|local| image.mirrors.read_only(local.id).is_none());
         let Some((local, origin)) = local.zip(origins.get(&there.id)) else { continue };
         let Origin { id: source_id, promoted_ms, ends, .. } = (*origin).clone();

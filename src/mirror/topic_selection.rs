@@ -2,10 +2,12 @@
 
 use super::first_few;
 use super::source_response_parsing::{Cluster, Settings, Topic, allows};
-use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceTopic;
+use coreline_cluster::controller::mirrors::schemas::{local_logs, may_continue};
 use coreline_cluster::controller::mirrors::{Link, TopicState};
+use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::ids::TopicId;
+use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};
 use coreline_formats::log::schema_ids;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{TopicRow, partition_state};
@@ -41,6 +43,8 @@ pub struct Selection {
     groups: Filter,
     principals: Filter,
     has_schemas: bool,
+    /// See [`Link::is_partial`].
+    pub is_partial: bool,
 }
 
 impl Selection {
@@ -55,7 +59,8 @@ impl Selection {
             topics: Filter(Some(pattern), Filter::new("topics", "", &filters.exclude_topics)?.1),
             groups: Filter::new("groups", &filters.groups, &filters.exclude_groups)?,
             principals: Filter::new("principals of ACLs", &filters.acls, &filters.exclude_acls)?,
-            has_schemas: link.extras.schemas,
+            has_schemas: link.copies_schemas(),
+            is_partial: link.is_partial(),
         })
     }
 
@@ -87,9 +92,15 @@ impl Selection {
     }
 }
 
-/// At a source other than Coreline, any client could have created a topic with the name of that for local schemas.
+/// At a source other than Coreline, any client could have created a topic with the name of a local log of schemas.
 fn can_be_copied(name: &str, topic: &Topic) -> bool {
-    !topic.leaders.is_empty() && (name != schema_ids::LOCAL_TOPIC || topic.is_internal)
+    !topic.leaders.is_empty() && (!is_local_log(name) || topic.is_internal)
+}
+
+/// Returns true if another mirror copies the same topic of the registry. A local log is the same through any source.
+fn is_copied_by_another(image: &ClusterImage, local: &TopicImage, source_cluster_id: &str) -> bool {
+    let link = image.mirrors.read_only(local.id).and_then(|mirrored| image.mirrors.links.get(&mirrored.link));
+    link.is_some_and(|link| link.source_cluster_id == source_cluster_id || is_local_log(&local.name))
 }
 
 /// What one listing of the source's topics calls for.
@@ -122,6 +133,7 @@ impl Surveyor {
         // A filter decides only about new topics: one that is mirrored must not fall behind its source in silence.
         let is_followed = |name: &str| match image.topic(name).and_then(|local| image.mirrors.read_only(local.id)) {
             Some(mirrored) if mirrored.link == link => true,
+            _ if LocalLog::parse(name).is_some_and(|log| log.is_of(&image.cluster_id)) => false,
             _ => selection.has_topic(name) && !moved.has(ResourceKind::Topic, name),
         };
         for (name, topic) in
@@ -140,6 +152,8 @@ impl Surveyor {
                 continue;
             };
             match image.mirrors.topic(local.id).filter(|mirrored| mirrored.link == link) {
+                _ if may_continue(image, local, (cluster_id, topic.id)) => survey.changed.push(found),
+                None if schema_ids::is_registry_topic(name) && is_copied_by_another(image, local, cluster_id) => {}
                 None => survey.conflicts.push(name.clone()),
                 Some(mirrored) if mirrored.state != TopicState::Mirroring => {}
                 Some(mirrored) if topic.replaces(mirrored.source_id) => {
@@ -198,7 +212,7 @@ pub fn is_purged_by_streams(name: &str) -> bool {
     name.ends_with("-repartition") || name.ends_with("-topic") && parts.iter().any(|part| name.contains(part))
 }
 
-/// Gives a topic its settings. Returns false if the topic here has them, and all partitions.
+/// Gives a topic its settings. Returns false if the topic here is mirrored with them, and has all partitions.
 pub fn complete(image: &ClusterImage, topic: &mut SourceTopic, settings: Settings) -> bool {
     topic.configs = settings.followed;
     if image.topic(&topic.name).is_none() {
@@ -207,8 +221,15 @@ pub fn complete(image: &ClusterImage, topic: &mut SourceTopic, settings: Setting
             topic.configs.entry(key.to_owned()).or_insert_with(|| Some(value.to_owned()));
         }
     }
+    if schema_ids::is_registry_topic(&topic.name) && local_logs(image).next().is_some() {
+        // Records here may have the ids of schemas that the source deletes.
+        for key in ["min.compaction.lag.ms", "max.compaction.lag.ms"] {
+            topic.configs.insert(key.to_owned(), Some(i64::MAX.to_string()));
+        }
+    }
     image.topic(&topic.name).is_none_or(|local| {
-        usize::try_from(topic.partitions).is_ok_and(|count| count > local.partitions.len())
+        image.mirrors.read_only(local.id).is_none()
+            || usize::try_from(topic.partitions).is_ok_and(|count| count > local.partitions.len())
             || topic.configs.iter().any(|(key, value)| local.configs.get(key) != value.as_ref())
     })
 }

@@ -17,7 +17,7 @@
 //! | `subject` | names of subjects and contexts |
 //! | `contract` | metadata and rule sets |
 //! | `guid` | the GUID of a schema |
-//! | `state` | all subjects and schemas, and their merge with the local log of a cluster that mirrors `_schemas` |
+//! | `state` | all subjects and schemas, and their merge with the local logs of clusters that share `_schemas` |
 //! | `requests` | what each request leads to |
 //! | `wire` | how a record's key or value names its schema |
 //! | `formats` | Avro, JSON Schema and Protobuf: what is valid, and which schemas can read each other's records |

@@ -50,8 +50,8 @@ impl<'a> Resource<'a> {
     #[must_use]
     pub fn parts(self) -> (ResourceKind, &'a str) {
         match self {
-            // Both topics hold schemas, so the second one must not open them to anybody else.
-            Self::Topic(schema_ids::LOCAL_TOPIC) => (ResourceKind::Topic, schema_ids::TOPIC),
+            // Local logs hold schemas too, and must not open them to anybody else.
+            Self::Topic(name) if schema_ids::is_registry_topic(name) => (ResourceKind::Topic, schema_ids::TOPIC),
             Self::Topic(name) => (ResourceKind::Topic, name),
             Self::Group(name) => (ResourceKind::Group, name),
             Self::Cluster => (ResourceKind::Cluster, CLUSTER_NAME),
@@ -341,8 +341,9 @@ mod tests {
         };
         let mut acls = Acls::default();
         acls.set(&acl, true);
-        let may =
-            |user| with_acls(user, true, acls.clone()).may(Operation::Write, Resource::Topic(schema_ids::LOCAL_TOPIC));
+        let may = |user| {
+            with_acls(user, true, acls.clone()).may(Operation::Write, Resource::Topic("__schemas_local_1_101_a"))
+        };
         assert_eq!(["alice", "bob"].map(may), [true, false]);
     }
 

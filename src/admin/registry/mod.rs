@@ -28,14 +28,14 @@ use coreline_registry::access::{self, Access, Denied};
 use coreline_registry::formats::Parsed;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::wire::{self, Identifier};
-use coreline_registry::{Decision, Log, Registry, RestError, SchemaId, SchemaKey};
+use coreline_registry::{Decision, Registry, RestError, SchemaId, SchemaKey};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, StatusCode};
 use parse_memory_limit::ParsingMemory;
 use replica::Replica;
-use schemas_topic::{Brokers, NotMade, both_mirrored};
+use schemas_topic::{Brokers, Wanted};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -223,14 +223,7 @@ impl SharedRegistry {
         };
         // The change decides again, on the newest schemas.
         let _memory = self.memory.reserve(request.request.body.len()).await?;
-        for log in [Log::Main, Log::Local] {
-            match Brokers::change(&self.replica, &request, log).await {
-                Ok(answer) => return Ok(answer),
-                Err(NotMade::Refused(error)) => return Err(error),
-                Err(NotMade::Mirrored) => {}
-            }
-        }
-        Err(both_mirrored())
+        Brokers::change(&self.replica, &Wanted::Request(request)).await
     }
 
     /// Reads everything that is in the topic now. It waits for brokers: call it on a thread that may block.

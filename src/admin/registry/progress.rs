@@ -1,6 +1,7 @@
 //! How far the topic with all schemas is read, and who waits for more.
 
 use super::change::Epoch;
+use coreline_formats::log::local_schema_logs::LocalLog;
 use coreline_registry::Log;
 use flume::{Receiver, Sender, bounded};
 use std::collections::VecDeque;
@@ -11,37 +12,48 @@ use uuid::Uuid;
 const CHANGES_MAX: usize = 64;
 
 /// A place in a topic. The topic may be deleted and made again: then another one begins.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// The id of the topic; `None` while there is none.
-    pub topic: Option<Uuid>,
+    pub log: Log,
+    pub name: String,
+    /// The id of the topic, and its number of partitions.
+    pub topic: (Uuid, usize),
     /// The offset after the last record.
     pub next: i64,
 }
 
-/// A place in `_schemas`, and one in the local log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// A place in each topic of the registry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    pub main: Place,
-    pub local: Place,
+    /// In the order of their logs.
+    pub places: Vec<Place>,
+    /// This cluster's local log, if there is any local log. It may be still to be created.
+    pub own: Option<LocalLog>,
 }
 
 impl Position {
-    pub(super) fn of(&mut self, log: Log) -> &mut Place {
-        match log {
-            Log::Main => &mut self.main,
-            Log::Local => &mut self.local,
-        }
+    /// Returns `None` if the topic does not exist.
+    pub(super) fn of(&mut self, log: Log) -> Option<&mut Place> {
+        self.places.iter_mut().find(|place| place.log == log)
     }
 
-    /// Returns the log that takes changes.
-    pub(super) fn written(self) -> Log {
-        if self.local.topic.is_some() { Log::Local } else { Log::Main }
+    /// Returns the log that takes changes. Beside any local log, changes of `_schemas` might be hidden.
+    pub(super) fn written(&self) -> Log {
+        if self.own.is_some() { Log::Local } else { Log::Main }
     }
 
     /// Returns true if both have the same topics.
-    pub(super) fn is_comparable(self, other: Self) -> bool {
-        (self.main.topic, self.local.topic) == (other.main.topic, other.local.topic)
+    pub(super) fn is_comparable(&self, other: &Self) -> bool {
+        self.places
+            .iter()
+            .map(|place| (place.log, place.topic))
+            .eq(other.places.iter().map(|place| (place.log, place.topic)))
+    }
+
+    /// Checks that the records of each topic have one order.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let wrong = self.places.iter().find(|place| place.topic.1 != 1);
+        wrong.map_or(Ok(()), |place| Err(format!("{} has {} partitions, expected 1", place.name, place.topic.1)))
     }
 }
 
@@ -94,12 +106,12 @@ struct Reading {
 }
 
 impl Reading {
-    fn has_reached(&self, goal: Option<Position>) -> bool {
-        match (self.at, goal) {
+    fn has_reached(&self, goal: Option<&Position>) -> bool {
+        match (&self.at, goal) {
             (None, _) => false,
             (Some(_), None) => true,
             (Some(at), Some(goal)) => {
-                at.is_comparable(goal) && at.main.next >= goal.main.next && at.local.next >= goal.local.next
+                at.is_comparable(goal) && at.places.iter().zip(&goal.places).all(|(at, goal)| at.next >= goal.next)
             }
         }
     }
@@ -120,7 +132,7 @@ impl Progress {
         (reading.at, reading.writers, reading.trouble) = (Some(at), writers, None);
         let waiting = std::mem::take(&mut reading.waiting);
         for (goal, done) in waiting {
-            if reading.has_reached(goal) {
+            if reading.has_reached(goal.as_ref()) {
                 // There is room for one message. Whoever has waited may have given up.
                 let _ = done.try_send(());
             } else if !done.is_disconnected() {
@@ -138,7 +150,7 @@ impl Progress {
     pub(super) fn when(&self, goal: Option<Position>) -> Receiver<()> {
         let (done, when_done) = bounded(1);
         let mut reading = self.lock();
-        if reading.has_reached(goal) {
+        if reading.has_reached(goal.as_ref()) {
             let _ = done.try_send(());
         } else {
             reading.waiting.retain(|(_, done)| !done.is_disconnected());
@@ -151,13 +163,13 @@ impl Progress {
     pub(super) fn is_other_topic_awaited(&self) -> bool {
         let reading = self.lock();
         let mut goals =
-            reading.waiting.iter().filter(|(_, done)| !done.is_disconnected()).filter_map(|(goal, _)| *goal);
-        goals.any(|goal| reading.at.is_some_and(|at| !at.is_comparable(goal)))
+            reading.waiting.iter().filter(|(_, done)| !done.is_disconnected()).filter_map(|(goal, _)| goal.as_ref());
+        goals.any(|goal| reading.at.as_ref().is_some_and(|at| !at.is_comparable(goal)))
     }
 
     /// Returns how far the topic is applied; `None` while the beginning is read.
     pub(super) fn position(&self) -> Option<Position> {
-        self.lock().at
+        self.lock().at.clone()
     }
 
     /// Returns who has written what is applied.
@@ -182,7 +194,10 @@ mod tests {
     use super::*;
 
     fn at(topic: u128, next: i64) -> Position {
-        Position { main: Place { topic: Some(Uuid::from_u128(topic)), next }, local: Place::default() }
+        Position {
+            places: vec![Place { log: Log::Main, name: String::new(), topic: (Uuid::from_u128(topic), 1), next }],
+            own: None,
+        }
     }
 
     #[test]
@@ -206,7 +221,7 @@ mod tests {
     #[test]
     fn a_place_in_the_local_log_is_not_reached_without_it() {
         let progress = Progress::default();
-        let with_local = |next| Position { local: at(2, next).main, ..at(1, 4) };
+        let with_local = |next| Position { places: [at(2, next).places, at(1, 4).places].concat(), own: None };
         progress.advance(at(1, 4), Writers::default());
         let waiting = progress.when(Some(with_local(2)));
         assert!(progress.is_other_topic_awaited());

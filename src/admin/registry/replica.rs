@@ -4,17 +4,17 @@
 //! The code of the broker's log decodes the records: it bears whatever a producer has sent, and this is the broker's process.
 
 use super::change::{Epoch, is_change};
-use super::progress::{Position, Progress, Writers};
-use super::schemas_topic::{end_of_topics, find_topics, look_up, name_of};
+use super::progress::{Place, Position, Progress, Writers};
+use super::schemas_topic::{end_of_topics, find_topics, keep_subjects, look_up};
 use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
 use coreline_formats::log::batch::{RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_formats::log::schema_ids::{KnownSchemas, LOCAL_TOPIC, SchemaIds, TOPIC};
+use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
 use coreline_io::give_way;
-use coreline_registry::{Budget, Log, Registry};
+use coreline_registry::{Budget, Registry};
 use flume::{Receiver, Sender, bounded};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,8 +24,8 @@ use tokio::time::timeout;
 
 /// How long a broker may wait for the next record.
 const POLL: Duration = Duration::from_secs(2);
-/// The same while there is a local log. The two leaders are asked in turn, so this delays each record.
-const POLL_OF_TWO: Duration = Duration::from_millis(200);
+/// The same while there are local logs. Their leaders are asked in turn, so this delays each record.
+const POLL_OF_SEVERAL: Duration = Duration::from_millis(200);
 /// How long the first reading goes on while no broker answers.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// The pause before the topic is looked for again.
@@ -52,27 +52,24 @@ struct Cursor {
     ids: SchemaIds,
 }
 
-fn partition(log: Log) -> (String, i32) {
-    (name_of(log).to_owned(), 0)
-}
-
 impl Cursor {
     fn at(at: Position) -> Self {
         Self { at, writers: Writers::default(), refused: 0, ids: SchemaIds::default() }
     }
 
-    /// Reads one log up to an offset.
-    fn read_to(&mut self, reader: &mut Reader, log: Log, end: i64, registry: &mut Registry) -> Result<(), String> {
-        reader.assign(vec![partition(log)], Start::Offset(self.at.of(log).next));
-        while self.at.of(log).next < end {
-            let from = self.at.of(log).next;
+    /// Reads the log with this index up to an offset.
+    fn read_to(&mut self, reader: &mut Reader, log: usize, end: i64, registry: &mut Registry) -> Result<(), String> {
+        let partition = vec![(self.at.places[log].name.clone(), 0)];
+        reader.assign(partition.clone(), Start::Offset(self.at.places[log].next));
+        while self.at.places[log].next < end {
+            let from = self.at.places[log].next;
             match reader.poll_batches(POLL)?.pop() {
                 Some(fetched) => {
                     self.apply(&fetched, registry);
-                    if self.at.of(log).next == from && fetched.high_watermark >= end {
+                    if self.at.places[log].next == from && fetched.high_watermark >= end {
                         // Compaction has removed the last records.
-                        self.at.of(log).next = end;
-                        reader.assign(vec![partition(log)], Start::Offset(end));
+                        self.at.places[log].next = end;
+                        reader.assign(partition.clone(), Start::Offset(end));
                     }
                 }
                 None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".to_owned()),
@@ -84,18 +81,19 @@ impl Cursor {
 
     /// Applies whole batches, and moves behind them.
     fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) {
-        let log = if fetched.topic == LOCAL_TOPIC { Log::Local } else { Log::Main };
+        let Some(index) = self.at.places.iter().position(|place| place.name == fetched.topic) else { return };
+        let mut place = self.at.places[index].clone();
         for FetchedBatch { header, range, is_hidden } in fetched.complete().map_while(Result::ok) {
             if !is_hidden {
-                self.apply_batch(log, &header, &fetched.batches[range], registry);
+                self.apply_batch(&place, &header, &fetched.batches[range], registry);
             }
-            let place = self.at.of(log);
             place.next = place.next.max(header.next_offset().0);
         }
+        self.at.places[index] = place;
     }
 
-    fn apply_batch(&mut self, log: Log, header: &RecordBatchHeader, batch: &[u8], registry: &mut Registry) {
-        let from = self.at.of(log).next;
+    fn apply_batch(&mut self, place: &Place, header: &RecordBatchHeader, batch: &[u8], registry: &mut Registry) {
+        let (log, name, from) = (place.log, place.name.as_str(), place.next);
         let epoch = Epoch { producer: header.producer_id.0, number: header.producer_epoch.0 };
         let read = check_crc(header, batch).and_then(|()| {
             for_each_record(header, batch, DECOMPRESSED_BYTES_MAX, |record| {
@@ -104,8 +102,8 @@ impl Cursor {
                 }
                 match registry.apply_from(log, record.key, record.value, Some(record.timestamp)) {
                     Ok(None) => {}
-                    Ok(Some(why)) => self.ignore_part(log, record.offset.0, &why),
-                    Err(why) => self.refuse(log, record.offset.0, &why),
+                    Ok(Some(why)) => self.ignore_part(name, record.offset.0, &why),
+                    Err(why) => self.refuse(name, record.offset.0, &why),
                 }
                 if log == self.at.written() {
                     self.writers.note(epoch, is_change(record.key));
@@ -113,21 +111,21 @@ impl Cursor {
             })
         });
         if let Err(why) = read {
-            self.refuse(log, header.base_offset.0, &why.to_string());
+            self.refuse(name, header.base_offset.0, &why.to_string());
         }
     }
 
-    fn refuse(&mut self, log: Log, offset: i64, why: &str) {
+    fn refuse(&mut self, name: &str, offset: i64, why: &str) {
         self.refused += 1;
         if self.refused <= REFUSED_NAMED_MAX {
-            tracing::warn!("{}: skipping the record at offset {offset}: {why}", name_of(log));
+            tracing::warn!("{name}: skipping the record at offset {offset}: {why}");
         }
     }
 
-    fn ignore_part(&mut self, log: Log, offset: i64, why: &str) {
+    fn ignore_part(&mut self, name: &str, offset: i64, why: &str) {
         self.refused += 1;
         if self.refused <= REFUSED_NAMED_MAX {
-            tracing::warn!("{}: ignoring a part of the record at offset {offset}: {why}", name_of(log));
+            tracing::warn!("{name}: ignoring a part of the record at offset {offset}: {why}");
         }
     }
 
@@ -135,10 +133,8 @@ impl Cursor {
     fn summarize(&mut self) {
         let unnamed = std::mem::take(&mut self.refused).saturating_sub(REFUSED_NAMED_MAX);
         if unnamed > 0 {
-            tracing::warn!(
-                "{TOPIC}: {unnamed} more records before offset {} were skipped or partly ignored",
-                self.at.main.next
-            );
+            let (name, next) = self.at.places.last().map_or(("", 0), |place| (&place.name, place.next));
+            tracing::warn!("{name}: {unnamed} more records before offset {next} were skipped or partly ignored");
         }
     }
 }
@@ -211,7 +207,8 @@ impl Replica {
     /// Waits until everything is applied that is in the topic now. It asks a broker: call it on a thread that may block.
     pub(super) fn catch_up(self: &Arc<Self>) -> Result<(), String> {
         self.begin();
-        let end = end_of_topics(&mut Leaders::connect(&self.access.servers, &self.access.options)?)?;
+        let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
+        let end = find_topics(&mut leaders).and_then(|found| end_of_topics(&mut leaders, found))?;
         let reached = self.progress.when(Some(end)).recv_timeout(CATCH_UP_MAX);
         reached.map_err(|_| self.progress.why_not_yet())
     }
@@ -239,6 +236,11 @@ impl Replica {
     fn serve_waiting(self: &Arc<Self>, waiting: &Receiver<Sender<()>>) {
         while let Ok(first) = waiting.recv() {
             let others: Vec<_> = waiting.try_iter().collect();
+            for (topics, done) in self.known.take_moving() {
+                let replica = Arc::clone(self);
+                // It may have given up.
+                spawn("coreline-schema-move", move || drop(done.try_send(keep_subjects(&replica, topics))));
+            }
             match self.catch_up() {
                 Ok(()) => {
                     for one in others.iter().chain([&first]) {
@@ -256,37 +258,44 @@ impl Replica {
     fn follow(&self) {
         let mut outage = Outage::default();
         loop {
-            if let Err(why) = self.read(&mut outage) {
+            let mut needs_operator = false;
+            if let Err(why) = self.read(&mut outage, &mut needs_operator) {
                 let why = format!("failed to read the schemas: {why}");
                 outage.note(&why);
+                let next_step = if needs_operator {
+                    "copy its records to a topic with 1 partition and this name"
+                } else {
+                    "check the partitions of the registry's topics"
+                };
+                self.known.set_trouble(Some(RegistryTrouble { cause: why.clone(), next_step, needs_operator }));
                 self.progress.note_trouble(why);
             }
             let _ = self.wake.1.recv_timeout(AGAIN);
         }
     }
 
-    /// Reads the topics from their beginning until one is created or deleted.
-    fn read(&self, outage: &mut Outage) -> Result<(), String> {
+    /// Reads the topics from their beginning until one is created or deleted. Sets `needs_operator` if one cannot be used.
+    fn read(&self, outage: &mut Outage, needs_operator: &mut bool) -> Result<(), String> {
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
-        let mut end = end_of_topics(&mut leaders)?;
-        let (mut cursor, mut registry) = (Cursor::at(end), Registry::within(self.budget.clone()));
-        if end.written() == Log::Local {
-            registry = registry.with_local_log();
+        let found = find_topics(&mut leaders)?;
+        *needs_operator = found.check().is_err();
+        let end = end_of_topics(&mut leaders, found)?;
+        let (mut cursor, mut registry) = (Cursor::at(end.clone()), Registry::within(self.budget.clone()));
+        if let Some(own) = &end.own {
+            registry = registry.with_local_log(own.range);
         }
         if let Some(id) = &leaders.cluster().id {
             registry.set_cluster_id(id.as_str());
         }
-        // The merge is defined in this order.
-        let logs: Vec<Log> = [Log::Local, Log::Main].into_iter().filter(|log| end.of(*log).topic.is_some()).collect();
-        if logs.is_empty() {
-            if self.progress.position() != Some(cursor.at) {
+        if end.places.is_empty() {
+            if self.progress.position() != Some(end) || self.progress.has_trouble() {
                 self.replace(registry, &mut cursor);
             }
             outage.end();
             return Ok(());
         }
-        for log in &logs {
-            cursor.at.of(*log).next = look_up(&mut leaders, *log, OffsetSpec::Earliest)?;
+        for place in &mut cursor.at.places {
+            place.next = look_up(&mut leaders, &place.name, OffsetSpec::Earliest)?;
         }
         let options = ReadOptions {
             isolation_level: IsolationLevel::ReadCommitted,
@@ -295,24 +304,32 @@ impl Replica {
         };
         let mut reader = Reader::new(leaders, options);
         // Until the end is reached, requests see what was there before.
-        for log in &logs {
-            cursor.read_to(&mut reader, *log, end.of(*log).next, &mut registry)?;
+        for (log, place) in end.places.iter().enumerate() {
+            cursor.read_to(&mut reader, log, place.next, &mut registry)?;
         }
-        if logs.len() > 1 {
-            let offsets: BTreeMap<_, _> = logs.iter().map(|log| (partition(*log), cursor.at.of(*log).next)).collect();
+        if end.places.len() > 1 {
+            let offsets: BTreeMap<_, _> =
+                cursor.at.places.iter().map(|place| ((place.name.clone(), 0), place.next)).collect();
             reader.resume(offsets.keys().cloned().collect(), offsets, OffsetSpec::Earliest)?;
         }
         self.replace(registry, &mut cursor);
         outage.end();
-        self.read_on(reader, cursor, if logs.len() > 1 { POLL_OF_TWO } else { POLL })
+        self.read_on(reader, cursor, if end.places.len() > 1 { POLL_OF_SEVERAL } else { POLL })
+    }
+
+    fn note_clash(&self, registry: &Registry) {
+        let next_step = "delete one of the two versions permanently, in the cluster where it was registered";
+        let trouble = |cause: &str| RegistryTrouble { cause: cause.to_owned(), next_step, needs_operator: true };
+        self.known.set_trouble(registry.clash().map(trouble));
     }
 
     fn replace(&self, mut registry: Registry, cursor: &mut Cursor) {
+        self.note_clash(&registry);
         cursor.summarize();
         registry.update_ids(&mut cursor.ids);
         *self.state_mut() = registry;
         self.known.publish(cursor.ids.clone());
-        self.progress.advance(cursor.at, cursor.writers.clone());
+        self.progress.advance(cursor.at.clone(), cursor.writers.clone());
     }
 
     /// Applies new records. Nothing here may take longer with more subjects. Returns false if all must be read again.
@@ -325,19 +342,21 @@ impl Replica {
         if registry.update_ids(&mut cursor.ids) {
             self.known.publish(cursor.ids.clone());
         }
+        self.note_clash(&registry);
         drop(registry);
-        self.progress.advance(cursor.at, cursor.writers.clone());
+        self.progress.advance(cursor.at.clone(), cursor.writers.clone());
         true
     }
 
     fn read_on(&self, mut reader: Reader, mut cursor: Cursor, poll: Duration) -> Result<(), String> {
-        let has_other_topics =
-            |reader: &mut Reader, at| find_topics(reader.leaders()).is_ok_and(|found| !found.is_comparable(at));
+        let has_other_topics = |reader: &mut Reader, at: &Position| {
+            find_topics(reader.leaders()).is_ok_and(|found| !found.is_comparable(at))
+        };
         let mut look_at = Instant::now() + LOOK;
         loop {
             let fetched = match reader.poll_batches(poll) {
                 // The reader gives up a deleted topic. That leaves no schemas, and is no failure.
-                Err(_) if has_other_topics(&mut reader, cursor.at) => break,
+                Err(_) if has_other_topics(&mut reader, &cursor.at) => break,
                 fetched => fetched?,
             };
             if !fetched.iter().filter(|part| !part.batches.is_empty()).all(|part| self.apply(part, &mut cursor)) {
@@ -346,7 +365,7 @@ impl Replica {
             if look_at <= Instant::now() || self.progress.is_other_topic_awaited() {
                 look_at = Instant::now() + LOOK;
                 cursor.summarize();
-                if has_other_topics(&mut reader, cursor.at) {
+                if has_other_topics(&mut reader, &cursor.at) {
                     break;
                 }
             }
@@ -362,7 +381,8 @@ mod tests {
     use super::*;
     use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
     use coreline_formats::log::batch::BatchBuilder;
-    use coreline_registry::SchemaId;
+    use coreline_formats::log::schema_ids::TOPIC;
+    use coreline_registry::{Log, SchemaId};
     use proptest::prelude::*;
 
     const TRANSACTIONAL: i16 = 0x10;
@@ -377,6 +397,11 @@ mod tests {
         builder.build(Offset(offset), LeaderEpoch(0))
     }
 
+    fn cursor() -> Cursor {
+        let place = Place { log: Log::Main, name: TOPIC.to_owned(), topic: Default::default(), next: 0 };
+        Cursor::at(Position { places: vec![place], own: None })
+    }
+
     fn fetched(batches: &[Vec<u8>], aborted: Vec<(i64, i64)>) -> FetchedBatches {
         let (topic, batches) = (TOPIC.to_owned(), batches.concat().into());
         FetchedBatches { topic, partition: 0, error_code: 0, high_watermark: 9, batches, aborted }
@@ -387,10 +412,10 @@ mod tests {
         let mut damaged = batch(1, 0, 7);
         *damaged.last_mut().expect("a record") ^= 1;
         let all = [batch(0, 0, 7), damaged, batch(2, TRANSACTIONAL, 8), batch(3, 0, 7), batch(4, 0, 7)[..70].to_vec()];
-        let (mut cursor, mut registry) = (Cursor::at(Position::default()), Registry::default());
+        let (mut cursor, mut registry) = (cursor(), Registry::default());
         cursor.apply(&fetched(&all, vec![(2, 8)]), &mut registry);
         let known = (1..9).filter(|id| !registry.subjects_of(SchemaId(*id)).is_empty()).collect::<Vec<_>>();
-        assert_eq!((known, cursor.at.main.next, cursor.refused), (vec![1, 4], 4, 1));
+        assert_eq!((known, cursor.at.places[0].next, cursor.refused), (vec![1, 4], 4, 1));
         assert_eq!(cursor.writers.changes_in(Epoch { producer: 7, number: 2 }), 2);
     }
 
@@ -404,7 +429,7 @@ mod tests {
             // With a checksum that fits, as a producer would send it.
             let checksum = crc32c::crc32c(&bytes[21..]).to_be_bytes();
             bytes[17..21].copy_from_slice(&checksum);
-            Cursor::at(Position::default()).apply(&fetched(&[bytes], Vec::new()), &mut Registry::default());
+            cursor().apply(&fetched(&[bytes], Vec::new()), &mut Registry::default());
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The topics with all schemas at their brokers: finds them, makes them with the first schema, and appends to them.
 //!
-//! Changes go to `_schemas` until a broker refuses one because a mirror copies that topic. The writer then creates the local log,
-//! which takes all changes for as long as it exists. So there is no moment at which writers must agree that a promotion has happened.
+//! Changes go to `_schemas` until a broker refuses one by a policy. The writer then asks for a local log, which the controller
+//! creates only if a mirror is the reason. A promotion after which the source stays in use creates it, too. It takes all changes
+//! for as long as it exists, so there is no moment at which writers must agree that a promotion has happened.
 
 use super::change::{Appended, Epoch, Topic, change};
 use super::progress::{Place, Position, Writers};
@@ -9,6 +10,7 @@ use super::replica::Replica;
 use super::{UserRequest, blocking, refuse, stopping};
 use coreline_client::leaders::Leaders;
 use coreline_client::topic_changes::{Mode, create_topics};
+use coreline_client::topic_partitions::names_with_prefix;
 use coreline_client::transactions::Transactions;
 use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes};
 use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
@@ -16,7 +18,8 @@ use coreline_connection::{
     Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::log::schema_ids::{LOCAL_TOPIC, TOPIC};
+use coreline_formats::log::local_schema_logs::{self, LocalLog};
+use coreline_formats::log::schema_ids::TOPIC;
 use coreline_registry::rest::RestAnswer;
 use coreline_registry::{Decision, Log, RestError, TopicRecord};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -25,6 +28,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use uuid::Uuid;
 
 /// All writers of all nodes have this transactional id.
 const TRANSACTIONAL_ID: &str = "coreline-schemas";
@@ -36,67 +40,68 @@ const REPLICAS_MAX: usize = 3;
 const MESSAGE_BYTES_MAX: &str = "8388608";
 const POLICY: &str = "cleanup.policy";
 
-/// Returns the name of the topic that has a log.
-pub(super) const fn name_of(log: Log) -> &'static str {
-    match log {
-        Log::Main => TOPIC,
-        Log::Local => LOCAL_TOPIC,
+/// Returns the topics, with the offsets 0.
+pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, String> {
+    // Kafka and older releases do not authorize local logs as `_schemas`, so any user might have created one there.
+    let mut names = if reads_local_log(&leaders.features()?) {
+        names_with_prefix(leaders, local_schema_logs::PREFIX)?
+    } else {
+        Vec::new()
+    };
+    names.retain(|name| local_schema_logs::is_local_log(name));
+    names.push(TOPIC.to_owned());
+    let cluster = leaders.refresh(Some(&names.iter().map(String::as_str).collect::<Vec<_>>()))?;
+    let mut found = Vec::new();
+    for (name, topic) in &cluster.topics {
+        match ErrorCode::from_code(topic.error_code) {
+            Some(ErrorCode::UnknownTopicOrPartition) => {}
+            Some(ErrorCode::None) => found.push((name.clone(), (topic.id, topic.leaders.len()))),
+            _ => return Err(format!("{name}: {}", error_reason(topic.error_code, None))),
+        }
     }
+    Ok(in_order(cluster.id.as_deref().unwrap_or_default(), found))
 }
 
-/// Returns the ids of the topics, with the offsets 0.
-pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, String> {
-    // Kafka and older releases do not authorize the local log as `_schemas`, so any user might have created it there.
-    let names: &[&str] = if reads_local_log(&leaders.features()?) { &[TOPIC, LOCAL_TOPIC] } else { &[TOPIC] };
-    let cluster = leaders.refresh(Some(names))?;
-    let find = |name: &str| {
-        let Some(topic) = cluster.topics.get(name) else { return Ok(None) };
-        match (ErrorCode::from_code(topic.error_code), topic.leaders.len()) {
-            (Some(ErrorCode::UnknownTopicOrPartition), _) => Ok(None),
-            (Some(ErrorCode::None), 1) => Ok(Some(topic.id)),
-            (Some(ErrorCode::None), count) => Err(format!("{name} has {count} partitions, expected 1")),
-            _ => Err(format!("{name}: {}", error_reason(topic.error_code, None))),
-        }
+/// Gives each topic its log.
+fn in_order(cluster_id: &str, topics: Vec<(String, (Uuid, usize))>) -> Position {
+    let mut logs: Vec<LocalLog> = topics.iter().filter_map(|(name, _)| LocalLog::parse(name)).collect();
+    logs.sort_by(|a, b| b.cmp(a));
+    let own = logs.iter().find(|log| log.is_of(cluster_id)).cloned();
+    let log_of = |name: &str| match LocalLog::parse(name) {
+        None => Log::Main,
+        log if log == own => Log::Local,
+        Some(log) => Log::Foreign(logs.partition_point(|other| *other > log)),
     };
-    Ok(Position { main: Place { topic: find(TOPIC)?, next: 0 }, local: Place { topic: find(LOCAL_TOPIC)?, next: 0 } })
+    let mut places: Vec<Place> =
+        topics.into_iter().map(|(name, topic)| Place { log: log_of(&name), name, topic, next: 0 }).collect();
+    places.sort_by_key(|place| place.log);
+    Position { places, own: own.or_else(|| (!logs.is_empty()).then(|| LocalLog::new(cluster_id, &logs))) }
 }
 
 /// Returns where the topics end now.
-pub(super) fn end_of_topics(leaders: &mut Leaders) -> Result<Position, String> {
-    let mut end = find_topics(leaders)?;
-    for log in [Log::Local, Log::Main] {
-        if end.of(log).topic.is_some() {
-            end.of(log).next = look_up(leaders, log, OffsetSpec::Latest)?;
-        }
+pub(super) fn end_of_topics(leaders: &mut Leaders, mut found: Position) -> Result<Position, String> {
+    found.check()?;
+    for place in &mut found.places {
+        place.next = look_up(leaders, &place.name, OffsetSpec::Latest)?;
     }
-    Ok(end)
+    Ok(found)
 }
 
 /// Looks up an offset of a topic.
-pub(super) fn look_up(leaders: &mut Leaders, log: Log, spec: OffsetSpec) -> Result<i64, String> {
-    let name = name_of(log);
+pub(super) fn look_up(leaders: &mut Leaders, name: &str, spec: OffsetSpec) -> Result<i64, String> {
     let found = leaders.offsets(&[(name.to_owned(), 0)], spec, true).all()?;
     found.into_values().next().ok_or_else(|| format!("the ListOffsets response does not have {name}-0"))
 }
 
 /// Returns the settings without which a topic would lose a part of the registry.
-const fn required_settings(log: Log) -> &'static [(&'static str, &'static str)] {
-    match log {
-        Log::Main => &[(POLICY, "compact")],
-        // Its tombstones hide records of `_schemas`.
-        Log::Local => &[(POLICY, "compact"), ("delete.retention.ms", "9223372036854775807")],
-    }
-}
-
-/// Returns true if a broker has refused a topic or its records because a mirror copies it. A restore has the same error code.
-fn is_refused_for_mirror(code: i16, message: &str) -> bool {
-    code == ErrorCode::PolicyViolation.code() && message.contains("is read-only, because mirror")
+fn required_settings(name: &str) -> &'static [(&'static str, &'static str)] {
+    if name == TOPIC { &[(POLICY, "compact")] } else { &local_schema_logs::SETTINGS }
 }
 
 /// Why a change was not made.
-pub(super) enum NotMade {
-    /// A mirror copies `_schemas`, so the change belongs in the local log.
-    Mirrored,
+enum NotMade {
+    /// By a policy. If that is a mirror's, the change belongs in the local log.
+    Forbidden(RestError),
     Refused(RestError),
 }
 
@@ -113,9 +118,9 @@ impl From<String> for NotMade {
 }
 
 /// Makes a topic. Another node may be faster.
-fn create_topic(access: &ClusterAccess, log: Log, brokers: usize) -> Result<(), NotMade> {
-    let (name, replicas) = (name_of(log), i16::try_from(brokers.clamp(1, REPLICAS_MAX)).unwrap_or(1));
-    let settings = required_settings(log).iter().copied().chain([("max.message.bytes", MESSAGE_BYTES_MAX)]);
+fn create_topic(access: &ClusterAccess, name: &str, brokers: usize) -> Result<(), NotMade> {
+    let replicas = i16::try_from(brokers.clamp(1, REPLICAS_MAX)).unwrap_or(1);
+    let settings = required_settings(name).iter().copied().chain([("max.message.bytes", MESSAGE_BYTES_MAX)]);
     let client = &mut Client::connect(&access.servers, &access.options).map_err(not_stored)?;
     let made = create_topics(client, &[name.to_owned()], (1, replicas), settings, Mode::Apply)?.pop();
     let made = made.ok_or_else(|| not_stored("the CreateTopics response does not have the topic"))?;
@@ -123,15 +128,13 @@ fn create_topic(access: &ClusterAccess, log: Log, brokers: usize) -> Result<(), 
     if is_there {
         return Ok(());
     }
-    if is_refused_for_mirror(made.error_code, made.error_message.as_deref().unwrap_or_default()) {
-        return Err(NotMade::Mirrored);
-    }
-    Err(format!("{name}: {}", error_reason(made.error_code, made.error_message.as_deref())).into())
+    let error = not_stored(format!("{name}: {}", error_reason(made.error_code, made.error_message.as_deref())));
+    Err(if made.error_code == ErrorCode::PolicyViolation.code() { NotMade::Forbidden(error) } else { error.into() })
 }
 
 /// Checks that a topic keeps its records: one that others have made may forget them after a week.
-fn check_settings(access: &ClusterAccess, log: Log) -> Result<(), String> {
-    let (name, required) = (name_of(log), required_settings(log));
+fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), String> {
+    let required = required_settings(name);
     let resource = DescribeConfigsResource::default()
         .with_resource_type(settings::TOPIC)
         .with_resource_name(str_bytes(name))
@@ -163,24 +166,18 @@ fn reads_local_log(versions: &ApiVersionsResponse) -> bool {
     versions.finalized_features.iter().any(|feature| feature.name.as_str() == FORMAT_VERSION)
 }
 
-fn check_reads_local_log(versions: &ApiVersionsResponse) -> Result<(), RestError> {
+fn check_reads_local_log(versions: &ApiVersionsResponse) -> Result<(), NotMade> {
     if reads_local_log(versions) {
         return Ok(());
+    }
+    if !versions.supported_features.iter().any(|feature| feature.name.as_str() == FORMAT_VERSION) {
+        return Err(NotMade::Forbidden(not_stored("the brokers have no local logs")));
     }
     let why = format!(
         "a mirror copies {TOPIC}, and changing schemas meanwhile requires {FORMAT_VERSION} 1: upgrade all nodes and run \
          `coreline feature upgrade {FORMAT_VERSION}=1`, or make the change at the source"
     );
-    Err(RestError::new(42205, why))
-}
-
-/// Refuses a change on the mirror of a cluster that has a local log itself.
-pub(super) fn both_mirrored() -> RestError {
-    let why = format!(
-        "a mirror copies {LOCAL_TOPIC}, so the schemas are read-only: make the change at the source, or promote that topic \
-         once the source registers no more schemas"
-    );
-    RestError::new(42205, why)
+    Err(RestError::new(42205, why).into())
 }
 
 /// Checks that all nodes will understand a change that uses a newer feature of the registry.
@@ -200,6 +197,10 @@ fn not_stored(why: impl std::fmt::Display) -> RestError {
     RestError::new(50001, format!("the change cannot be stored: {why}"))
 }
 
+fn topics_changed() -> RestError {
+    RestError::unavailable("a topic of the registry was just created or deleted: try again")
+}
+
 /// The connections of one change.
 struct Clients {
     coordinator: Transactions,
@@ -210,20 +211,26 @@ impl Clients {
     /// Connects, and makes the topic of the `wanted` log if it is missing. Returns what must be read before a decision, too.
     fn open(access: &ClusterAccess, wanted: Log) -> Result<(Self, Position), NotMade> {
         let mut leaders = Leaders::connect(&access.servers, &access.options)?;
-        let mut found = find_topics(&mut leaders)?;
-        let log = if found.written() == Log::Local { Log::Local } else { wanted };
-        if found.of(log).topic.is_none() {
+        let mut topics = find_topics(&mut leaders)?;
+        let log = topics.written().min(wanted);
+        if topics.of(log).is_none() {
+            let mut name = TOPIC.to_owned();
             if log == Log::Local {
                 check_reads_local_log(&leaders.features().map_err(not_stored)?)?;
+                let first = || LocalLog::new(leaders.cluster().id.as_deref().unwrap_or_default(), &[]);
+                name = topics.own.unwrap_or_else(first).to_string();
             }
-            create_topic(access, log, leaders.cluster().nodes.len())?;
-            leaders.wait_for(name_of(log))?;
+            create_topic(access, &name, leaders.cluster().nodes.len())?;
+            leaders.wait_for(&name)?;
+            topics = find_topics(&mut leaders)?;
         }
-        check_settings(access, log)?;
-        // A new version is checked against those that were mirrored, too.
-        let mut topics = if log == Log::Local { end_of_topics(&mut leaders)? } else { find_topics(&mut leaders)? };
-        if topics.of(log).topic.is_none() {
-            return Err(format!("{} was just deleted", name_of(log)).into());
+        topics.check()?;
+        let written = topics.written();
+        let place = topics.of(written).filter(|_| written == log);
+        check_settings(access, &place.ok_or_else(topics_changed)?.name)?;
+        if log == Log::Local {
+            // A new version is checked against those that were mirrored, too.
+            topics = end_of_topics(&mut leaders, topics)?;
         }
         let coordinator = Transactions::connect(&access.servers, &access.options).map_err(not_stored)?;
         Ok((Self { coordinator, leaders }, topics))
@@ -261,48 +268,79 @@ fn appended(topic: &str, produced: Result<Result<i64, ProduceRefusal>, Trouble>)
     }
 }
 
+/// What is to be changed.
+#[derive(Clone)]
+pub(super) enum Wanted {
+    Request(Arc<UserRequest>),
+    /// The subjects of these topics become this cluster's own.
+    Subjects(Arc<[String]>),
+}
+
+/// Copies the subjects of topics to this cluster's local log. Call it on a thread of its own.
+pub(super) fn keep_subjects(replica: &Arc<Replica>, topics: Vec<String>) -> Result<(), String> {
+    let runtime = crate::runtime().map_err(|error| error.to_string())?;
+    match runtime.block_on(Brokers::change_in(replica, &Wanted::Subjects(topics.into()), Log::Local)) {
+        Ok(_) => Ok(()),
+        Err(NotMade::Forbidden(error) | NotMade::Refused(error)) => Err(error.message),
+    }
+}
+
 /// The topic, for one change.
 pub(super) struct Brokers {
     replica: Arc<Replica>,
-    request: Arc<UserRequest>,
+    wanted: Wanted,
     clients: Arc<Mutex<Clients>>,
     /// The topics, and how far they must be read.
     topics: Position,
-    is_mirrored: AtomicBool,
+    /// The index of the one that takes the change.
+    written: usize,
+    is_forbidden: AtomicBool,
     began: Instant,
 }
 
 impl Brokers {
-    /// Makes a change in the `wanted` log, or in the local one if that exists. Makes the topic if it is missing.
-    pub(super) async fn change(
-        replica: &Arc<Replica>,
-        request: &Arc<UserRequest>,
-        wanted: Log,
-    ) -> Result<RestAnswer, NotMade> {
-        let brokers = Self::open(replica, Arc::clone(request), wanted).await?;
-        let changed = change(&brokers).await;
-        changed.map_err(|error| if brokers.is_mirrored.into_inner() { NotMade::Mirrored } else { error.into() })
+    /// Makes a change. Makes its topic if that is missing.
+    pub(super) async fn change(replica: &Arc<Replica>, wanted: &Wanted) -> Result<RestAnswer, RestError> {
+        let first = match Self::change_in(replica, wanted, Log::Main).await {
+            Ok(answer) => return Ok(answer),
+            Err(NotMade::Refused(error)) => return Err(error),
+            Err(NotMade::Forbidden(error)) => error,
+        };
+        Self::change_in(replica, wanted, Log::Local).await.map_err(|not_made| match not_made {
+            NotMade::Refused(error) => error,
+            NotMade::Forbidden(_) => first,
+        })
     }
 
-    async fn open(replica: &Arc<Replica>, request: Arc<UserRequest>, wanted: Log) -> Result<Self, NotMade> {
-        let (for_thread, asked) = (Arc::clone(replica), Arc::clone(&request));
+    /// Makes a change in a log, or in the local one if there are local logs.
+    async fn change_in(replica: &Arc<Replica>, wanted: &Wanted, log: Log) -> Result<RestAnswer, NotMade> {
+        let brokers = Self::open(replica, wanted.clone(), log).await?;
+        let changed = change(&brokers).await;
+        changed
+            .map_err(|error| if brokers.is_forbidden.into_inner() { NotMade::Forbidden(error) } else { error.into() })
+    }
+
+    async fn open(replica: &Arc<Replica>, wanted: Wanted, log: Log) -> Result<Self, NotMade> {
+        let (for_thread, asked) = (Arc::clone(replica), wanted.clone());
         let opened = blocking(move || {
-            if let Some(feature) = asked.request.newer_feature() {
+            if let Wanted::Request(asked) = asked
+                && let Some(feature) = asked.request.newer_feature()
+            {
                 check_upgraded(&for_thread.access, feature)?;
             }
-            let opened = Clients::open(&for_thread.access, wanted);
+            let opened = Clients::open(&for_thread.access, log);
             // If the topic is new, this finds it.
             for_thread.begin();
             opened
         });
         let (clients, topics) = opened.await??;
-        let clients = Arc::new(Mutex::new(clients));
         Ok(Self {
             replica: Arc::clone(replica),
-            request,
-            clients,
+            wanted,
+            clients: Arc::new(Mutex::new(clients)),
+            written: topics.places.iter().position(|place| place.log == topics.written()).expect("it was opened"),
             topics,
-            is_mirrored: AtomicBool::new(false),
+            is_forbidden: AtomicBool::new(false),
             began: Instant::now(),
         })
     }
@@ -353,17 +391,18 @@ impl Topic for Brokers {
         let records: Vec<NewRecord> = records.iter().map(new).collect();
         let Epoch { producer: producer_id, number: producer_epoch } = epoch;
         let sequence = ProducerSequence { producer_id, producer_epoch, first: sequence };
-        let topic = name_of(self.topics.written());
-        let produced = self.with_clients(move |clients| clients.produce(topic, &records, sequence)).await;
-        if matches!(&produced, Ok(Ok(Err(refusal))) if is_refused_for_mirror(refusal.code, &refusal.message)) {
-            self.is_mirrored.store(true, Ordering::Relaxed);
+        let topic = &self.topics.places[self.written].name;
+        let name = topic.clone();
+        let produced = self.with_clients(move |clients| clients.produce(&name, &records, sequence)).await;
+        if matches!(&produced, Ok(Ok(Err(refusal))) if refusal.code == ErrorCode::PolicyViolation.code()) {
+            self.is_forbidden.store(true, Ordering::Relaxed);
         }
         produced.map_or_else(|_| Appended::Unknown(stopping().message), |produced| appended(topic, produced))
     }
 
     async fn is_applied(&self, next: i64, longest: Duration) -> bool {
-        let mut goal = self.topics;
-        goal.of(self.topics.written()).next = next;
+        let mut goal = self.topics.clone();
+        goal.places[self.written].next = next;
         let reached = self.replica.progress.when(Some(goal));
         tokio::time::timeout(longest, reached.recv_async()).await.is_ok_and(|reached| reached.is_ok())
     }
@@ -373,15 +412,27 @@ impl Topic for Brokers {
     }
 
     async fn decide(&self) -> Result<Decision, RestError> {
-        let (replica, request) = (Arc::clone(&self.replica), Arc::clone(&self.request));
         let is_local = self.topics.written() == Log::Local;
-        let decided = blocking(move || {
-            let registry = replica.state();
-            (registry.has_local_log() == is_local).then(|| request.decide(&registry))
-        });
-        let changed = || RestError::unavailable(format!("{LOCAL_TOPIC} was just created or deleted: try again"));
-        let decided = decided.await?.ok_or_else(changed)?;
-        decided.map_err(|denied| refuse(&self.request.user, &denied))
+        if !is_local {
+            // A promotion may have created the local log, and then made `_schemas` writable, since this change began.
+            let found = self
+                .with_clients(|clients| find_topics(&mut clients.leaders))
+                .await?
+                .map_err(RestError::unavailable)?;
+            if found.written() == Log::Local {
+                self.is_forbidden.store(true, Ordering::Relaxed);
+                return Err(topics_changed());
+            }
+        }
+        let (replica, wanted) = (Arc::clone(&self.replica), self.wanted.clone());
+        let decide = move || match (replica.state(), &wanted) {
+            (registry, _) if registry.has_local_log() != is_local => Err(topics_changed()),
+            (registry, Wanted::Subjects(topics)) => Ok(registry.keep_subjects(topics)),
+            (registry, Wanted::Request(request)) => {
+                request.decide(&registry).map_err(|denied| refuse(&request.user, &denied))
+            }
+        };
+        blocking(decide).await?
     }
 }
 
@@ -401,13 +452,26 @@ mod tests {
     }
 
     #[test]
-    fn only_a_mirror_leads_to_the_local_log() {
-        use coreline_cluster::controller::mirrors::read_only_message;
-        let code = ErrorCode::PolicyViolation.code();
-        assert!(is_refused_for_mirror(code, &read_only_message(TOPIC, "old")));
-        assert!(!is_refused_for_mirror(code, "Topic _schemas is not completely restored."));
-        let refused = check_reads_local_log(&ApiVersionsResponse::default()).expect_err("the level is 0");
+    fn below_the_level_only_coreline_is_told_to_upgrade() {
+        use kafka_protocol::messages::api_versions_response::SupportedFeatureKey;
+        let kafka = ApiVersionsResponse::default();
+        assert!(matches!(check_reads_local_log(&kafka), Err(NotMade::Forbidden(_))));
+        let coreline =
+            kafka.with_supported_features(vec![SupportedFeatureKey::default().with_name(str_bytes(FORMAT_VERSION))]);
+        let Err(NotMade::Refused(refused)) = check_reads_local_log(&coreline) else { panic!("the level is 0") };
         assert!(refused.status == 422 && refused.message.contains("coreline feature upgrade"), "{refused:?}");
+    }
+
+    #[test]
+    fn the_own_log_comes_first_and_then_the_newest() {
+        let names = [TOPIC, "__schemas_local_1_900_a", "__schemas_local_2_500_b", "__schemas_local_3_200_c"];
+        let order = |id| in_order(id, names.map(|name| (name.to_owned(), (Uuid::nil(), 1))).into());
+        assert_eq!(
+            order("b").places.iter().map(|place| &place.name).collect::<Vec<_>>(),
+            [2, 3, 1, 0].map(|at| names[at])
+        );
+        let mut standby = order("d");
+        assert!(standby.written() == Log::Local && standby.of(Log::Local).is_none());
     }
 
     #[test]

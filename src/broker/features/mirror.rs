@@ -13,6 +13,7 @@ use coreline_config::Endpoint;
 use coreline_coordinators::groups::{self, Client};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::NoResponse;
@@ -79,6 +80,10 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
         let is_rehearsal = production_of(&self.shard.image().cluster_id).is_some();
         let connect = || Peers::foreign(self.shard.runtime.clone(), self.shard.helpers.clone(), security, client_id);
         Source((!is_rehearsal).then(connect))
+    }
+
+    fn schemas(&self) -> KnownSchemas {
+        self.shard.store.schemas()
     }
 
     fn is_moving(&self, id: PartitionId) -> bool {

@@ -10,6 +10,7 @@ mod departed_replicas;
 mod feature_trait;
 mod host;
 mod mirror;
+mod schema_registry;
 mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
@@ -50,6 +51,7 @@ impl<R: Runtime> Features<R> {
             topic_restore::plug(&host),
             trash::plug(&host),
             departed_replicas::plug(&host),
+            schema_registry::plug(&host),
         ])
     }
 

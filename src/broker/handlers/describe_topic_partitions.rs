@@ -6,7 +6,7 @@ use crate::Shard;
 use crate::net::RequestContext;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::log::schema_ids::LOCAL_TOPIC;
+use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
@@ -110,7 +110,7 @@ fn describe<R: Runtime>(
     let described = DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(TopicName(text(&topic.name))))
         .with_topic_id(topic.id.0)
-        .with_is_internal(topic.internal || &*topic.name == LOCAL_TOPIC)
+        .with_is_internal(topic.internal || is_local_log(&topic.name))
         .with_partitions(partitions);
     (described, (end < topic.partitions.len()).then_some(end))
 }

@@ -11,7 +11,7 @@ use crate::net::RequestContext;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
-use coreline_formats::log::schema_ids::LOCAL_TOPIC;
+use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{ResponseFrame, topic_name};
 use coreline_io::{Runtime, Tasks};
@@ -214,7 +214,7 @@ fn describe<R: Runtime>(view: &ClientView<'_, R>, version: i16, topic: &TopicIma
     MetadataResponseTopic::default()
         .with_name(Some(text(&topic.name).into()))
         .with_topic_id(topic.id.0)
-        .with_is_internal(topic.internal || &*topic.name == LOCAL_TOPIC)
+        .with_is_internal(topic.internal || is_local_log(&topic.name))
         .with_partitions(partitions.collect())
 }
 

@@ -10,6 +10,7 @@ use coreline_connection::OffsetSpec::{self, Earliest, Latest};
 use coreline_connection::{Client, ClientResult, FetchLimits, Positions};
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_mirror::shared_schemas::IDS_DIFFER;
 use coreline_mirror::source_response_parsing::cluster_id_of;
 use coreline_mirror::verify::{Comparison, checked_headers};
 use serde_json::{Value, json};
@@ -214,11 +215,12 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
     }
     let text = format(&results, common.json);
     let different = results.iter().filter(|(_, found)| found.difference.is_some()).count();
-    if different == 0 {
-        return Ok(text);
-    }
+    let differences =
+        (different > 0).then(|| format!("{different} of {} topics differ from their source", results.len()));
+    let conflict = || mirror.problems.iter().find(|problem| problem.starts_with(IDS_DIFFER)).cloned();
+    let Some(why) = differences.or_else(conflict) else { return Ok(text) };
     crate::terminal::print(&text)?;
-    Err(format!("{different} of {} topics differ from their source", results.len()))
+    Err(why)
 }
 
 fn format(results: &[(&str, Comparison)], is_json: bool) -> String {

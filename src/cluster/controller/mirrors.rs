@@ -2,6 +2,7 @@
 //! stored, because the end of a mirrored log says where to continue.
 
 pub mod applications;
+pub mod schemas;
 
 use super::encoding::{DecodeError, Decoder, put_bytes};
 use applications::{Application, Moved};
@@ -175,6 +176,20 @@ impl Link {
     pub fn has_later_settings(&self) -> bool {
         self.tiers || !self.filters.is_empty()
     }
+
+    /// Returns true if it copies the topics of the registry. An exclusion must name `_schemas`, because patterns such as `_.*`
+    /// are meant for other topics.
+    #[must_use]
+    pub fn copies_schemas(&self) -> bool {
+        self.extras.schemas
+            && !self.filters.exclude_topics.split('|').any(|name| name == coreline_formats::log::schema_ids::TOPIC)
+    }
+
+    /// Returns true if it may leave out topics, whose applications then stay at the source.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.topics != ".*" || !self.filters.exclude_topics.is_empty()
+    }
 }
 
 /// The state of a mirrored topic.
@@ -249,6 +264,9 @@ pub struct MirroredTopic {
     /// True if all group offsets that were ever copied for it are marked, so that one without the mark is a client's.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub marks_copies: bool,
+    /// True if this is `_schemas`, and was promoted beside a local log, so that the registry has not written to it since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stays_a_copy: bool,
 }
 
 impl MirroredTopic {

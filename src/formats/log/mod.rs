@@ -11,6 +11,7 @@ pub mod fetched_batches;
 pub mod index;
 pub mod journal;
 pub mod leader_epochs;
+pub mod local_schema_logs;
 pub mod log_config;
 pub mod new_records;
 pub mod partition_metadata;

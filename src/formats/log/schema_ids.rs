@@ -8,6 +8,7 @@
 //! ```
 
 use super::batch::{Record, field, varint};
+use super::local_schema_logs::is_local_log;
 use crate::cow_map::CowMap;
 use flume::{Receiver, Sender, bounded};
 use std::collections::BTreeSet;
@@ -18,8 +19,6 @@ use uuid::Uuid;
 
 /// The topic that has all schemas.
 pub const TOPIC: &str = "_schemas";
-/// The topic that takes all changes of schemas, from the first one that was made while [`TOPIC`] was mirrored.
-pub const LOCAL_TOPIC: &str = "__schemas_local";
 /// The byte before the GUID of a schema.
 const GUID_MAGIC: u8 = 1;
 /// The byte before the id of a schema.
@@ -32,7 +31,7 @@ const WAITING_MAX: usize = 1024;
 /// Returns true for the topics in which the registry stores schemas.
 #[must_use]
 pub fn is_registry_topic(name: &str) -> bool {
-    name == TOPIC || name == LOCAL_TOPIC
+    name == TOPIC || is_local_log(name)
 }
 
 /// How a record names its schema.
@@ -164,8 +163,26 @@ impl SchemaIds {
     }
 }
 
+/// What keeps the registry of a node from resolving ids.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegistryTrouble {
+    /// What is wrong.
+    pub cause: String,
+    /// What an operator can do.
+    pub next_step: &'static str,
+    /// False if it may pass by itself.
+    pub needs_operator: bool,
+}
+
+/// Topics whose subjects must no longer follow other clusters, and where to send the result.
+pub type MovingTopics = (Vec<String>, Sender<Result<(), String>>);
+
 #[derive(Debug)]
 struct Shared {
+    trouble: Mutex<Option<RegistryTrouble>>,
+    trouble_changed: (Sender<()>, Receiver<()>),
+    /// The registry looks here whenever somebody is `waiting`.
+    moving: (Sender<MovingTopics>, Receiver<MovingTopics>),
     newest: Mutex<Arc<SchemaIds>>,
     /// Earlier ids that a core may still have. The registry frees them: after the topic was read again, they share nothing
     /// with the newest ones, and thousands of topics would hold up a core for milliseconds.
@@ -183,6 +200,9 @@ pub struct KnownSchemas(Arc<Shared>);
 impl Default for KnownSchemas {
     fn default() -> Self {
         Self(Arc::new(Shared {
+            trouble: Mutex::default(),
+            trouble_changed: bounded(1),
+            moving: bounded(WAITING_MAX),
             newest: Mutex::default(),
             earlier: Mutex::default(),
             version: AtomicU64::new(0),
@@ -231,6 +251,45 @@ impl KnownSchemas {
     #[must_use]
     pub fn waiting(&self) -> Receiver<Sender<()>> {
         self.0.waiting.1.clone()
+    }
+
+    /// Has the registry copy the subjects of topics to the [local log](super::local_schema_logs) of this cluster, which it
+    /// creates if necessary. The caller limits the time.
+    ///
+    /// # Errors
+    /// The registry has failed to do that.
+    pub async fn keep_subjects(&self, topics: Vec<String>) -> Result<(), String> {
+        let ((done, when_done), busy) = (bounded(1), || "the schema registry does not respond".to_owned());
+        self.0.moving.0.try_send((topics, done)).map_err(|_| busy())?;
+        // If the queue is full, the registry will look all the same.
+        let _ = self.0.waiting.0.try_send(bounded(1).0);
+        when_done.recv_async().await.map_err(|_| busy())?
+    }
+
+    /// Takes the calls of [`Self::keep_subjects`] that still wait.
+    pub fn take_moving(&self) -> impl Iterator<Item = MovingTopics> {
+        self.0.moving.1.try_iter().filter(|(_, done)| !done.is_disconnected())
+    }
+
+    /// Returns what is wrong with the registry.
+    #[must_use]
+    pub fn trouble(&self) -> Option<RegistryTrouble> {
+        self.0.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets or ends the trouble.
+    pub fn set_trouble(&self, trouble: Option<RegistryTrouble>) {
+        let mut known = self.0.trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        if *known != trouble {
+            *known = trouble;
+            // If the channel is full, the last change is still to be noticed.
+            let _ = self.0.trouble_changed.0.try_send(());
+        }
+    }
+
+    /// Waits until the trouble has changed. Only one task of a node may do that.
+    pub async fn trouble_changed(&self) {
+        self.0.trouble_changed.1.recv_async().await.expect("it has a sender itself");
     }
 }
 

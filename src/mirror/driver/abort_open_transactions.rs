@@ -4,6 +4,9 @@
 use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition, Step};
 use crate::host::MirrorHost;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::mirrors::schemas::local_logs;
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::log::synthetic_batches::{ENDED, end_markers};
 use coreline_io::Clock;
 use coreline_store::{AppendError, MirroredBatches};
@@ -40,7 +43,11 @@ impl<H: MirrorHost> Running<H> {
     async fn seal(&self, partition: &Partition) -> Result<(), AppendError> {
         let (host, id) = (&self.host, partition.id);
         let after = host.load_end_offsets(id).await?.log_end;
-        let early = self.host.look(|image| image.mirrors.early_producer_ids.unwrap_or(0));
+        // No producer of this cluster will write such a topic, and after a marker no mirror could continue it.
+        let stays_a_copy =
+            |image: &ClusterImage| is_registry_topic(&partition.key.0) && local_logs(image).next().is_some();
+        let early =
+            self.host.look(|image| image.mirrors.early_producer_ids.filter(|_| !stays_a_copy(image)).unwrap_or(0));
         let mut producers = host.producers(id).await?;
         producers.retain(|p| p.current_txn_start_offset.0 >= 0 || p.producer_id.0 < early && p.producer_epoch != ENDED);
         if !partition.awaits(Duty::Seal) || self.host.is_moving(id) {

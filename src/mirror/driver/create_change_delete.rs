@@ -7,6 +7,7 @@ use crate::application::principal;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::options::Options;
+use crate::shared_schemas::left_after_deletion;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
@@ -294,6 +295,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                 other => unreachable!("expected an outcome for each topic, got {other:?}"),
             }
         }
+        messages.extend(left_after_deletion(&self.host.image()).filter(|_| deletes_topics));
         submit(&*self.host, name, MirrorCommand::Delete).await.map(|_| messages)
     }
 }

@@ -211,7 +211,7 @@ impl<H: MirrorHost> Fetcher<H> {
             Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)).min(QUOTA_PAUSE_MAX);
         // Otherwise, a partition that is left out has no news.
         let is_refused = !quota_pause.is_zero() && response.responses.iter().all(|topic| topic.partitions.is_empty());
-        let (mut appends, mut served, mut bytes) = (Vec::new(), None, 0);
+        let (mut appends, mut served, mut bytes, mut charged) = (Vec::new(), None, 0, 0);
         for topic in response.responses {
             let name: Arc<str> = topic.topic.as_str().into();
             for data in topic.partitions {
@@ -219,15 +219,22 @@ impl<H: MirrorHost> Fetcher<H> {
                 let Some((partition, _)) = found.filter(|(partition, attempt)| partition.attempt() == *attempt) else {
                     continue;
                 };
-                if let Some(records) = data.records.as_ref().filter(|records| !records.is_empty()) {
-                    (served, bytes) = (Some(partition.key.clone()), bytes + records.len() as u64);
+                let (compares, size) = (
+                    partition.confirmed_end().is_none(),
+                    data.records.as_ref().map_or(0, |records| records.len() as u64),
+                );
+                let append = self.receive(partition, &data);
+                if size > 0 {
+                    (served, bytes) = (Some(partition.key.clone()), bytes + size);
                 }
-                appends.extend(self.receive(partition, &data));
+                // A pause after the mere comparison could outlast the connection, and the next one would begin with it again.
+                charged += if compares && append.is_none() && partition.confirmed_end().is_some() { 0 } else { size };
+                appends.extend(append);
                 mirror.host.runtime().yield_if_due().await;
             }
         }
         self.session.responded(response.session_id, served);
-        mirror.throttle.spend(bytes, sent.0);
+        mirror.throttle.spend(charged, sent.0);
         join_all(appends).await;
         if is_refused {
             let why = "the source throttles the mirror; raise the quota of its user there";

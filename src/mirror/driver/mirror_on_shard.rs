@@ -12,7 +12,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_formats::ids::{PartitionId, TopicId};
-use coreline_formats::protocol::mirror::Progress;
+use coreline_formats::protocol::mirror::{Progress, partition_state};
 use coreline_io::sync::Notify;
 use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
 use futures_util::future::{LocalBoxFuture, select};
@@ -51,6 +51,8 @@ pub(super) struct Running<H: MirrorHost> {
     /// Promoted topics that the source has written to: the number of such partitions, and of offsets.
     pub(super) written_at_source: RefCell<BTreeMap<TopicId, (u64, i64)>>,
     pub(super) offsets: OffsetsState,
+    /// Somebody looks at the progress, which a witness may still disprove.
+    pub(super) witnesses_wanted: Notify,
     has_ended: Cell<bool>,
     ended: Notify,
 }
@@ -73,6 +75,7 @@ impl<H: MirrorHost> Running<H> {
             notes: RefCell::default(),
             written_at_source: RefCell::default(),
             offsets: OffsetsState::new(),
+            witnesses_wanted: Notify::default(),
             has_ended: Cell::new(false),
             ended: Notify::default(),
         });
@@ -178,7 +181,13 @@ impl<H: MirrorHost> Running<H> {
             if ends.is_none() {
                 host.start_load(partition.id);
             }
-            progress.partitions.push((partition.id.topic.0, partition.row(ends, now)));
+            let mut row = partition.row(ends, now);
+            if row.state == partition_state::FETCHING && self.awaits_comparison(&partition) {
+                // A promotion waits for that.
+                partition_state::CONNECTING.clone_into(&mut row.state);
+                self.witnesses_wanted.notify_all();
+            }
+            progress.partitions.push((partition.id.topic.0, row));
             runtime.yield_if_due().await;
         }
         let problems = self.problems.borrow();

@@ -21,6 +21,7 @@
 //! | `acl_and_quota_sync` | copies ACLs and quotas, and checks that they do no harm here |
 //! | `group_offset_copying`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
 //! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
+//! | `schema_registry` | finds conflicts of schema ids, and keeps the subjects of topics that move |
 //! | `source_survey` | the topics and groups around an application that moves |
 //! | `progress` | gathers the progress of all shards and brokers |
 //! | `create_change_delete`, `dry_run`, `promotion`, `promotion_preview`, `reversal` | what operators ask for |
@@ -43,6 +44,7 @@ mod promotion;
 mod promotion_preview;
 mod reversal;
 mod rewinding;
+mod schema_registry;
 mod source_client;
 mod source_error;
 mod source_groups;

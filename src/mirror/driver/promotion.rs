@@ -4,6 +4,7 @@
 //! copy topics, settings and ACLs once more                       ┐
 //! wait until both clusters have had the same ends for a second   │ not with --force;
 //! have every broker copy group offsets; compare the ends again   │ a failure changes nothing
+//! have the registry keep their subjects, if it shares `_schemas` │
 //! copy ACLs and quotas, which may have changed during the wait   ┘
 //! BeginPromotion   leaders stop fetching, and seal their partitions
 //! EndPromotion     once the markers are on all in-sync replicas
@@ -25,6 +26,7 @@ use crate::first_few;
 use crate::host::MirrorHost;
 use crate::options::{LastCopy, Options};
 use crate::promotion::{losses, obstacle};
+use crate::shared_schemas::stay_shared;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
@@ -314,6 +316,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
         Ok(())
     }
 
+    /// Returns the topics whose subjects the registry must keep; `None` if the source will change no more schemas here.
+    fn topics_with_shared_schemas(&self) -> Result<Option<Vec<String>>, CommandError> {
+        let (image, name, topics) = (self.mirrors.host.image(), self.request.name.as_str(), self.pending()?);
+        let is_shared =
+            !topics.is_empty() && stay_shared(&image, (name, find_link(&image, name)?), self.moving.is_some());
+        Ok(is_shared.then(|| topics.keys().map(ToString::to_string).collect()))
+    }
+
     /// Returns the ends here, once all partitions have a leader.
     async fn give_up_source(&mut self) -> Result<Ends, CommandError> {
         if let Some(moving) = self.with_groups().filter(|moving| !moving.waiting.is_empty()) {
@@ -324,6 +334,9 @@ impl<H: MirrorHost> Promotion<'_, H> {
         }
         if self.records_move() {
             self.messages.push("The users keep the ACLs and quotas that were last copied; check them.".to_owned());
+        }
+        if let Some(topics) = self.topics_with_shared_schemas()? {
+            self.messages.extend(self.mirrors.keep_subjects(topics).await.err());
         }
         loop {
             self.caller.check_waits()?;
@@ -372,8 +385,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
             let failures: Vec<String> = left.failures.into_iter().map(String::from).collect();
             return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&failures, "; "))));
         }
+        if let Some(why) = left.schemas.as_ref().filter(|_| self.is_strict()) {
+            return Err(invalid(format!(
+                "Nothing was changed, because {why}. To promote all the same, use --ignore-warnings."
+            )));
+        }
         self.messages.extend(left.into_messages());
         self.take_in(&around)?;
+        let mut has_kept_subjects = false;
         let mut quiet = (Position::default(), mirrors.host.runtime().now());
         loop {
             self.caller.check_waits()?;
@@ -392,6 +411,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
             // A topic that the groups read may have stopped meanwhile, or be new to them.
             if let Some((moving, around)) = self.with_groups().zip(self.around.as_ref()) {
                 moving.check(&mirrors.host.image(), name, around, self.is_strict()).map_err(invalid)?;
+            }
+            if !has_kept_subjects && let Some(topics) = self.topics_with_shared_schemas()? {
+                Box::pin(mirrors.keep_subjects(topics))
+                    .await
+                    .map_err(|why| invalid(format!("Nothing was promoted: {why}.")))?;
+                // That can take seconds, in which the source may have been written to.
+                has_kept_subjects = true;
+                continue;
             }
             Box::pin(self.copy_last_rights((&source, &cluster))).await.map_err(|why| {
                 invalid(format!("Cannot copy the last ACLs and quotas: {why}. Correct that, or use --force to keep the older copies."))

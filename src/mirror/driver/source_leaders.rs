@@ -58,7 +58,9 @@ impl<H: MirrorHost> Running<H> {
     /// A broker of the source that is cut off from its controller goes on responding, without errors and without new records.
     pub(super) async fn keep_checking_leaders(self: Rc<Self>) {
         loop {
-            self.host.runtime().sleep(LEADERS_CHECKED_EVERY).await;
+            let runtime = self.host.runtime();
+            runtime.sleep(RETRY_MAX).await;
+            select(self.witnesses_wanted.notified(), pin!(runtime.sleep(LEADERS_CHECKED_EVERY - RETRY_MAX))).await;
             let routed = self.select(|partition| partition.leader().is_some());
             // That broker may also be the one that is asked for metadata.
             self.source.ask_next();
@@ -81,6 +83,16 @@ impl<H: MirrorHost> Running<H> {
                 }
             }
         }
+    }
+
+    /// Returns true if records follow a witness, and only a comparison of it can tell that they belong to the same log.
+    pub(super) fn awaits_comparison(&self, partition: &Partition) -> bool {
+        let lacks_id = || {
+            self.host
+                .look(|image| image.mirrors.topic(partition.id.topic).is_some_and(|topic| topic.source_id.is_nil()))
+        };
+        partition.witness.get().is_some_and(|witness| partition.confirmed_end() != Some(witness.next_offset().0))
+            && (partition.leader().is_some_and(|leader| leader.epoch < 0) || lacks_id())
     }
 
     /// Returns true if the source's metadata tell when the log of a partition is replaced or truncated.

@@ -10,11 +10,14 @@ use super::stuck_partitions::see_describe;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::reversal::reversed_at_source;
+use crate::shared_schemas::{two_registries, unusable_logs};
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{Selection, Surveyor, complete};
 use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_cluster::singleton_tasks::runner;
+use coreline_formats::log::local_schema_logs::is_local_log;
+use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
 use coreline_io::Clock;
 use coreline_jobs::{Job, Kind};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,12 +41,18 @@ pub(super) struct Leftovers {
     pub(super) failures: Vec<SourceError>,
     /// Names the denials that are not copied. Users have more permissions here until an operator acts.
     pub(super) denials: Option<String>,
+    /// Why mirrored records may be decoded with wrong schemas, or not at all.
+    pub(super) schemas: Option<String>,
 }
 
 impl Leftovers {
     /// Returns the notes and the failures, for the operator.
     pub(super) fn into_messages(self) -> impl Iterator<Item = String> {
-        self.notes.into_iter().chain(self.denials).chain(self.failures.into_iter().map(String::from))
+        self.notes
+            .into_iter()
+            .chain(self.denials)
+            .chain(self.schemas)
+            .chain(self.failures.into_iter().map(String::from))
     }
 }
 
@@ -111,15 +120,15 @@ impl<H: MirrorHost> Mirrors<H> {
             match left.failures.iter().find(|failure| failure.is_forbidden).or(left.failures.first()) {
                 Some(failure) => failure.report(job, &running.name),
                 // Other rounds leave out what may have failed.
-                None if is_full => match &left.denials {
-                    Some(denials) => job.blocked(denials, see_describe(&running.name)),
+                None if is_full => match left.denials.as_ref().or(left.schemas.as_ref()) {
+                    Some(why) => job.blocked(why, see_describe(&running.name)),
                     None => job.idle(),
                 },
                 None => {}
             }
             left.failures.into_iter().for_each(|failure| running.note_problem(failure.why));
             if is_full {
-                running.notes.replace(left.notes.into_iter().chain(left.denials).collect());
+                running.notes.replace(left.notes.into_iter().chain(left.denials).chain(left.schemas).collect());
             }
             self.note_caught_up(&running.name, surveyor).await?;
         } else {
@@ -149,10 +158,28 @@ impl<H: MirrorHost> Mirrors<H> {
         is_full: bool,
         only: Option<&BTreeSet<String>>,
     ) -> Result<Leftovers, String> {
-        let survey = surveyor.survey(&self.host.image(), name, &Selection::of(link)?, cluster);
+        let selection = Selection::of(link)?;
+        let mut survey = surveyor.survey(&self.host.image(), name, &selection, cluster);
         let (mut left, mut unsupported) = (Leftovers::default(), BTreeMap::new());
         for (id, why) in survey.stopped {
             submit(&*self.host, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
+        }
+        let adds_log = survey.changed.iter().any(|topic| is_local_log(&topic.name));
+        if (is_full || adds_log)
+            && survey.conflicts.iter().any(|topic| topic == TOPIC)
+            && self.host.image().features.has_recorded_decisions()
+        {
+            let is_copy = self.has_copy_of_schemas(source, cluster).await.map_err(|why| left.failures.push(why));
+            survey.conflicts.retain(|topic| topic != TOPIC);
+            // The local logs of another registry would change the subjects of this one.
+            survey.changed.retain(|topic| is_copy == Ok(true) || !is_local_log(&topic.name));
+            left.schemas = (is_copy == Ok(false)).then(|| two_registries(name));
+        }
+        if is_full && left.schemas.is_none() && link.copies_schemas() {
+            left.schemas = match unusable_logs(&self.host.image(), &selection, cluster) {
+                None => self.clash_of_schemas().await,
+                found => found,
+            };
         }
         // Before the topics, so that a new topic is not readable for those whom the source denies it.
         let mut topics = survey.changed;
@@ -163,7 +190,7 @@ impl<H: MirrorHost> Mirrors<H> {
             topics.retain(|topic| !link.extras.acls || self.host.image().topic(&topic.name).is_some());
         }
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
-        topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name)));
+        topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name) || is_registry_topic(&topic.name)));
         for some in topics.chunks(TOPICS_AT_ONCE) {
             let mut settings =
                 source.settings(&some.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>()).await?;

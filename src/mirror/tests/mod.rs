@@ -2,6 +2,7 @@ mod applications;
 mod metadata;
 mod records;
 mod rights;
+mod schemas;
 mod versions;
 
 use super::fetch_session::{FetchSession, Key, Position};

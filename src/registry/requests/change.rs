@@ -17,7 +17,7 @@ pub(super) struct Change<'a> {
     records: Vec<TopicRecord>,
     /// The context whose highest id could be forgotten.
     keeps_highest_id: Option<Arc<str>>,
-    /// The keys that the change copies from `_schemas` to the local log.
+    /// The keys that the change copies from other logs to the local one.
     copied: BTreeSet<Key>,
 }
 
@@ -52,11 +52,11 @@ impl<'a> Change<'a> {
     }
 
     /// Returns true once for a key that the registry's local log does not have.
-    fn needs_copy(&mut self, key: Key) -> bool {
+    pub(super) fn needs_copy(&mut self, key: Key) -> bool {
         self.registry.local.as_ref().is_some_and(|local| !local.has(&key)) && self.copied.insert(key)
     }
 
-    /// Copies the versions that a new schema refers to, directly or not, from `_schemas` to the local log. The source does not
+    /// Copies the versions that a new schema refers to, directly or not, to the local log. Other clusters do not
     /// know that they are in use, and would allow their deletion.
     pub(super) fn keep_references(&mut self, within: &str, definition: &Definition) {
         let registry = self.registry;
@@ -80,6 +80,15 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// Copies a setting to the local log, or that there is none.
+    pub(super) fn keep_setting(&mut self, key: &Key, value: Option<&impl Serialize>) {
+        match (self.needs_copy(key.clone()), value) {
+            (true, Some(value)) => drop(self.put(key, value)),
+            (true, None) => self.remove(key),
+            (false, _) => {}
+        }
+    }
+
     /// Deletes what has a key, in all forms that the key has in the topic.
     pub(super) fn remove(&mut self, key: &Key) {
         let others = self.registry.other_keys.get(key).into_iter().flatten().cloned();
@@ -90,7 +99,7 @@ impl<'a> Change<'a> {
     /// Deletes a version of a subject for ever.
     pub(super) fn remove_version(&mut self, of: &SubjectVersion) {
         let highest = self.registry.schemas.highest_id(&of.subject);
-        // With a local log, the highest id may be one that the source deletes later.
+        // With a local log, the highest id of all may be that of another cluster.
         if self.registry.has_local_log() || self.registry.version(of).is_some_and(|version| version.id == highest) {
             self.keeps_highest_id = Some(subject::context_of(&of.subject).into());
         }
@@ -109,7 +118,7 @@ impl<'a> Change<'a> {
 
     fn finish(mut self, answer: RestAnswer) -> Decided {
         if let Some(context) = self.keeps_highest_id {
-            let id = self.registry.schemas.highest_id(&context);
+            let id = self.registry.highest_own_id(&context);
             self.records.insert(0, records::record(&Key::HighestId(context), &HighestId { id }));
         }
         Ok(if self.records.is_empty() {

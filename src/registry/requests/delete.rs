@@ -95,7 +95,7 @@ pub(super) fn subject(registry: &Registry, request: &RestRequest, subject: &str)
             change.remove_version(&SubjectVersion::new(subject, *number));
         }
     } else if registry.has_local_log() {
-        // One record for the subject would not reach the versions of `_schemas`.
+        // One record for the subject would not reach the versions of other logs.
         for (number, version) in registry.versions(subject, Which::Active).rev() {
             let schema = registry.schemas.get(subject, version.id).ok_or_else(|| version_not_found(number))?;
             change.put_version(&SubjectVersion::new(subject, number), version.id, &schema.definition, true);

@@ -8,6 +8,7 @@ mod compatibility;
 mod contexts;
 mod delete;
 mod describe;
+mod moving;
 mod register;
 mod schemas;
 mod settings;

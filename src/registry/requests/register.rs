@@ -87,10 +87,10 @@ fn add(candidate: &Candidate<'_>, change: &mut Change<'_>, next: i32, force: boo
         candidate.version.is_some() || candidate.wants_latest || candidate.completed.stated_version().is_some();
     let definition =
         if states_version { candidate.completed.stating_version(next) } else { candidate.completed.clone() };
-    let SchemaId(highest) = registry.id_before_next(subject);
-    let known = candidate.known_id(&definition);
-    let id = known.or_else(|| highest.checked_add(1).map(SchemaId));
-    let id = id.ok_or_else(|| RestError::new(507, format!("no schema id is available after {highest}")))?;
+    let id = candidate.known_id(&definition).or_else(|| registry.next_id(subject));
+    let id = id.ok_or_else(|| {
+        RestError::new(507, format!("no schema id is available after {}", registry.highest_own_id(subject).0))
+    })?;
     // One id stands for one text, even if another registry has written it differently.
     let definition = registry.schemas.get(subject, id).map_or(definition, |known| Definition::clone(&known.definition));
     let of = SubjectVersion::new(subject, next);

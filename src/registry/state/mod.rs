@@ -19,7 +19,7 @@ use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaVa
 use super::schema::SchemaId;
 use super::schema_memory_limit::Budget;
 use super::subject;
-use local_log::LocalLog;
+use local_log::LocalLogs;
 use settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -82,7 +82,7 @@ pub struct Registry {
     pub(super) cluster_id: Option<String>,
     pub(super) budget: Budget,
     /// See [`Self::with_local_log`].
-    pub(super) local: Option<LocalLog>,
+    pub(super) local: Option<LocalLogs>,
 }
 
 impl Registry {
@@ -113,13 +113,13 @@ impl Registry {
         self.apply_from(Log::Main, key, value, timestamp_ms)
     }
 
-    /// As [`Self::apply_record`], for a record of either topic.
+    /// As [`Self::apply_record`], for a record of any log.
     ///
     /// # Errors
     /// See [`Self::apply`].
     ///
     /// # Panics
-    /// The record is from the local log, and the registry was created without one.
+    /// The record is from a local log, and the registry was created without one.
     pub fn apply_from(
         &mut self,
         log: Log,
@@ -174,8 +174,10 @@ impl Registry {
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
         match (key, value) {
-            (Key::Schema(of), Some(value)) => return self.set_version(of, records::parse_value(value)?, timestamp_ms),
-            (Key::Schema(of), None) => self.remove_version(of),
+            (Key::Schema(of), Some(value)) => {
+                return self.set_version(log, of, records::parse_value(value)?, timestamp_ms);
+            }
+            (Key::Schema(of), None) => self.end_version(log, of),
             (Key::Config(subject), Some(value)) => {
                 let config: Config = records::parse_value(value)?;
                 let unsupported = shown(&config.unsupported().join(", "));
@@ -220,13 +222,15 @@ impl Registry {
 
     fn set_version(
         &mut self,
+        log: Log,
         of: &SubjectVersion,
         value: SchemaValue,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
         let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, unknown, .. } = value;
         let definition = Definition::new(schema_type, schema.into(), references, metadata, rule_set);
-        let warning = self.check_id(of, id, &definition)?;
+        let warning = self.check_id(log, (of, of), id, &definition)?;
+        self.before_replacing(log, of, id);
         let is_known = |known: Version| {
             known.id == id && self.schemas.get(&of.subject, id).is_some_and(|schema| *schema.definition == definition)
         };
@@ -246,22 +250,36 @@ impl Registry {
         Ok(warning)
     }
 
-    /// Checks that a version may have an id: other versions with that id must have the same text.
-    fn check_id(&mut self, of: &SubjectVersion, id: SchemaId, definition: &Definition) -> Result<Warning, String> {
+    /// Checks that a version may have an id: other versions with that id must have the same text. `holder` is the name under
+    /// which it would hold the schema.
+    fn check_id(
+        &mut self,
+        log: Log,
+        (of, holder): (&SubjectVersion, &SubjectVersion),
+        id: SchemaId,
+        definition: &Definition,
+    ) -> Result<Warning, String> {
         if id.0 < 0 {
             return Err(format!("{of} has the id {}: expected a positive one", id.0));
         }
-        let Some((other, known)) = self.schemas.conflict(of, id, definition) else {
+        self.make_way(&of.subject, id, definition);
+        let Some((other, known)) = self.schemas.conflict(holder, id, definition) else {
             let encrypted = definition.property(ENCRYPTED_PROPERTY);
             return Ok(encrypted.map(|_| format!("the sensitive properties of {of} stay encrypted")));
         };
+        let clash = (known.text != definition.text)
+            .then(|| format!("the id {} belongs to another schema, that of {other}", id.0));
         if let Some(local) = &mut self.local {
-            local.has_conflict = true;
+            local.note_conflict(log, of, clash.as_ref());
         }
-        if known.text != definition.text {
-            return Err(format!("the id {} belongs to another schema, that of {other}", id.0));
-        }
-        Ok(Some(format!("{of} gets the type, references, metadata and rules of {other}, which has the same id")))
+        clash.map_or_else(
+            || {
+                Ok(Some(format!(
+                    "{of} gets the type, references, metadata and rules of {other}, which has the same id"
+                )))
+            },
+            Err,
+        )
     }
 
     /// Marks the versions of a subject that are in a log as deleted, up to a number.
@@ -294,7 +312,7 @@ impl Registry {
             .filter(|of| self.is_in(log, of))
             .collect();
         for of in &deleted {
-            self.remove_version(of);
+            self.end_version(log, of);
             self.note_change(&of.subject);
         }
     }

@@ -153,7 +153,14 @@ impl Schemas {
         definition: &Definition,
     ) -> Option<(&SubjectVersion, &Definition)> {
         let known = self.get(&of.subject, id).filter(|known| *known.definition != *definition)?;
-        Some((known.versions.iter().find(|other| *other != of)?, &known.definition))
+        Some((
+            known
+                .versions
+                .iter()
+                .find(|other| *other != of && other.version > 0)
+                .or_else(|| known.versions.iter().find(|other| *other != of))?,
+            &known.definition,
+        ))
     }
 
     /// Notes that a version of a subject has a schema.

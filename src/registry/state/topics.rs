@@ -32,7 +32,7 @@ impl Registry {
     }
 
     /// Returns the subjects in which a name may have schemas.
-    fn meanings(&self, name: &str) -> Vec<String> {
+    pub(crate) fn meanings(&self, name: &str) -> Vec<String> {
         let both = |name: &str| self.settings.alias_target(name).into_iter().chain([name.to_owned()]);
         self.namesakes(name).flat_map(both).collect()
     }

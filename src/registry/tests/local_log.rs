@@ -7,8 +7,9 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const FIRST_ID: i32 = 10_000_001;
-const FIRST_NUMBER: i32 = 100_001;
+const RANGE: i32 = 101;
+const FIRST_ID: i32 = 101_000_001;
+const FIRST_NUMBER: i32 = 101_001;
 
 fn apply(registry: &mut Registry, log: Log, records: &[TopicRecord]) {
     for TopicRecord { key, value } in records {
@@ -19,7 +20,7 @@ fn apply(registry: &mut Registry, log: Log, records: &[TopicRecord]) {
 
 /// Returns the registry of a node that has just started.
 fn read(main: &[TopicRecord], local: &[TopicRecord]) -> Registry {
-    let mut registry = Registry::default().with_local_log();
+    let mut registry = Registry::default().with_local_log(RANGE);
     apply(&mut registry, Log::Local, local);
     apply(&mut registry, Log::Main, main);
     assert!(!registry.needs_replay());
@@ -61,10 +62,10 @@ impl Sides {
         self.mirror();
     }
 
-    /// Checks the answers of the running node, and of one that starts after compaction.
+    /// Checks the answers of the running node, and of one that starts after compaction, which spares mirrored logs.
     fn expect_everywhere(&mut self, steps: &[(&str, Value, Value)]) {
         self.here.expect(steps);
-        let registry = read(&compacted(&self.source.topic), &compacted_with_tombstones(&self.here.topic));
+        let registry = read(&self.source.topic, &compacted_with_tombstones(&self.here.topic));
         TestBed { registry, ..TestBed::default() }.expect(steps);
     }
 }
@@ -172,17 +173,74 @@ fn local_numbers_keep_away_from_the_source_and_win_if_it_reaches_them() {
         ("POST /subjects/a/versions", import("\"int\"", FIRST_ID, FIRST_NUMBER), registered(FIRST_ID, FIRST_NUMBER)),
         ("DELETE /mode/a", NOTHING, mode.clone()),
     ]);
-    sides.here.expect(&[("POST /subjects/a/versions", schema("\"long\""), registered(20_000_001, 200_001))]);
+    sides.here.expect(&[("POST /subjects/a/versions", schema("\"long\""), registered(101_100_001, 2_101_001))]);
 
     sides.source.expect(&[
         ("PUT /mode/b", mode.clone(), mode),
-        ("POST /subjects/b/versions", import("\"string\"", 20_000_001, 1), registered(20_000_001, 1)),
+        ("POST /subjects/b/versions", import("\"string\"", 101_100_001, 1), registered(101_100_001, 1)),
     ]);
     let mut late = read(&sides.source.topic, &sides.here.topic[..1]);
     apply(&mut late, Log::Local, &sides.here.topic[1..]);
     assert!(late.needs_replay(), "this node has seen the source's schema first");
     sides.mirror();
-    sides.expect_everywhere(&[("GET /schemas/ids/20000001/subjects", NOTHING, json!(["a"]))]);
+    sides.expect_everywhere(&[("GET /schemas/ids/101100001/subjects", NOTHING, json!(["a"]))]);
+    let clash = sides.here.registry.clash().expect("the id has two schemas");
+    assert!(clash.starts_with("version 1 of subject b is skipped, because the id 101100001 belongs to"), "{clash}");
+    sides.there(&[
+        ("DELETE /subjects/b", NOTHING, json!([1])),
+        ("DELETE /subjects/b?permanent=true", NOTHING, json!([1])),
+    ]);
+    assert_eq!(sides.here.registry.clash(), None);
+}
+
+#[test]
+fn the_source_ends_no_id_and_deletes_no_subject_that_has_moved() {
+    let mut sides = Sides::new();
+    sides.there(&[
+        ("POST /subjects/moves-value/versions", schema("\"int\""), registered(1, 1)),
+        ("POST /subjects/other/versions", schema("\"long\""), registered(2, 1)),
+    ]);
+    let keep = |sides: &Sides| sides.here.registry.keep_subjects(&["moves".to_owned()]);
+    let Decision::Write { records, .. } = keep(&sides) else { panic!("nothing is kept") };
+    sides.here.apply(records);
+    assert!(matches!(keep(&sides), Decision::Answer(_)), "once is enough");
+    for subject in ["moves-value", "other"] {
+        let (soft, permanent) =
+            (format!("DELETE /subjects/{subject}"), format!("DELETE /subjects/{subject}?permanent=true"));
+        sides.there(&[(&soft, NOTHING, json!([1])), (&permanent, NOTHING, json!([1]))]);
+    }
+    let mode = |mode: &str| json!({ "mode": mode });
+    sides.there(&[("PUT /mode/moves-value", mode("READONLY"), mode("READONLY"))]);
+    sides.expect_everywhere(&[
+        ("GET /subjects", NOTHING, json!(["moves-value"])),
+        ("GET /mode/moves-value?defaultToGlobal=true", NOTHING, mode("READWRITE")),
+    ]);
+    sides.there(&[("POST /subjects/other/versions", schema("\"string\""), registered(3, 1))]);
+    sides.expect_everywhere(&[("GET /schemas/ids/2", NOTHING, schema("\"long\""))]);
+    // The source's new records must be decoded, even if it assigns a deleted id again.
+    sides.there(&[
+        ("PUT /mode/new", mode("IMPORT"), mode("IMPORT")),
+        ("POST /subjects/new/versions", json!({ "schema": "\"float\"", "id": 2, "version": 1 }), registered(2, 1)),
+    ]);
+    sides.expect_everywhere(&[("GET /schemas/ids/2", NOTHING, schema("\"float\""))]);
+}
+
+#[test]
+fn clusters_that_copy_each_others_logs_agree_on_ids_and_on_the_latest_version() {
+    let mut beds =
+        [417, 230].map(|range| TestBed { registry: Registry::default().with_local_log(range), ..TestBed::default() });
+    let steps =
+        [(0, "int", 417_000_001, 417_001), (1, "long", 230_000_001, 2_230_001), (0, "double", 417_000_002, 2_417_001)];
+    for (writer, name, id, version) in steps {
+        let (text, before) = (format!("\"{name}\""), beds[writer].topic.len());
+        beds[writer].expect(&[("POST /subjects/a/versions", schema(&text), registered(id, version))]);
+        let records = beds[writer].topic[before..].to_vec();
+        apply(&mut beds[1 - writer].registry, Log::Foreign(0), &records);
+        for bed in &beds {
+            assert_eq!(text_of(&bed.registry, "", id), Some(text.clone()));
+            assert_eq!(bed.registry.latest("a").map(|(number, _)| number), Some(version));
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -195,7 +253,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let here = (change(), any::<bool>()).prop_map(|((line, body), is_local)| {
         // The numbers in paths are below 10.
-        let line = if is_local && body.is_null() { line.replace("/versions/", "/versions/10000") } else { line };
+        let line = if is_local && body.is_null() { line.replace("/versions/", "/versions/10100") } else { line };
         Step::Here(line, body)
     });
     prop_oneof![change().prop_map(|(line, body)| Step::There(line, body)), here, Just(Step::Mirror)]
@@ -248,7 +306,7 @@ proptest! {
             }
         }
         let expected = all_answers(&sides.here.registry);
-        for node in [&other, &read(main, local), &read(&compacted(main), &compacted_with_tombstones(local))] {
+        for node in [&other, &read(main, local), &read(main, &compacted_with_tombstones(local))] {
             prop_assert_eq!(&all_answers(node), &expected);
             prop_assert_eq!(node.ids(), sides.here.registry.ids());
             prop_assert_eq!(node.bytes(), sides.here.registry.bytes());
@@ -266,7 +324,7 @@ proptest! {
                 }
             }
         });
-        for (within, id) in ids().filter(|(within, id)| text_of(&sides.source.registry, within, *id).is_some()) {
+        for (within, id) in seen.into_keys().filter(|(_, id)| *id < FIRST_ID) {
             prop_assert!(text_of(&sides.here.registry, within, id).is_some(), "the source's {}{} resolves here", within, id);
         }
     }

@@ -147,6 +147,12 @@ impl<R: Runtime> PartitionLog<'_, R> {
 }
 
 impl<R: Runtime> LogStore<R> {
+    /// Returns the way to the schema registry of the node.
+    #[must_use]
+    pub fn schemas(&self) -> coreline_formats::log::schema_ids::KnownSchemas {
+        self.options.schemas.clone()
+    }
+
     /// Makes appends to many partitions cheaper. Call this before each: `done` of them were made, and `next` are the
     /// partitions of the others.
     #[inline]

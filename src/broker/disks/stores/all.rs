@@ -13,6 +13,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 impl<R: Runtime> Stores<R> {
+    /// See [`LogStore::schemas`]. All stores have the same.
+    pub(crate) fn schemas(&self) -> coreline_formats::log::schema_ids::KnownSchemas {
+        self.all().next().map(|(store, _)| store.schemas()).unwrap_or_default()
+    }
+
     /// See [`LogStore::forget_low_watermark`]. A store that the partition has left may have it, too.
     pub fn forget_low_watermark(&self, id: PartitionId) {
         self.all().for_each(|(store, _)| store.forget_low_watermark(id));

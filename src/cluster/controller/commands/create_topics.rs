@@ -5,13 +5,15 @@ use super::new_replica_assignment::replicas_of_new_topic;
 use super::{CommandError, Context, Evaluated, NewTopic, Outcome, ResourceRef, TopicOutcome, rack_checks};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage};
-use crate::controller::mirrors::{LinkState, read_only_message};
+use crate::controller::mirrors::read_only_message;
+use crate::controller::mirrors::schemas::{local_logs, mirror_of_schemas, own_log};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::trash::Naming;
 use coreline_config as config;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionIndex, TopicId};
-use coreline_formats::log::schema_ids;
+use coreline_formats::log::local_schema_logs::{self, LocalLog};
+use coreline_formats::log::schema_ids::{self, TOPIC};
 use coreline_formats::protocol::topic_name;
 use uuid::Uuid;
 
@@ -34,13 +36,14 @@ pub(super) fn create_topics(
     };
     let limit = check_partition_limit(topics.iter().map(wanted));
     let times = count_names(topics.iter().map(|t| t.name.as_str()));
-    for topic in topics {
+    let counts: Vec<i64> = topics.iter().map(wanted).collect();
+    for (topic, partitions) in topics.iter().zip(counts) {
         let checked = if let Err(e) = &limit {
             Err(e.clone())
         } else if times[topic.name.as_str()] > 1 {
             Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
         } else {
-            check_not_awaited(&working, &topic.name).and_then(|()| create_topic(&working, topic, context))
+            check_registry_topic(&working, topic, partitions).and_then(|()| create_topic(&working, topic, context))
         };
         let mut outcome = TopicOutcome { name: Some(topic.name.clone()), id: TopicId::default(), result: Ok((-1, -1)) };
         match checked {
@@ -62,16 +65,29 @@ pub(super) fn create_topics(
     (all, Outcome::Topics(outcomes))
 }
 
-/// Keeps the name `_schemas` free for a mirror that copies schemas, even if its source has none yet. Otherwise, both clusters would
-/// assign the same ids. The registry then uses its local log.
-fn check_not_awaited(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
-    if name != schema_ids::TOPIC || image.topic(name).is_some() || !image.features.has_recorded_decisions() {
+/// Checks that a client may create a topic that the schema registry would read. Even a lookup of its name can create one.
+fn check_registry_topic(image: &ClusterImage, topic: &NewTopic, partitions: i64) -> Result<(), CommandError> {
+    let (name, refuse) = (topic.name.as_str(), |why| Err(CommandError::new(ErrorCode::PolicyViolation, why)));
+    if !schema_ids::is_registry_topic(name) || image.topic(name).is_some() {
         return Ok(());
     }
-    match image.mirrors.links.iter().find(|(_, link)| link.extras.schemas && link.state != LinkState::Promoted) {
-        Some((link, _)) => Err(CommandError::new(ErrorCode::PolicyViolation, read_only_message(name, link))),
-        None => Ok(()),
+    let (mirror, has_logs) = (mirror_of_schemas(image), local_logs(image).next().is_some());
+    let Some(log) = LocalLog::parse(name) else {
+        return match mirror {
+            Some(link) => refuse(read_only_message(name, link)),
+            None if has_logs && partitions != 1 => {
+                refuse(format!("Topic {TOPIC} must have 1 partition, not {partitions}."))
+            }
+            None => Ok(()),
+        };
+    };
+    let has_settings =
+        local_schema_logs::SETTINGS.iter().all(|(key, value)| topic.configs.get(*key).is_some_and(|set| set == value));
+    let is_due = image.features.has_recorded_decisions() && (mirror.is_some() || has_logs) && own_log(image).is_none();
+    if is_due && log.is_of(&image.cluster_id) && has_settings && partitions == 1 {
+        return Ok(());
     }
+    refuse(format!("Only the schema registry creates topic {name}, while a mirror copies {TOPIC}."))
 }
 
 pub(super) fn create_topic(

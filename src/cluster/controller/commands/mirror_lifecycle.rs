@@ -7,12 +7,14 @@ use super::mirrored_topics::{SourceTopic, follow_topics, new_leader_epochs};
 use super::{CommandError, Context, Evaluated, Outcome, moved_applications};
 use crate::controller::image::ClusterImage;
 use crate::controller::mirrors::applications::Application;
+use crate::controller::mirrors::schemas::own_log;
 use crate::controller::mirrors::{
     Link, LinkChange, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind, moved_from,
 };
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
+use coreline_formats::log::schema_ids;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -266,9 +268,17 @@ fn changes(
             let mut promoted = BTreeSet::new();
             for (id, source_epoch) in topics {
                 let Some((local, topic)) = own(id).filter(|(_, t)| t.state == TopicState::Promoting) else { continue };
+                let stays_a_copy = &*local.name == schema_ids::TOPIC
+                    && image.features.has_recorded_decisions()
+                    && own_log(image).is_some();
                 changes.topic(
                     *id,
-                    MirroredTopic { state: TopicState::Promoted, promoted_ms: *now_ms, ..(**topic).clone() },
+                    MirroredTopic {
+                        state: TopicState::Promoted,
+                        promoted_ms: *now_ms,
+                        stays_a_copy,
+                        ..(**topic).clone()
+                    },
                 );
                 changes.records.push(new_leader_epochs(local, *source_epoch));
                 promoted.insert(*id);

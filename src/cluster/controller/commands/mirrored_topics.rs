@@ -8,6 +8,7 @@ use super::{CommandError, Context, MorePartitions, NewTopic, PARTITIONS_PER_COMM
 use crate::controller::RackSettings;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::mirrors::schemas::may_continue;
 use crate::controller::mirrors::{Link, MirrorChange, MirroredTopic, TopicState};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
@@ -65,6 +66,12 @@ pub(super) fn follow_topics(
             _ if added > budget => {
                 refuse(format!("at most {PARTITIONS_PER_COMMAND_MAX} partitions can be created at once"))
             }
+            Some(local)
+                if may_continue(&working, local, (&link.source_cluster_id, source.id))
+                    && !moved.has(ResourceKind::Topic, &source.name) =>
+            {
+                Ok(continue_topic(&working, name, local, source, now_ms))
+            }
             Some(local) => update_topic(&working, name, local, source, context.elections.racks),
             None if moved.has(ResourceKind::Topic, &source.name) => continue,
             None => new_topic(&working, (name, link), source, now_ms, context),
@@ -120,6 +127,28 @@ fn new_topic(
     };
     records.push(MetadataRecord::Mirror(MirrorChange::Topic(id, Box::new(mirrored))));
     Ok(records)
+}
+
+/// Makes a copy read-only again. Its leaders compare its last batch with the source, as after any pause.
+fn continue_topic(
+    image: &ClusterImage,
+    name: &str,
+    local: &TopicImage,
+    source: &SourceTopic,
+    now_ms: i64,
+) -> Vec<MetadataRecord> {
+    let since_ms = image.mirrors.topic(local.id).map_or(now_ms, |before| before.promoted_ms);
+    let mirrored = MirroredTopic {
+        link: name.to_owned(),
+        source_id: source.id,
+        since_ms,
+        has_caught_up: true,
+        ..MirroredTopic::default()
+    };
+    vec![
+        MetadataRecord::Mirror(MirrorChange::Topic(local.id, Box::new(mirrored))),
+        new_leader_epochs(local, LeaderEpoch(0)),
+    ]
 }
 
 fn is_compacted(source: &SourceTopic) -> bool {

@@ -82,7 +82,8 @@ pub fn assess(log: &LogView<'_>, rules: &CleaningRules, now_ms: i64) -> Assessme
     let first_dirty = if known.contains(&log.checkpoint) { log.checkpoint } else { log.log_start };
     let end_of = |i: usize| log.sealed.get(i + 1).map_or(log.active_base, |s| s.base);
     let dirty = || log.sealed.iter().enumerate().filter(|(i, _)| end_of(*i) > first_dirty).map(|(_, s)| s);
-    let too_young = |s: &&SegmentView| rules.min_lag_ms > 0 && s.largest_timestamp > now_ms - rules.min_lag_ms;
+    let too_young =
+        |s: &&SegmentView| rules.min_lag_ms > 0 && s.largest_timestamp > now_ms.saturating_sub(rules.min_lag_ms);
     let young = dirty().find(too_young);
     let limit = log.stable_end.min(young.map_or(log.active_base, |s| s.base)).min(log.active_base);
     // Only whole segments are cleaned: a segment that contains the limit waits.

@@ -1,0 +1,42 @@
+//! Reports the trouble of this node's schema registry, which has threads of its own, as a job.
+
+use super::feature_trait::Feature;
+use super::host::ShardHost;
+use crate::Shard;
+use crate::net::request_memory::RequestMemory;
+use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Kind;
+use futures_util::future::select;
+use std::pin::pin;
+use std::rc::Rc;
+
+/// Only the first shard of a broker does anything.
+struct SchemaRegistry<R: Runtime>(Rc<Shard<R>>);
+
+pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+    Rc::new(SchemaRegistry(Rc::clone(&host.shard)))
+}
+
+impl<R: Runtime> Feature<R> for SchemaRegistry<R> {
+    fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
+        if self.0.id.0 == 0 {
+            drop(self.0.runtime.clone().spawn(TaskGroup::Background, "watch the schema registry", async move {
+                select(pin!(self.0.shutdown.requested()), pin!(self.run())).await;
+            }));
+        }
+    }
+}
+
+impl<R: Runtime> SchemaRegistry<R> {
+    async fn run(&self) {
+        let (job, schemas) = (self.0.jobs.track(Kind::Schemas, ""), self.0.store.schemas());
+        loop {
+            schemas.trouble_changed().await;
+            match schemas.trouble() {
+                Some(trouble) if trouble.needs_operator => job.blocked(trouble.cause, trouble.next_step),
+                Some(trouble) => job.waits_for(trouble.cause, trouble.next_step),
+                None => job.idle(),
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The topics of the schema registry in a cluster that shares them with others. See [`local_schema_logs`].
+
+use super::{LinkState, TopicState};
+use crate::controller::image::{ClusterImage, TopicImage};
+use coreline_formats::log::local_schema_logs::{self, LocalLog};
+use coreline_formats::log::schema_ids::TOPIC;
+use uuid::Uuid;
+
+/// Returns the local logs of all clusters that this one has.
+pub fn local_logs(image: &ClusterImage) -> impl Iterator<Item = LocalLog> {
+    let names = image.visible_topics().map(|topic| &*topic.name).skip_while(|name| *name < local_schema_logs::PREFIX);
+    names.take_while(|name| name.starts_with(local_schema_logs::PREFIX)).filter_map(LocalLog::parse)
+}
+
+/// Returns this cluster's own local log. While it exists, the registry writes no other topic.
+#[must_use]
+pub fn own_log(image: &ClusterImage) -> Option<LocalLog> {
+    local_logs(image).filter(|log| log.is_of(&image.cluster_id)).max()
+}
+
+/// Returns the mirror that copies `_schemas`, or that keeps the name free because its source may get that topic. Otherwise, both
+/// clusters would assign the same ids.
+#[must_use]
+pub fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
+    match image.topic(TOPIC) {
+        Some(topic) => image.mirrors.read_only(topic.id).map(|mirrored| &mirrored.link),
+        None => {
+            let mut links = image.mirrors.links.iter().filter(|_| image.features.has_recorded_decisions());
+            links.find(|(_, link)| link.copies_schemas() && link.state != LinkState::Promoted).map(|(name, _)| name)
+        }
+    }
+}
+
+/// Returns true if a mirror may continue a topic that no mirror follows now, because it is a copy that this cluster never writes:
+/// the local log of another cluster, or `_schemas` of that source if it was promoted beside a local log.
+#[must_use]
+pub fn may_continue(image: &ClusterImage, local: &TopicImage, (source_cluster_id, source_id): (&str, Uuid)) -> bool {
+    if !image.features.has_recorded_decisions() || image.mirrors.read_only(local.id).is_some() {
+        return false;
+    }
+    if let Some(log) = LocalLog::parse(&local.name) {
+        return !log.is_of(&image.cluster_id);
+    }
+    image.mirrors.topic(local.id).is_some_and(|mirrored| {
+        let is_same_source =
+            image.mirrors.links.get(&mirrored.link).is_some_and(|link| link.source_cluster_id == source_cluster_id);
+        let is_copy = mirrored.state == TopicState::Promoted && mirrored.stays_a_copy && !mirrored.is_reversed;
+        is_copy && is_same_source && mirrored.source_id == source_id && own_log(image).is_some()
+    })
+}
