@@ -245,7 +245,7 @@ def permissions(servers):
     found = set()
     for user in NAMES:
         admin, ask = AdminClient(client(user, servers)), {"include_authorized_operations": True, "request_timeout": 60}
-        topics = admin.describe_topics(TopicCollection([*TOPICS, "_schemas", "__schemas_local"]), **ask)
+        topics = admin.describe_topics(TopicCollection([*TOPICS, "_schemas", "__schemas_local_1_101_a"]), **ask)
         groups = admin.describe_consumer_groups([f"{name}-unused" for name in NAMES], **ask)
         for name, described in {**topics, **groups, "the cluster": admin.describe_cluster(**ask)}.items():
             try:
