@@ -9,6 +9,8 @@ TOPIC = "throughput"
 # Requests of almost 1 MiB, which is the most that a topic accepts by default.
 BATCH_BYTES = 1_040_000
 IN_FLIGHT = (4, 32)
+# BBR sizes its window by the shortest round trip of the last 10 s, so it is slow for that long after the delay is turned on.
+WARMUP_SECONDS = 12
 RETENTION = {"retention.bytes": str(128 << 20), "segment.bytes": str(128 << 20), "file.delete.delay.ms": "0"}
 
 
@@ -29,7 +31,7 @@ def _megabytes_per_second(system: System, delay_ms: float, in_flight: int, secon
     until("all replicas are in sync", system.is_in_sync)
     system.sites.delay(delay_ms)
     results = system.home / "throughput.jsonl"
-    load = ("--topic", TOPIC, "--batch-bytes", BATCH_BYTES, "--in-flight", in_flight, "--warmup", 2, "--seconds", max(1, round(seconds)))
+    load = ("--topic", TOPIC, "--batch-bytes", BATCH_BYTES, "--in-flight", in_flight, "--warmup", WARMUP_SECONDS, "--seconds", max(1, round(seconds)))
     run(BINARY, "bench", "produce", "--bootstrap-server", system.address(1), *load, "--json", results)
     result = json.loads(results.read_text().splitlines()[-1])
     return float(result["bytes"] / 1e6 / result["seconds"])
