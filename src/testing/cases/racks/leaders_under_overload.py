@@ -13,6 +13,7 @@ from leader_changes import count_changes
 from three_nodes import CONTROL, Cluster, finish
 
 MINUTES = float(os.environ.get("MINUTES", "1"))
+PROCESSORS = len(os.sched_getaffinity(0))
 BURN = """
 import sys, time
 begun = time.monotonic()
@@ -21,14 +22,14 @@ while (spent := time.monotonic() - begun) < float(sys.argv[1]):
         time.sleep(0.1)
 """
 
-with Cluster("coreline.journal.preallocate=off") as cluster:
+with Cluster("coreline.journal.preallocate=off", f"coreline.cores={min(2, PROCESSORS)}") as cluster:
     for i in cluster.ids:
         cluster[i].launcher = ["nice", "-n", "15"]
     cluster.begin(120)
     burners: list[subprocess.Popen[bytes]] = []
 
     def step() -> None:
-        while not CONTROL and len(burners) < 4 * len(os.sched_getaffinity(0)):
+        while not CONTROL and len(burners) < 4 * PROCESSORS:
             # Each has its own session, as the nodes do: the scheduler may share processors among sessions.
             command = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-c", BURN, str(MINUTES * 60)]
             burners.append(subprocess.Popen(command, start_new_session=True))
