@@ -265,7 +265,7 @@ def rules(servers):
 
 def start_clusters():
     (HOME / "bin").mkdir()
-    for name in "coreline", "kafka-get-offsets":
+    for name in "coreline", "kafka-configs", "kafka-get-offsets":
         (HOME / "bin" / name).symlink_to(BINARY)
     for name, user in {"kafka": "admin", "coreline": "admin", **{user: user for user in ["mirror", *NAMES]}}.items():
         jaas = f'sasl.jaas.config={LOGIN} username="{user}" password="{user}-secret";'

@@ -2,21 +2,15 @@
 """`copy-records` of migration.md copies each record once, and lets the group skip none, whatever happens between two attempts.
 
 One attempt is interrupted, another producer writes to the source, a late record arrives here, and the application later moves and
-is rolled back again. The source is a Coreline node, which the script uses only as a client.
+is rolled back again.
 """
 
-import os
-import re
-import subprocess
-from pathlib import Path
-
-from nodes import BINARY, until
+import rollback
+from nodes import until
 from three_nodes import CONTROL, ONE, Cluster, finish
 
 old, new = Cluster(*ONE, count=1), Cluster(*ONE, count=1)
 new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
-page = (Path(__file__).parents[3] / "docs/migration.md").read_text()
-script = re.findall(r"```sh\n(# copy-records.*?)```", page, re.S)[0].replace("kafka-1:9092", old.servers)
 
 
 def write(cluster, *values):
@@ -27,13 +21,8 @@ def read(cluster, *flags):
     return cluster.run("consume", "events", "--exit", *flags).split()
 
 
-def copy(produce='exec "$BIN" "$@"'):
-    """Returns the exit code of the script, in which `produce` stands for `coreline produce`."""
-    wrapper = new.home / "coreline"
-    wrapper.write_text(f'#!/bin/bash\nBIN={BINARY}\n[ "$1" = produce ] || exec "$BIN" "$@"\n{produce}\n')
-    wrapper.chmod(0o755)
-    env = {"PATH": f"{new.home}:{os.environ['PATH']}", "CORELINE_BOOTSTRAP_SERVER": new.servers, "CORELINE_COMMAND_CONFIG": "kafka.properties"}
-    return subprocess.run(["bash", "-c", script, "copy-records", "events", "g"], cwd=new.home, env=env, stdout=subprocess.DEVNULL, timeout=120).returncode
+def copy(*produce):
+    return rollback.copy(old, new, "events", "g", *produce)
 
 
 def move(*values):
@@ -47,7 +36,6 @@ def move(*values):
 
 with old, new:
     old.begin(), new.begin()
-    (new.home / "kafka-get-offsets").symlink_to(BINARY), (new.home / "kafka.properties").touch()
     old.create("stays", [[1]]), old.create("events", [[1]]), write(old, "k1")
     new.run("mirror", "create", "old", "--from", old.servers)
     move("a1", "a2", "a2", "a3")
