@@ -8,7 +8,7 @@ use crate::first_few;
 use crate::topic_selection::{Selection, is_purged_by_streams};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE, Moved, first_name, only_reads};
-use coreline_cluster::controller::mirrors::{Link, LinkState, MirroredTopic, TopicState};
+use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::EntityPart;
 use coreline_security::{Acl, Principal};
@@ -67,6 +67,17 @@ impl Surroundings {
 /// Returns those of some names that an ACL is about.
 fn covered<'a>(acl: &'a Acl, names: &'a BTreeSet<String>) -> impl Iterator<Item = &'a String> {
     names.range(first_name(acl).to_owned()..).take_while(|name| acl.is_about(acl.resource, name))
+}
+
+/// Returns true if one of some ACLs and quotas moves with an application, or is about a resource that it uses.
+pub fn is_concerned<'a>(application: &Application, mut copies: impl Iterator<Item = &'a Copied>) -> bool {
+    let moved = Moved::of([application]);
+    let is_about_it = |acl: &Acl| {
+        application.all_topics().any(|name| acl.is_about(ResourceKind::Topic, name))
+            || application.groups.iter().any(|id| acl.is_about(ResourceKind::Group, id))
+            || application.transactional_ids.iter().any(|id| acl.is_about(ResourceKind::TransactionalId, id))
+    };
+    copies.any(|copied| moved.has_taken_over(copied) || matches!(copied, Copied::Acl(acl) if is_about_it(acl)))
 }
 
 /// The move of one application, as far as the operator has named it.

@@ -82,7 +82,7 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
         Action::Pause => Ok(vec![format!("Would pause mirror {name}.")]),
         Action::Resume => Ok(vec![format!("Would resume mirror {name}.")]),
         Action::Promote if mirror.state == "paused" && request.flags & flag::FORCE == 0 => {
-            Err(format!("Mirror '{name}' is paused. Resume it, or use --force."))
+            Err(format!("Mirror '{name}' is paused. Resume it, or use --force, which can lose records."))
         }
         Action::Promote if read_only.is_empty() => Ok(vec!["No topic is left to promote.".to_owned()]),
         Action::Promote => {

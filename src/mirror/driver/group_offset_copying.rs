@@ -27,6 +27,7 @@ use coreline_jobs::Kind;
 use coreline_security::acl_binding::ResourceKind;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,6 +41,9 @@ const GROUPS_AT_ONCE: usize = 32;
 /// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
 pub(super) const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
 
+/// The beginning of the note about partitions in which a share group may get records that the source would not deliver.
+pub(super) const NO_START: &str = "The source has no start offset for share group";
+
 /// What an operator should know about a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Remark {
@@ -51,6 +55,7 @@ enum Remark {
     UsedHere,
     Forbidden,
     MovedButActive,
+    DeletedHere,
 }
 
 impl Remark {
@@ -66,6 +71,9 @@ impl Remark {
             Self::UsedHere => USED_HERE,
             Self::Forbidden => "The mirror may not describe these groups, so their offsets are not copied",
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
+            Self::DeletedHere => {
+                "These groups have moved before, and stay without offsets here; to copy one again, first use `alter --forget-group`"
+            }
         };
         format!("{text}: {}", first_few(groups, ", "))
     }
@@ -81,6 +89,8 @@ struct Pass<'a, H: MirrorHost> {
     /// Limits a final pass to an application.
     only: Option<&'a LastCopy>,
     handover: Handover,
+    /// The notes that are about a single group.
+    notes: RefCell<Vec<String>>,
 }
 
 impl<H: MirrorHost> Pass<'_, H> {
@@ -335,7 +345,8 @@ impl<H: MirrorHost> Mirrors<H> {
             failure =
                 failure.filter(|_| only.groups.iter().any(|id| source.listed.keys().all(|group| *group.id != **id)));
         }
-        let mut pass = Pass { running, source, ends: Offsets::new(), is_final, only, handover: Handover::default() };
+        let (handover, notes) = (Handover::default(), RefCell::default());
+        let mut pass = Pass { running, source, ends: Offsets::new(), is_final, only, handover, notes };
         if !groups.is_empty() {
             pass.handover = self.handover(&running.name, &running.source).await?;
             let rows =
@@ -367,7 +378,8 @@ impl<H: MirrorHost> Mirrors<H> {
             let lasting: Vec<String> = lasting.map(|(remark, groups)| remark.about(groups)).collect();
             running.offsets.note.replace((!lasting.is_empty()).then(|| lasting.join(". ")));
         }
-        failure.map_or_else(|| Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect()), Err)
+        let notes = remarks.iter().map(|(remark, groups)| remark.about(groups)).chain(pass.notes.take());
+        failure.map_or_else(|| Ok(notes.collect()), Err)
     }
 
     async fn copy_group(self: &Rc<Self>, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, SourceError> {
@@ -387,7 +399,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let key = |id: &PartitionId| Some((Arc::clone(&self.host.image().topic_by_id(id.topic)?.name), id.index.0));
         let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
         running.source.add_unlisted(group, coordinator, copies.collect(), &mut found).await?;
-        let (image, mut there) = (self.host.image(), BTreeMap::new());
+        let (image, mut there, mut unstarted) = (self.host.image(), BTreeMap::new(), BTreeSet::new());
         for found in found {
             let topic = image.topic(&found.topic).filter(|topic| pass.copies(&image, group, topic.id));
             // The source may have added a partition to a topic that is promoted here.
@@ -397,22 +409,36 @@ impl<H: MirrorHost> Mirrors<H> {
             let Some(topic) = topic.filter(is_known) else { continue };
             check("to tell its offsets", found.error_code)?;
             let id = PartitionId { topic: topic.id, index: PartitionIndex(found.index) };
+            unstarted.extend((group.is_share && found.offset < 0).then_some(id));
             there.extend((found.offset >= 0).then_some((id, (found.offset, found.metadata))));
         }
-        if group.is_share {
-            // The source has no start offset for a partition that was added while the workers were stopped, and would begin at
-            // 0. Here the partition is as old as its topic, and would begin at its end.
-            for topic in BTreeSet::from_iter(there.keys().map(|id| id.topic)) {
-                for index in 0..image.topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
-                    there.entry(PartitionId { topic, index: PartitionIndex(index) }).or_default();
-                }
-            }
+        let has_moved = image.mirrors.links.get(&running.name).is_some_and(|link| {
+            pass.is_listed(group) && image.mirrors.moved(&link.source_cluster_id).has(ResourceKind::Group, &group.id)
+        });
+        // Its move has copied its offsets, so they were deleted here.
+        if has_moved && here.is_empty() {
+            return Ok((!there.is_empty()).then_some(Remark::DeletedHere));
         }
         let never_copied = here.iter().filter(|(id, (_, owner))| {
             *owner == Owner::SourceIfKnown && !before.contains_key(id) && (!group.is_share || local.has_had_members)
         });
         let is_owned_here =
             has(Owner::Here) || has_stayed(&image, (&pass.handover, group), never_copied.map(|(id, _)| *id), &there);
+        if group.is_share {
+            // What a move or a member has decided here stays.
+            let is_decided = has_moved || is_owned_here;
+            let kept = unstarted.extract_if(.., |id| is_decided && here.contains_key(id)).map(|id| (id, here[&id].0));
+            let mut starts = Offsets::from_iter(kept);
+            starts.extend(self.first_starts(pass, (group, coordinator), &unstarted).await?);
+            there.extend(starts.into_iter().map(|(id, start)| (id, (start, String::new()))));
+            // The source does not list a partition that was added while the workers were stopped, and would begin at 0. Here the
+            // partition is as old as its topic, and would begin at its end.
+            for topic in BTreeSet::from_iter(there.keys().map(|id| id.topic)) {
+                for index in 0..image.topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
+                    there.entry(PartitionId { topic, index: PartitionIndex(index) }).or_default();
+                }
+            }
+        }
         let owned_here = (is_owned_here && !there.is_empty()).then_some(Remark::OwnedHere);
         if is_dry_run {
             return Ok(owned_here);
@@ -424,9 +450,6 @@ impl<H: MirrorHost> Mirrors<H> {
                 return Ok(owned_here);
             }
         }
-        let has_moved = image.mirrors.links.get(&running.name).is_some_and(|link| {
-            pass.is_listed(group) && image.mirrors.moved(&link.source_cluster_id).has(ResourceKind::Group, &group.id)
-        });
         let marks = !group.is_share && image.features.has_recorded_decisions();
         let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
         let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys().filter(|_| !is_owned_here)).copied().collect();
@@ -469,6 +492,47 @@ impl<H: MirrorHost> Mirrors<H> {
         seen.extend(before.into_iter().filter(|(id, _)| pass.only.is_some() && !pass.copies(&image, group, id.topic)));
         running.offsets.seen.borrow_mut().insert(group.clone(), seen);
         failure.map_or(Ok(remark), Err)
+    }
+
+    /// Returns where a share group begins in the partitions that the source lists without a start offset. Kafka stores none
+    /// until the first acknowledgement, and applies `share.auto.offset.reset` again once all members have left. While there are
+    /// members, only the leader knows where they began.
+    async fn first_starts(
+        &self,
+        pass: &Pass<'_, H>,
+        (group, coordinator): (&Group, i32),
+        ids: &BTreeSet<PartitionId>,
+    ) -> Result<Offsets, String> {
+        if ids.is_empty() {
+            return Ok(Offsets::new());
+        }
+        let (source, image) = (&pass.running.source, self.host.image());
+        let is_empty = pass.source.listed.get(group).is_some_and(|(_, has_members)| !has_members);
+        match source.offset_reset(group, coordinator).await?.as_deref() {
+            Some("latest") if is_empty => {
+                // The end of a topic of this cluster is not known. Offset 0 leaves the group where it is.
+                let end = |id| pass.end(&image, id).map(|(end, _)| end).filter(|end| *end < i64::MAX);
+                return Ok(ids.iter().map(|id| (*id, end(*id).unwrap_or(0))).collect());
+            }
+            Some("earliest") => {}
+            _ if pass.moves(group) => {
+                let keys =
+                    ids.iter().filter_map(|id| Some((Arc::clone(&image.topic_by_id(id.topic)?.name), id.index.0)));
+                let counts = source.record_counts(keys.collect()).await?;
+                pass.notes.borrow_mut().extend(counts.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
+                    let (id, topic) = (&group.id, &of_topic[0].0.0);
+                    let named = Vec::from_iter(of_topic.iter().map(|((_, index), count)| format!("{topic}-{index} ({count} records)")));
+                    let indexes = Vec::from_iter(of_topic.iter().map(|((_, index), _)| index.to_string())).join(",");
+                    format!(
+                        "{NO_START} {id} in {}, so it gets all their records here. To skip them, run after the promotion: \
+                         coreline group reset {id} --topic {topic}:{indexes} --to-latest --execute",
+                        first_few(&named, ", ")
+                    )
+                }));
+            }
+            _ => {}
+        }
+        Ok(ids.iter().map(|id| (*id, 0)).collect())
     }
 
     /// The last offset of a group that moves is beyond the `end` here. It would repeat records unless the source ends there, too.

@@ -21,7 +21,7 @@ use super::group_offset_copying::USED_HERE;
 use super::source_client::{Listing, Source};
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
-use crate::application::{GroupFacts, Move, Surroundings};
+use crate::application::{GroupFacts, Move, Surroundings, is_concerned};
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::options::{LastCopy, Options};
@@ -242,6 +242,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let (host, own, records_move) = (&*self.mirrors.host, &self.request.name, self.records_move());
         let image = host.image();
         let id = &find_link(&image, own).map_err(|error| error.message)?.source_cluster_id;
+        let mut paused = Vec::new();
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *id) {
             let is_due = records_move || self.moving.is_none() && name == own;
             if !is_due || link.state == LinkState::Promoted || !link.extras.acls && !link.extras.quotas {
@@ -259,10 +260,22 @@ impl<H: MirrorHost> Promotion<'_, H> {
             left.failures.pop().map_or(Ok(()), Err)?;
             // The controller ignores the copies of a paused mirror.
             if host.image().mirrors.links.get(name).is_some_and(|link| link.state == LinkState::Paused) {
-                return Err(format!("mirror '{name}' is paused"));
+                paused.push(name);
             }
         }
-        Ok(())
+        match paused.into_iter().find(|name| *name == own || self.needs_copies_of(name)) {
+            Some(name) => Err(format!("mirror '{name}' is paused")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns true if another mirror holds an ACL or a quota that concerns the application.
+    fn needs_copies_of(&self, other: &str) -> bool {
+        let (image, name, unknown) = (self.mirrors.host.image(), self.request.name.as_str(), Surroundings::default());
+        self.moving.as_ref().zip(image.mirrors.links.get(name)).is_none_or(|(moving, link)| {
+            let (application, _) = moving.decide(&image, (name, link), self.around.as_ref().unwrap_or(&unknown));
+            is_concerned(&application, image.mirrors.copies_of(other))
+        })
     }
 
     /// Checks the groups that move, and adds their internal topics.
@@ -362,7 +375,9 @@ impl<H: MirrorHost> Promotion<'_, H> {
             return Ok(Ends::new());
         }
         if link.state == LinkState::Paused {
-            return Err(invalid(format!("Mirror '{name}' is paused. Resume it, or use --force.")));
+            return Err(invalid(format!(
+                "Mirror '{name}' is paused. Resume it, or use --force, which can lose records."
+            )));
         }
         let unreachable = |why: String| invalid(format!("{why}. If the source is gone, use --force."));
         let source = Source::new(&*mirrors.host, name, &link).map_err(invalid)?;
@@ -421,7 +436,10 @@ impl<H: MirrorHost> Promotion<'_, H> {
                 continue;
             }
             Box::pin(self.copy_last_rights((&source, &cluster))).await.map_err(|why| {
-                invalid(format!("Cannot copy the last ACLs and quotas: {why}. Correct that, or use --force to keep the older copies."))
+                invalid(format!(
+                    "Cannot copy the last ACLs and quotas: {why}. Correct that. --force would keep the older copies, but can lose \
+                     records, because it does not wait for the source."
+                ))
             })?;
             self.messages.extend(notes);
             return Ok(quiet.0.ends);

@@ -4,6 +4,7 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
+use super::group_offset_copying::NO_START;
 use super::offsets_state::Group;
 use super::promotion::{check_unused, read_move};
 use super::source_client::{Listing, Source};
@@ -48,10 +49,10 @@ impl<H: MirrorHost> Mirrors<H> {
         let (link, mut moving) = (find_link(&image, name)?, read_move(&image, request)?);
         let (is_forced, mut preview) = (request.flags & flag::FORCE != 0, Preview::default());
         let waiting = moving.as_ref().map(|moving| moving.waiting.clone()).unwrap_or_default();
-        let mut seen = None;
+        let (mut seen, mut share_groups) = (None, BTreeSet::new());
         if !is_forced && link.state == LinkState::Active {
             match Box::pin(self.look_at_groups((name, link), &waiting, &mut preview)).await {
-                Ok(found) => seen = Some(found),
+                Ok((found, ids)) => (seen, share_groups) = (Some(found), ids),
                 Err(why) if !waiting.is_empty() => {
                     return Err(invalid(format!("{why}. If the source is gone, use --force.")));
                 }
@@ -76,22 +77,19 @@ impl<H: MirrorHost> Mirrors<H> {
                 let ends = source.ends(cluster, &names).await.unwrap_or_default();
                 around.ends = ends.into_iter().map(|(topic, ends)| (topic.to_string(), ends)).collect();
             }
-            if is_strict {
-                let last = LastCopy {
-                    groups: waiting.clone(),
-                    required: waiting.clone(),
-                    is_dry_run: true,
-                    ..LastCopy::default()
-                };
-                match Box::pin(self.copy_for_move(name, last, &around)).await {
-                    Ok(notes) => check_unused(&notes)?,
-                    Err(why) => drop(preview.not_checked.insert(format!("whether the groups were used here; {why}"))),
+            if !is_forced {
+                let notes = Box::pin(self.try_last_copy(name, &waiting, &around, &mut preview)).await;
+                if is_strict {
+                    check_unused(&notes)?;
                 }
             }
             if image.features.has_recorded_decisions() {
                 let (application, advice) = moving.decide(&image, (name, link), &around);
-                (preview.application, preview.advice) = (Some(application), advice);
+                preview.application = Some(application);
+                preview.advice.extend(advice);
             }
+        } else if link.extras.groups {
+            Box::pin(self.try_last_copy(name, &share_groups, &Surroundings::default(), &mut preview)).await;
         }
         let Some((source, cluster, around)) = seen else { return Ok(preview) };
         let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
@@ -104,13 +102,31 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok(preview)
     }
 
-    /// Adds all groups of the source to a preview.
+    /// Returns the notes that the last copy of the offsets of some groups would have, and adds its advice to a preview.
+    async fn try_last_copy(
+        self: &Rc<Self>,
+        name: &str,
+        groups: &BTreeSet<String>,
+        around: &Surroundings,
+        preview: &mut Preview,
+    ) -> Vec<String> {
+        let last =
+            LastCopy { groups: groups.clone(), required: groups.clone(), is_dry_run: true, ..LastCopy::default() };
+        let notes = self.copy_for_move(name, last, around).await.unwrap_or_else(|why| {
+            preview.not_checked.insert(format!("whether the groups were used here; {why}"));
+            Vec::new()
+        });
+        preview.advice.extend(notes.iter().filter(|note| note.starts_with(NO_START)).cloned());
+        notes
+    }
+
+    /// Adds all groups of the source to a preview. Returns the ids of its share groups, too.
     async fn look_at_groups(
         &self,
         (name, link): (&str, &Link),
         named: &BTreeSet<String>,
         preview: &mut Preview,
-    ) -> Result<(Source<H>, Cluster, Surroundings), String> {
+    ) -> Result<((Source<H>, Cluster, Surroundings), BTreeSet<String>), String> {
         let source = Source::new(&*self.host, name, link)?;
         let cluster = source.metadata(Listing::All).await?;
         let (mut around, groups) = source.survey(&cluster, Wanted { named, others: true }).await?;
@@ -136,7 +152,8 @@ impl<H: MirrorHost> Mirrors<H> {
         preview
             .not_checked
             .extend(failures.iter().map(|(why, ids)| format!("the groups {}; {why}", first_few(ids, ", "))));
-        Ok((source, cluster, around))
+        let share_groups = groups.listed.keys().filter(|group| group.is_share).map(|group| group.id.to_string());
+        Ok(((source, cluster, around), share_groups.collect()))
     }
 
     /// Client ids are known only while the members run, so the promotion itself cannot find them.

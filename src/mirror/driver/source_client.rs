@@ -318,6 +318,16 @@ impl<H: MirrorHost> Source<H> {
         cluster: &Cluster,
         names: &[Arc<str>],
     ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, String> {
+        self.offsets_at(cluster, names, LATEST).await
+    }
+
+    /// As [`Self::ends`], for [`EARLIEST`] or [`LATEST`].
+    pub(super) async fn offsets_at(
+        &self,
+        cluster: &Cluster,
+        names: &[Arc<str>],
+        timestamp: i64,
+    ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, String> {
         let keys = |name: &Arc<str>| -> Vec<Key> {
             let count = cluster.topics.get(&**name).map_or(0, |topic| topic.leaders.len());
             (0..).take(count).map(|index| (Arc::clone(name), index)).collect()
@@ -328,7 +338,7 @@ impl<H: MirrorHost> Source<H> {
             let leader = cluster.leader(&key.0, key.1).ok_or_else(|| missing(&key))?;
             by_broker.entry(leader.broker).or_default().push((key, leader.epoch));
         }
-        let asked = by_broker.iter().map(|(broker, partitions)| self.offsets(*broker, partitions, LATEST));
+        let asked = by_broker.iter().map(|(broker, partitions)| self.offsets(*broker, partitions, timestamp));
         let found: BTreeMap<Key, i64> = try_join_all(asked).await?.into_iter().flatten().collect();
         let mut ends: BTreeMap<Arc<str>, Vec<i64>> = BTreeMap::new();
         for key in names.iter().flat_map(keys) {

@@ -1,20 +1,25 @@
 //! Reads the groups of a source, and their offsets.
 
 use super::offsets_state::Group;
-use super::source_client::{Listing, Source};
-use super::source_error::{SourceError, check};
+use super::source_client::{EARLIEST, Listing, Source};
+use super::source_error::{CallError, SourceError, check};
 use crate::fetch_session::Key;
 use crate::host::MirrorHost;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use futures_util::future::join_all;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
-    DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, TopicName,
+    DescribeConfigsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest,
+    OffsetFetchRequest, TopicName,
 };
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The resource type of a group in DescribeConfigs.
+const GROUP: i8 = 32;
 
 /// The groups of a source.
 #[derive(Debug, Default)]
@@ -138,6 +143,37 @@ impl<H: MirrorHost> Source<H> {
             }));
         }
         Ok(())
+    }
+
+    /// Returns `share.auto.offset.reset` of a group; `None` if the source does not tell it.
+    pub(super) async fn offset_reset(&self, group: &Group, coordinator: i32) -> Result<Option<String>, String> {
+        const KEY: &str = "share.auto.offset.reset";
+        let resource = DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(text(&group.id));
+        let resources = vec![resource.with_configuration_keys(Some(vec![text(KEY)]))];
+        let response =
+            match self.try_call(coordinator, &DescribeConfigsRequest::default().with_resources(resources)).await {
+                Err(CallError::Missing(_)) => return Ok(None),
+                response => response?,
+            };
+        let mut settings =
+            response.results.iter().filter(|result| result.error_code == 0).flat_map(|result| &result.configs);
+        Ok(settings
+            .find(|setting| setting.name.as_str() == KEY)
+            .and_then(|setting| setting.value.as_deref())
+            .map(str::to_owned))
+    }
+
+    /// Returns those of some partitions that have records, each with the number of its offsets.
+    pub(super) async fn record_counts(&self, keys: BTreeSet<Key>) -> Result<Vec<(Key, i64)>, String> {
+        let mut names = Vec::from_iter(keys.iter().map(|key| key.0.clone()));
+        names.dedup();
+        let cluster = self.metadata(Listing::Named(&names)).await?;
+        let (starts, ends) = (self.offsets_at(&cluster, &names, EARLIEST).await?, self.ends(&cluster, &names).await?);
+        let count = |(name, index): &Key| {
+            let at = usize::try_from(*index).ok()?;
+            Some(ends.get(name)?.get(at)?.saturating_sub(*starts.get(name)?.get(at)?)).filter(|count| *count > 0)
+        };
+        Ok(keys.into_iter().filter_map(|key| count(&key).map(|count| (key, count))).collect())
     }
 
     /// Returns the error code of the group, too.
