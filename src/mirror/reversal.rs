@@ -25,7 +25,7 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::mirror::Origin;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the topics that are or were mirrored from the cluster with this id.
 #[must_use]
@@ -54,8 +54,8 @@ pub fn reversible(
     let (mut topics, mut refusals) = (Vec::new(), Vec::new());
     // A local log has one writer, so there is nothing to rewind. Beside one, `_schemas` is still needed by the applications here.
     let has_log = source.topics.keys().filter_map(|name| LocalLog::parse(name)).any(|log| log.is_of(&source.id));
-    let stays = |name: &str| is_local_log(name) || name == schema_ids::TOPIC && has_log && selection.is_partial;
-    for (name, there) in selection.topics(source).filter(|(name, _)| !stays(name)) {
+    let is_left_out = |name: &str| is_local_log(name) || name == schema_ids::TOPIC && has_log && selection.is_partial;
+    for (name, there) in selection.topics(source).filter(|(name, _)| !is_left_out(name)) {
         let local = image.topic(name).filter(|local| image.mirrors.read_only(local.id).is_none());
         let Some((local, origin)) = local.zip(origins.get(&there.id)) else { continue };
         let Origin { id: source_id, promoted_ms, ends, .. } = (*origin).clone();
@@ -75,6 +75,16 @@ pub fn reversible(
             continue;
         };
         refusals.push(format!("{name} is not reversed: {why}"));
+    }
+    let reversed: BTreeSet<TopicId> = topics.iter().map(|topic| topic.id).collect();
+    let mut writable = image.visible_topics().filter(|topic| image.mirrors.read_only(topic.id).is_none());
+    if has_log
+        && writable.any(|topic| {
+            !topic.name.starts_with("__") && *topic.name != *schema_ids::TOPIC && !reversed.contains(&topic.id)
+        })
+    {
+        let schemas = image.topic(schema_ids::TOPIC).map(|topic| topic.id);
+        topics.retain(|topic| Some(topic.id) != schemas);
     }
     (topics, refusals)
 }

@@ -16,10 +16,15 @@ pub const IDS_DIFFER: &str = "schema ids do not mean the same here as at the sou
 
 /// Describes that both clusters have a `_schemas` of their own.
 #[must_use]
-pub fn two_registries(link: &str) -> String {
+pub fn two_registries(name: &str, link: &Link) -> String {
+    // The flag replaces the exclusion, so the remedy must repeat it.
+    let excluded = match link.filters.exclude_topics.as_str() {
+        "" => TOPIC.to_owned(),
+        others => format!("'{}|{TOPIC}'", others.replace('\'', r"'\''")),
+    };
     format!(
         "{IDS_DIFFER}: this cluster has another {TOPIC}; if no records need its schemas, delete it here, and otherwise do \
-         without those of the source: `coreline mirror alter {link} --exclude-topics {TOPIC}`"
+         without those of the source: `coreline mirror alter {name} --exclude-topics {excluded}`"
     )
 }
 
@@ -42,7 +47,7 @@ pub fn unusable_logs(image: &ClusterImage, selection: &Selection, source: &Clust
 }
 
 /// Returns true if the registry needs its local log after a promotion, because the source may go on changing schemas that are
-/// mirrored here. `is_move` is false for the promotion of the whole link.
+/// mirrored here, or because local logs decide about them. `is_move` is false for the promotion of the whole link.
 #[must_use]
 pub fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_move: bool) -> bool {
     let links = || image.mirrors.links.iter().filter(|(_, other)| other.source_cluster_id == link.source_cluster_id);
@@ -51,7 +56,7 @@ pub fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_move: b
         .filter(|(id, _)| image.mirrors.read_only(*id).is_some());
     let has_other = links().any(|(other, link)| other != name && link.state != LinkState::Promoted);
     image.features.has_recorded_decisions()
-        && (is_move || link.is_partial() || has_other)
+        && (is_move || link.is_partial() || has_other || local_logs(image).next().is_some())
         && topics.any(|(id, _)| image.topic_by_id(id).is_some_and(|topic| is_registry_topic(&topic.name)))
 }
 

@@ -19,6 +19,9 @@ const TENANT: &str = "default";
 /// The subject in the key of [`Key::HighestId`].
 const HIGHEST_ID: &str = "highest-id";
 
+/// The type of [`Key::Release`].
+const RELEASE: &str = "RELEASE_SUBJECT";
+
 /// A record of the topic `_schemas`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicRecord {
@@ -83,6 +86,8 @@ pub(super) enum Key {
     /// for ever and compacted away, and old records would be decoded by the new schema. To other registries this is a `NOOP`,
     /// which they skip.
     HighestId(Arc<str>),
+    /// The [`Release`] of a subject. Only local logs have it.
+    Release(Arc<str>),
     /// Nothing that this registry needs.
     Other,
 }
@@ -101,6 +106,14 @@ struct KeyFields<'a> {
     version: Option<i32>,
     #[serde(default)]
     magic: i32,
+    /// Orders the records of local logs. It is in the key because a tombstone has no value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    turn: Option<u32>,
+}
+
+/// Returns the turn in the key of a local log.
+pub(super) fn turn_of(key: &[u8]) -> u32 {
+    serde_json::from_slice::<KeyFields<'_>>(key).ok().and_then(|fields| fields.turn).unwrap_or(0)
 }
 
 impl Key {
@@ -121,6 +134,7 @@ impl Key {
             ("CONTEXT", ..) => {
                 Ok(Self::Context(subject::prefix_of(fields.context.as_deref().unwrap_or_default()).into()))
             }
+            (RELEASE, ..) => Ok(Self::Release(subject)),
             ("NOOP", ..) if name == HIGHEST_ID => Ok(Self::HighestId(context.into())),
             ("NOOP", ..) => Ok(Self::Other),
             _ => Err(format!("the key {} is not supported", shown(&String::from_utf8_lossy(bytes)))),
@@ -129,6 +143,11 @@ impl Key {
 
     /// Returns the key as other registries write it.
     pub(super) fn to_bytes(&self) -> Vec<u8> {
+        self.in_turn(0)
+    }
+
+    /// Returns the key as a local log has it in a turn.
+    pub(super) fn in_turn(&self, turn: u32) -> Vec<u8> {
         let (keytype, subject, version, magic) = match self {
             Self::Schema(of) => ("SCHEMA", Cow::from(&*of.subject), Some(of.version), 1),
             Self::Config(subject) => ("CONFIG", Cow::from(&**subject), None, 0),
@@ -137,6 +156,7 @@ impl Key {
             Self::ClearSubject(subject) => ("CLEAR_SUBJECT", Cow::from(&**subject), None, 0),
             Self::Context(_) => ("CONTEXT", Cow::default(), None, 0),
             Self::HighestId(context) => ("NOOP", Cow::from(format!("{context}{HIGHEST_ID}")), None, 0),
+            Self::Release(subject) => (RELEASE, Cow::from(&**subject), None, 0),
             Self::Other => ("NOOP", Cow::default(), None, 0),
         };
         let (tenant, context) = match self {
@@ -144,7 +164,8 @@ impl Key {
             _ => (None, None),
         };
         let subject = Some(subject).filter(|subject| !subject.is_empty());
-        to_json(&KeyFields { keytype: Cow::Borrowed(keytype), tenant, context, subject, version, magic })
+        let turn = (turn > 0).then_some(turn);
+        to_json(&KeyFields { keytype: Cow::Borrowed(keytype), tenant, context, subject, version, magic, turn })
     }
 
     /// Returns the subject or the context whose state the record changes.
@@ -154,6 +175,7 @@ impl Key {
             | Self::Config(subject)
             | Self::Mode(subject)
             | Self::DeleteSubject(subject)
+            | Self::Release(subject)
             | Self::ClearSubject(subject) => Some(subject),
             Self::Context(_) | Self::HighestId(_) | Self::Other => None,
         }
@@ -318,6 +340,13 @@ pub(super) struct Deletion {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct HighestId {
     pub(super) id: SchemaId,
+}
+
+/// The value of [`Key::Release`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Release {
+    /// What the log has about the subject in lower turns no longer counts.
+    pub(super) turn: u32,
 }
 
 /// The largest value of a record with a schema: it fits into a batch of a topic with default settings.

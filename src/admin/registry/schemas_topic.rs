@@ -274,12 +274,18 @@ pub(super) enum Wanted {
     Request(Arc<UserRequest>),
     /// The subjects of these topics become this cluster's own.
     Subjects(Arc<[String]>),
+    /// The subjects of these topics follow the other clusters again.
+    Released(Arc<[String]>),
 }
 
-/// Copies the subjects of topics to this cluster's local log. Call it on a thread of its own.
+/// Copies the subjects of topics to this cluster's local log, or releases them if each name begins with `!`, which
+/// that of no topic does. Call it on a thread of its own.
 pub(super) fn keep_subjects(replica: &Arc<Replica>, topics: Vec<String>) -> Result<(), String> {
     let runtime = crate::runtime().map_err(|error| error.to_string())?;
-    match runtime.block_on(Brokers::change_in(replica, &Wanted::Subjects(topics.into()), Log::Local)) {
+    let released: Option<Arc<[String]>> = topics.iter().map(|name| name.strip_prefix('!').map(str::to_owned)).collect();
+    let wanted =
+        released.filter(|names| !names.is_empty()).map_or_else(|| Wanted::Subjects(topics.into()), Wanted::Released);
+    match runtime.block_on(Brokers::change_in(replica, &wanted, Log::Local)) {
         Ok(_) => Ok(()),
         Err(NotMade::Forbidden(error) | NotMade::Refused(error)) => Err(error.message),
     }
@@ -428,6 +434,7 @@ impl Topic for Brokers {
         let decide = move || match (replica.state(), &wanted) {
             (registry, _) if registry.has_local_log() != is_local => Err(topics_changed()),
             (registry, Wanted::Subjects(topics)) => Ok(registry.keep_subjects(topics)),
+            (registry, Wanted::Released(topics)) => Ok(registry.release_subjects(topics)),
             (registry, Wanted::Request(request)) => {
                 request.decide(&registry).map_err(|denied| refuse(&request.user, &denied))
             }

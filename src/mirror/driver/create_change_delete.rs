@@ -251,6 +251,13 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
             forget.users = forget.users.iter().map(|user| principal(user)).collect();
             image.features.require_recorded_decisions("To forget an application")?;
             messages.extend(submit(host, name, MirrorCommand::Forget(Box::new(forget))).await?);
+            host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+            let (after, source) = (host.image(), &before.source_cluster_id);
+            let is_moved =
+                |topic: &String| after.mirrors.applications_from(source).any(|(_, moved)| moved.topics.contains(topic));
+            let topics = image.mirrors.applications_from(source).flat_map(|(_, moved)| &moved.topics);
+            let forgotten: Vec<&String> = topics.filter(|topic| !is_moved(topic)).collect();
+            messages.extend(Box::pin(self.release_subjects(&forgotten)).await.err());
         }
         if change != LinkChange::default() {
             submit(host, name, MirrorCommand::Select(Box::new(change))).await?;

@@ -173,7 +173,7 @@ impl<H: MirrorHost> Mirrors<H> {
             survey.conflicts.retain(|topic| topic != TOPIC);
             // The local logs of another registry would change the subjects of this one.
             survey.changed.retain(|topic| is_copy == Ok(true) || !is_local_log(&topic.name));
-            left.schemas = (is_copy == Ok(false)).then(|| two_registries(name));
+            left.schemas = (is_copy == Ok(false)).then(|| two_registries(name, link));
         }
         if is_full && left.schemas.is_none() && link.copies_schemas() {
             left.schemas = match unusable_logs(&self.host.image(), &selection, cluster) {

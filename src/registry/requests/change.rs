@@ -1,7 +1,7 @@
 //! The records that a request leads to.
 
 use super::{Decided, Decision};
-use crate::records::{self, ContextValue, HighestId, Key, SubjectVersion, TopicRecord};
+use crate::records::{self, ContextValue, HighestId, Key, Release, SubjectVersion, TopicRecord};
 use crate::rest::RestAnswer;
 use crate::schema::SchemaId;
 use crate::state::{Definition, Registry};
@@ -19,19 +19,45 @@ pub(super) struct Change<'a> {
     keeps_highest_id: Option<Arc<str>>,
     /// The keys that the change copies from other logs to the local one.
     copied: BTreeSet<Key>,
+    /// True if the keys become this cluster's own.
+    is_promotion: bool,
+    /// The lowest turn of the next records.
+    pub(super) floor: u32,
 }
 
 impl<'a> Change<'a> {
     pub(super) fn new(registry: &'a Registry) -> Self {
-        Self { registry, records: Vec::new(), keeps_highest_id: None, copied: BTreeSet::new() }
+        Self {
+            registry,
+            records: Vec::new(),
+            keeps_highest_id: None,
+            copied: BTreeSet::new(),
+            is_promotion: false,
+            floor: 0,
+        }
+    }
+
+    /// Begins a change whose records override those of all other clusters.
+    pub(super) fn of_promotion(registry: &'a Registry) -> Self {
+        Self { is_promotion: true, ..Self::new(registry) }
+    }
+
+    fn bytes_of(&self, key: &Key) -> Vec<u8> {
+        let turn = self.registry.local.as_ref().map_or(0, |local| local.next_turn(key, self.is_promotion));
+        key.in_turn(turn.max(self.floor))
     }
 
     /// Writes a value, and returns its length.
     pub(super) fn put(&mut self, key: &Key, value: &impl Serialize) -> usize {
-        let record = records::record(key, value);
+        let record = TopicRecord { key: self.bytes_of(key), ..records::record(key, value) };
         let length = record.value.as_ref().map_or(0, Vec::len);
         self.records.push(record);
         length
+    }
+
+    /// Lets a subject follow the other logs again.
+    pub(super) fn release(&mut self, subject: &str, release: &Release) {
+        self.records.push(records::record(&Key::Release(subject.into()), release));
     }
 
     /// Writes a version of a subject, and returns the length of the value.
@@ -51,9 +77,10 @@ impl<'a> Change<'a> {
         self.put(&Key::Schema(of.clone()), &value)
     }
 
-    /// Returns true once for a key that the registry's local log does not have.
+    /// Returns true once for a key that the registry's local log does not have. A promotion copies every key.
     pub(super) fn needs_copy(&mut self, key: Key) -> bool {
-        self.registry.local.as_ref().is_some_and(|local| !local.has(&key)) && self.copied.insert(key)
+        self.registry.local.as_ref().is_some_and(|local| self.is_promotion || !local.has(&key))
+            && self.copied.insert(key)
     }
 
     /// Copies the versions that a new schema refers to, directly or not, to the local log. Other clusters do not
@@ -92,7 +119,7 @@ impl<'a> Change<'a> {
     /// Deletes what has a key, in all forms that the key has in the topic.
     pub(super) fn remove(&mut self, key: &Key) {
         let others = self.registry.other_keys.get(key).into_iter().flatten().cloned();
-        let keys = others.chain([key.to_bytes()]);
+        let keys = others.chain([self.bytes_of(key)]);
         self.records.extend(keys.map(|key| TopicRecord { key, value: None }));
     }
 

@@ -3,11 +3,15 @@
 //!
 //! The state is defined as that of each whole log in the order of [`Log`], with these rules:
 //!
-//! - A key that an earlier log has, even as a tombstone, keeps that meaning. Compaction must keep those tombstones.
-//! - A version of a later log with such a key is *hidden*. Its id still resolves, because other clusters may use it.
+//! - The records of one log with one *turn* in their keys form a [`Layer`]. A key has the meaning that its first layer gives
+//!   it, even by a tombstone. Compaction must keep those tombstones.
+//! - A version of a later layer with such a key is *hidden*. Its id still resolves, because other clusters may use it.
+//! - A promotion writes the keys of its subjects in a higher, odd turn, so the cluster that was promoted last decides everywhere.
+//!   A change of another cluster's key takes a higher turn too, unless that is odd: then it counts only where it was made.
+//! - A [`Release`] ends what its log has about a subject, which then follows the other logs again.
 //! - The deletion of a whole subject affects only the versions of the log that has it.
 //! - Only this cluster's log ends an id, because records here may have it. A version that another log deletes permanently
-//!   counts as soft deleted, and the id of one that it replaces still resolves. Such an id is *retired*: it gives way if it is
+//!   counts as soft deleted, and the id of one that it replaces still resolves. Such an id is *retired*, and clashes if it is
 //!   assigned again.
 //!
 //! New ids and version numbers come from this cluster's range. A reference names a subject and a number, so even the numbers must
@@ -20,12 +24,13 @@
 //! ```
 
 use super::{Registry, Warning};
-use crate::records::{self, HighestId, Key, SchemaValue, SubjectVersion};
+use crate::records::{self, HighestId, Key, Release, SchemaValue, SubjectVersion};
 use crate::schema::SchemaId;
 use crate::state::Definition;
 use crate::subject;
 use coreline_formats::log::local_schema_logs::RANGES;
 use serde_json::Map;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -49,19 +54,36 @@ pub enum Log {
     Main,
 }
 
+/// The records of a log in one turn. A lower layer, which has a higher turn, overrides a higher one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Layer {
+    turn: Reverse<u32>,
+    pub(super) log: Log,
+}
+
+impl Layer {
+    pub(super) fn new(log: Log, turn: u32) -> Self {
+        Self { turn: Reverse(turn), log }
+    }
+}
+
 /// What a registry with local logs knows besides its subjects.
 #[derive(Debug, Default)]
 pub(crate) struct LocalLogs {
     /// The range of this cluster.
     range: i32,
-    /// The keys of all local logs, each with the first log that has it.
-    keys: BTreeMap<Key, Log>,
+    /// The keys of all local logs, each with the first layer that has it.
+    keys: BTreeMap<Key, Layer>,
+    /// The lowest turn that counts in this cluster's log, by released subject.
+    floors: BTreeMap<Arc<str>, u32>,
+    /// The subjects that another cluster has released. The order of their records matters.
+    released_elsewhere: BTreeSet<Arc<str>>,
     /// The ids of the hidden versions.
-    hidden: BTreeMap<(Log, SubjectVersion), SchemaId>,
+    hidden: BTreeMap<(Layer, SubjectVersion), SchemaId>,
     /// The versions that another cluster has deleted permanently.
     purged: BTreeSet<SubjectVersion>,
     /// The versions that are skipped because their id belongs to another schema, with the reason.
-    clashes: BTreeMap<(Log, SubjectVersion), String>,
+    clashes: BTreeMap<(Layer, SubjectVersion), String>,
     /// The highest id of this cluster's range, by context.
     range_ids: BTreeMap<Arc<str>, i32>,
     /// The highest id in `_schemas`, by context.
@@ -91,8 +113,50 @@ fn as_retired(of: &SubjectVersion) -> SubjectVersion {
 }
 
 impl LocalLogs {
+    fn layer_of(&self, key: &Key) -> Layer {
+        self.keys.get(key).copied().unwrap_or(Layer::new(Log::Main, 0))
+    }
+
     fn log_of(&self, key: &Key) -> Log {
-        self.keys.get(key).copied().unwrap_or(Log::Main)
+        self.layer_of(key).log
+    }
+
+    /// Returns the keys of a subject that a log decides, with their turns.
+    fn keys_in(&self, log: Log, subject: &str) -> impl Iterator<Item = (&Key, u32)> {
+        let (first, last) = SubjectVersion::all_of(subject).into_inner();
+        let settings =
+            [Key::Config(subject.into()), Key::Mode(subject.into())].map(|key| self.keys.get_key_value(&key));
+        let keys = self.keys.range(Key::Schema(first)..=Key::Schema(last)).chain(settings.into_iter().flatten());
+        keys.filter(move |(_, layer)| layer.log == log).map(|(key, layer)| (key, layer.turn.0))
+    }
+
+    /// Returns the turn in which this cluster writes a key.
+    pub(crate) fn next_turn(&self, key: &Key, is_promotion: bool) -> u32 {
+        let Layer { turn: Reverse(turn), log } = self.layer_of(key);
+        let floor = key.subject().and_then(|subject| self.floors.get(subject)).copied().unwrap_or(0);
+        if is_promotion {
+            turn.max(floor).saturating_add(1) | 1
+        } else if matches!(log, Log::Foreign(_)) && turn.is_multiple_of(2) {
+            turn.saturating_add(2).max(floor)
+        } else {
+            turn.max(floor)
+        }
+    }
+
+    /// Returns the release of all that this cluster's log decides about a subject; `None` if there is nothing.
+    pub(crate) fn release_of(&self, subject: &str) -> Option<Release> {
+        let highest = self.keys_in(Log::Local, subject).map(|(_, turn)| turn).max()?;
+        Some(Release { turn: (highest | 1).saturating_add(1) })
+    }
+
+    /// Returns true if an id is from this cluster's range.
+    pub(crate) fn is_own_id(&self, id: SchemaId) -> bool {
+        id.0 / IDS == self.range
+    }
+
+    /// Returns true if a version number is from this cluster's range.
+    pub(crate) fn is_own_number(&self, number: i32) -> bool {
+        number % ROUND / BLOCK == self.range
     }
 
     /// Returns true if this cluster's log has a key.
@@ -121,9 +185,9 @@ impl LocalLogs {
         }
     }
 
-    pub(super) fn note_conflict(&mut self, log: Log, of: &SubjectVersion, clash: Option<&String>) {
+    pub(super) fn note_conflict(&mut self, layer: Layer, of: &SubjectVersion, clash: Option<&String>) {
         self.has_conflict = true;
-        self.clashes.extend(clash.map(|why| ((log, of.clone()), format!("{of} is skipped, because {why}"))));
+        self.clashes.extend(clash.map(|why| ((layer, of.clone()), format!("{of} is skipped, because {why}"))));
     }
 }
 
@@ -191,39 +255,68 @@ impl Registry {
     /// Applies a record by the rules of the [module](self).
     pub(super) fn merge(
         &mut self,
-        log: Log,
+        layer: Layer,
         key: &Key,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
+        let log = layer.log;
         let Some(local) = &mut self.local else {
             assert_eq!(log, Log::Main, "the registry has no local log");
-            return self.apply_value(log, key, value, timestamp_ms);
+            return self.apply_value(layer, key, value, timestamp_ms);
         };
         local.note_numbers(log, key, value);
         local.last = local.last.max(Some(log));
-        let before = local.log_of(key);
-        if log < before {
-            local.keys.insert(key.clone(), log);
+        let before = local.layer_of(key);
+        if layer < before {
+            local.keys.insert(key.clone(), layer);
         }
         if let Key::Schema(of) = key {
-            local.clashes.remove(&(log, of.clone()));
-            if log < before {
+            local.clashes.retain(|(other, version), _| other.log != log || version != of);
+            if layer < before {
                 self.hide(before, of);
             }
         }
         let applied = match key {
-            Key::Schema(of) if log > before => {
-                value.map(records::parse_value).transpose().and_then(|value| self.set_hidden(log, of, value))
+            Key::Schema(of) if layer > before => {
+                value.map(records::parse_value).transpose().and_then(|value| self.set_hidden(layer, of, value))
             }
-            Key::Config(_) | Key::Mode(_) | Key::Context(_) if log > before => Ok(None),
-            _ => self.apply_value(log, key, value, timestamp_ms),
+            Key::Config(_) | Key::Mode(_) | Key::Context(_) if layer > before => Ok(None),
+            _ => self.apply_value(layer, key, value, timestamp_ms),
         };
         let local = self.local_mut();
-        // A version of a later log creates its context again.
-        let ends_context = matches!((key, value), (Key::Context(_), None));
-        local.needs_replay |= local.last > Some(log) && (local.has_conflict || ends_context);
+        // A version of a later log creates its context again, and a release uncovers the records of later logs.
+        let depends_on_order = local.has_conflict
+            || matches!((key, value), (Key::Context(_), None) | (Key::Release(_), _))
+            || key.subject().is_some_and(|subject| local.released_elsewhere.contains(subject));
+        local.needs_replay |= local.last > Some(log) && depends_on_order;
         applied
+    }
+
+    /// Ends what a log decides about a subject. The ids of its versions are retired.
+    pub(super) fn release(&mut self, log: Log, subject: &Arc<str>, release: &Release) {
+        let Some(local) = self.local.as_mut().filter(|_| log != Log::Main) else { return };
+        if log == Log::Local {
+            local.floors.insert(Arc::clone(subject), release.turn);
+        } else {
+            local.released_elsewhere.insert(Arc::clone(subject));
+        }
+        let ended = local.keys_in(log, subject).filter(|(_, turn)| *turn < release.turn);
+        let ended: Vec<Key> = ended.map(|(key, _)| key.clone()).collect();
+        for key in &ended {
+            self.local_mut().keys.remove(key);
+            match key {
+                Key::Schema(of) => {
+                    if let Some(version) = self.version(of) {
+                        self.hold(as_retired(of), version.id);
+                    }
+                    self.local_mut().purged.remove(of);
+                    self.remove_version(of);
+                }
+                Key::Config(_) => self.settings.set_config(subject, None),
+                _ => drop(self.settings.modes.remove(subject)),
+            }
+        }
     }
 
     /// Applies the permanent deletion of a version.
@@ -232,6 +325,9 @@ impl Registry {
         if let Some(version) = self.subjects.get_mut(&of.subject).and_then(|versions| versions.get_mut(&of.version)) {
             version.is_deleted = true;
             local.purged.insert(of.clone());
+            // So that not even the same version can give the id to another schema.
+            let id = version.id;
+            self.hold(as_retired(of), id);
         }
     }
 
@@ -244,21 +340,6 @@ impl Registry {
         }
     }
 
-    /// Forgets a retired id that is assigned to another schema.
-    pub(super) fn make_way(&mut self, within: &str, id: SchemaId, definition: &Definition) {
-        let (Some(local), Some(known)) = (&mut self.local, self.schemas.get(within, id)) else { return };
-        let is_retired = known.versions.iter().all(|of| of.version == 0 || local.purged.contains(of));
-        if !is_retired || *known.definition == *definition {
-            return;
-        }
-        local.has_conflict = true;
-        for holder in known.versions.clone() {
-            self.local_mut().purged.remove(&holder);
-            self.remove_version(&holder);
-            self.schemas.remove(&holder, id);
-        }
-    }
-
     /// Keeps a known schema from being forgotten.
     fn hold(&mut self, holder: SubjectVersion, id: SchemaId) {
         if let Some(schema) = self.schemas.get(&holder.subject, id) {
@@ -267,21 +348,21 @@ impl Registry {
         }
     }
 
-    /// Hides the version that a log has, if there is one.
-    fn hide(&mut self, log: Log, of: &SubjectVersion) {
+    /// Hides the version that a layer has, if there is one.
+    fn hide(&mut self, layer: Layer, of: &SubjectVersion) {
         let Some(version) = self.version(of) else { return };
         if self.local_mut().purged.remove(of) {
             self.hold(as_retired(of), version.id);
         } else {
             self.hold(as_hidden(of), version.id);
-            self.local_mut().hidden.insert((log, of.clone()), version.id);
+            self.local_mut().hidden.insert((layer, of.clone()), version.id);
         }
         self.remove_version(of);
     }
 
     /// Sets or ends a hidden version.
-    fn set_hidden(&mut self, log: Log, of: &SubjectVersion, value: Option<SchemaValue>) -> Result<Warning, String> {
-        if let Some(previous) = self.local_mut().hidden.remove(&(log, of.clone())) {
+    fn set_hidden(&mut self, layer: Layer, of: &SubjectVersion, value: Option<SchemaValue>) -> Result<Warning, String> {
+        if let Some(previous) = self.local_mut().hidden.remove(&(layer, of.clone())) {
             if value.as_ref().is_none_or(|value| value.id != previous) {
                 self.hold(as_retired(of), previous);
             }
@@ -290,9 +371,9 @@ impl Registry {
         let Some(value) = value else { return Ok(None) };
         let SchemaValue { id, schema_type, references, metadata, rule_set, schema, unknown, .. } = value;
         let definition = Definition::new(schema_type, schema.into(), references, metadata, rule_set);
-        let warning = self.check_id(log, (of, &as_hidden(of)), id, &definition)?;
+        let warning = self.check_id(layer, (of, &as_hidden(of)), id, &definition)?;
         self.schemas.add(as_hidden(of), id, definition, unknown);
-        self.local_mut().hidden.insert((log, of.clone()), id);
+        self.local_mut().hidden.insert((layer, of.clone()), id);
         self.add_context(subject::context_of(&of.subject));
         let is_other = self.version(of).is_some_and(|local| local.id != id);
         let other = || format!("{of} has another schema in this cluster, so this one is found only by its id {}", id.0);

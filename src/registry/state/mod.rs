@@ -19,7 +19,7 @@ use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaVa
 use super::schema::SchemaId;
 use super::schema_memory_limit::Budget;
 use super::subject;
-use local_log::LocalLogs;
+use local_log::{Layer, LocalLogs};
 use settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -134,7 +134,8 @@ impl Registry {
         let key = Key::parse(bytes)?;
         // Some registries write an empty value to delete a key.
         let value = value.filter(|value| !value.is_empty());
-        let applied = self.merge(log, &key, value, timestamp_ms);
+        let layer = Layer::new(log, if log == Log::Main { 0 } else { records::turn_of(bytes) });
+        let applied = self.merge(layer, &key, value, timestamp_ms);
         if let Key::Schema(of) = &key {
             self.reserve(of, value.filter(|_| applied.is_err()));
         }
@@ -142,7 +143,7 @@ impl Registry {
         if let Some(subject) = key.subject() {
             self.note_change(subject);
         }
-        if *bytes != *key.to_bytes() {
+        if !self.has_local_log() && *bytes != *key.to_bytes() {
             let others = self.other_keys.entry(key).or_default();
             match value {
                 Some(_) => others.insert(bytes.to_vec()),
@@ -168,14 +169,15 @@ impl Registry {
 
     fn apply_value(
         &mut self,
-        log: Log,
+        layer: Layer,
         key: &Key,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
+        let log = layer.log;
         match (key, value) {
             (Key::Schema(of), Some(value)) => {
-                return self.set_version(log, of, records::parse_value(value)?, timestamp_ms);
+                return self.set_version(layer, of, records::parse_value(value)?, timestamp_ms);
             }
             (Key::Schema(of), None) => self.end_version(log, of),
             (Key::Config(subject), Some(value)) => {
@@ -209,7 +211,9 @@ impl Registry {
                 let HighestId { id } = records::parse_value(value)?;
                 self.schemas.raise_highest_id(context, id);
             }
-            (Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_), None) | (Key::Other, _) => {}
+            (Key::Release(subject), Some(value)) => self.release(log, subject, &records::parse_value(value)?),
+            (Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_) | Key::Release(_), None)
+            | (Key::Other, _) => {}
         }
         Ok(None)
     }
@@ -222,15 +226,15 @@ impl Registry {
 
     fn set_version(
         &mut self,
-        log: Log,
+        layer: Layer,
         of: &SubjectVersion,
         value: SchemaValue,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
         let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, unknown, .. } = value;
         let definition = Definition::new(schema_type, schema.into(), references, metadata, rule_set);
-        let warning = self.check_id(log, (of, of), id, &definition)?;
-        self.before_replacing(log, of, id);
+        let warning = self.check_id(layer, (of, of), id, &definition)?;
+        self.before_replacing(layer.log, of, id);
         let is_known = |known: Version| {
             known.id == id && self.schemas.get(&of.subject, id).is_some_and(|schema| *schema.definition == definition)
         };
@@ -254,7 +258,7 @@ impl Registry {
     /// which it would hold the schema.
     fn check_id(
         &mut self,
-        log: Log,
+        layer: Layer,
         (of, holder): (&SubjectVersion, &SubjectVersion),
         id: SchemaId,
         definition: &Definition,
@@ -262,15 +266,17 @@ impl Registry {
         if id.0 < 0 {
             return Err(format!("{of} has the id {}: expected a positive one", id.0));
         }
-        self.make_way(&of.subject, id, definition);
         let Some((other, known)) = self.schemas.conflict(holder, id, definition) else {
             let encrypted = definition.property(ENCRYPTED_PROPERTY);
             return Ok(encrypted.map(|_| format!("the sensitive properties of {of} stay encrypted")));
         };
-        let clash = (known.text != definition.text)
-            .then(|| format!("the id {} belongs to another schema, that of {other}", id.0));
+        let clash = (known.text != definition.text).then(|| {
+            let former = || format!("a former version of subject {}", shown(&other.subject));
+            let owner = if other.version > 0 { other.to_string() } else { former() };
+            format!("the id {} belongs to another schema, that of {owner}", id.0)
+        });
         if let Some(local) = &mut self.local {
-            local.note_conflict(log, of, clash.as_ref());
+            local.note_conflict(layer, of, clash.as_ref());
         }
         clash.map_or_else(
             || {

@@ -203,7 +203,6 @@ fn the_source_ends_no_id_and_deletes_no_subject_that_has_moved() {
     let keep = |sides: &Sides| sides.here.registry.keep_subjects(&["moves".to_owned()]);
     let Decision::Write { records, .. } = keep(&sides) else { panic!("nothing is kept") };
     sides.here.apply(records);
-    assert!(matches!(keep(&sides), Decision::Answer(_)), "once is enough");
     for subject in ["moves-value", "other"] {
         let (soft, permanent) =
             (format!("DELETE /subjects/{subject}"), format!("DELETE /subjects/{subject}?permanent=true"));
@@ -217,12 +216,72 @@ fn the_source_ends_no_id_and_deletes_no_subject_that_has_moved() {
     ]);
     sides.there(&[("POST /subjects/other/versions", schema("\"string\""), registered(3, 1))]);
     sides.expect_everywhere(&[("GET /schemas/ids/2", NOTHING, schema("\"long\""))]);
-    // The source's new records must be decoded, even if it assigns a deleted id again.
+    // Records here may have a deleted id that the source assigns again.
     sides.there(&[
         ("PUT /mode/new", mode("IMPORT"), mode("IMPORT")),
         ("POST /subjects/new/versions", json!({ "schema": "\"float\"", "id": 2, "version": 1 }), registered(2, 1)),
     ]);
-    sides.expect_everywhere(&[("GET /schemas/ids/2", NOTHING, schema("\"float\""))]);
+    sides.expect_everywhere(&[("GET /schemas/ids/2", NOTHING, schema("\"long\""))]);
+    assert!(sides.here.registry.clash().is_some_and(|clash| clash.contains("a former version of subject other")));
+}
+
+fn write(bed: &mut TestBed, decide: fn(&Registry, &[String]) -> Decision) {
+    let Decision::Write { records, .. } = decide(&bed.registry, &["t".to_owned()]) else {
+        panic!("nothing is written")
+    };
+    bed.apply(records);
+}
+
+fn set_level(line: &'static str, level: &str) -> [(&'static str, Value, Value); 1] {
+    [(line, json!({ "compatibility": level }), json!({ "compatibility": level }))]
+}
+
+fn has_level(line: &'static str, level: &str) -> [(&'static str, Value, Value); 1] {
+    [(line, NOTHING, json!({ "compatibilityLevel": level }))]
+}
+
+#[test]
+fn a_released_subject_follows_the_source_until_it_moves_again() {
+    let mut sides = Sides::new();
+    sides.there(&[("POST /subjects/t-value/versions", schema("\"int\""), registered(1, 1))]);
+    write(&mut sides.here, Registry::keep_subjects);
+    sides.here.expect(&[("POST /subjects/t-value/versions", schema("\"long\""), registered(FIRST_ID, FIRST_NUMBER))]);
+    sides.there(&set_level("PUT /config/t-value", "FULL"));
+    write(&mut sides.here, Registry::release_subjects);
+    assert!(sides.here.registry.needs_replay());
+    sides.here.registry = read(&sides.source.topic, &sides.here.topic);
+    sides.there(&[("DELETE /subjects/t-value/versions/1", NOTHING, json!(1))]);
+    sides.expect_everywhere(&has_level("GET /config/t-value", "FULL"));
+    write(&mut sides.here, Registry::keep_subjects);
+    sides.there(&set_level("PUT /config/t-value", "NONE"));
+    sides.expect_everywhere(&has_level("GET /config/t-value", "FULL"));
+    sides.expect_everywhere(&[("GET /subjects/t-value/versions", NOTHING, json!([FIRST_NUMBER]))]);
+}
+
+#[test]
+fn the_last_promotion_decides_about_its_subjects_and_the_last_change_about_others() {
+    let mut beds =
+        [417, 230].map(|range| TestBed { registry: Registry::default().with_local_log(range), ..TestBed::default() });
+    for (active, level) in [(0, "FULL"), (1, "NONE"), (0, "FORWARD"), (1, "FULL")] {
+        let before = beds[active].topic.len();
+        if !beds[0].topic.is_empty() {
+            write(&mut beds[active], Registry::keep_subjects);
+        }
+        beds[active].expect(&set_level("PUT /config/t-value", level));
+        beds[active].expect(&set_level("PUT /config/other", level));
+        let records = beds[active].topic[before..].to_vec();
+        apply(&mut beds[1 - active].registry, Log::Foreign(0), &records);
+        for bed in &mut beds {
+            bed.expect(&has_level("GET /config/t-value", level));
+            bed.expect(&has_level("GET /config/other", level));
+        }
+    }
+    let before = beds[0].topic.len();
+    beds[0].expect(&set_level("PUT /config/t-value", "NONE"));
+    beds[0].expect(&has_level("GET /config/t-value", "NONE"));
+    let records = beds[0].topic[before..].to_vec();
+    apply(&mut beds[1].registry, Log::Foreign(0), &records);
+    beds[1].expect(&has_level("GET /config/t-value", "FULL"));
 }
 
 #[test]
