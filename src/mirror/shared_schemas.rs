@@ -23,8 +23,8 @@ pub fn two_registries(name: &str, link: &Link) -> String {
         others => format!("'{}|{TOPIC}'", others.replace('\'', r"'\''")),
     };
     format!(
-        "{IDS_DIFFER}: this cluster has another {TOPIC}; if no records need its schemas, delete it here, and otherwise do \
-         without those of the source: `coreline mirror alter {name} --exclude-topics {excluded}`"
+        "{IDS_DIFFER}: this cluster has another {TOPIC}, or one that a deleted mirror has copied; only if no records need \
+         its schemas, delete it here, and otherwise do without those of the source: `coreline mirror alter {name} --exclude-topics {excluded}`"
     )
 }
 

@@ -5,7 +5,7 @@
 
 use super::change::{Epoch, is_change};
 use super::progress::{Place, Position, Progress, Writers};
-use super::schemas_topic::{end_of_topics, find_topics, keep_subjects, look_up};
+use super::schemas_topic::{end_of_topics, find_topics, look_up, move_subjects};
 use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
@@ -236,10 +236,10 @@ impl Replica {
     fn serve_waiting(self: &Arc<Self>, waiting: &Receiver<Sender<()>>) {
         while let Ok(first) = waiting.recv() {
             let others: Vec<_> = waiting.try_iter().collect();
-            for (topics, done) in self.known.take_moving() {
+            for (moving, done) in self.known.take_moving() {
                 let replica = Arc::clone(self);
                 // It may have given up.
-                spawn("coreline-schema-move", move || drop(done.try_send(keep_subjects(&replica, topics))));
+                spawn("coreline-schema-move", move || drop(done.try_send(move_subjects(&replica, moving))));
             }
             match self.catch_up() {
                 Ok(()) => {

@@ -19,7 +19,7 @@ use coreline_connection::{
 };
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::local_schema_logs::{self, LocalLog};
-use coreline_formats::log::schema_ids::TOPIC;
+use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
 use coreline_registry::rest::RestAnswer;
 use coreline_registry::{Decision, Log, RestError, TopicRecord};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -272,20 +272,13 @@ fn appended(topic: &str, produced: Result<Result<i64, ProduceRefusal>, Trouble>)
 #[derive(Clone)]
 pub(super) enum Wanted {
     Request(Arc<UserRequest>),
-    /// The subjects of these topics become this cluster's own.
-    Subjects(Arc<[String]>),
-    /// The subjects of these topics follow the other clusters again.
-    Released(Arc<[String]>),
+    Move(SubjectMove),
 }
 
-/// Copies the subjects of topics to this cluster's local log, or releases them if each name begins with `!`, which
-/// that of no topic does. Call it on a thread of its own.
-pub(super) fn keep_subjects(replica: &Arc<Replica>, topics: Vec<String>) -> Result<(), String> {
+/// Records a move in this cluster's local log. Call it on a thread of its own.
+pub(super) fn move_subjects(replica: &Arc<Replica>, moving: SubjectMove) -> Result<(), String> {
     let runtime = crate::runtime().map_err(|error| error.to_string())?;
-    let released: Option<Arc<[String]>> = topics.iter().map(|name| name.strip_prefix('!').map(str::to_owned)).collect();
-    let wanted =
-        released.filter(|names| !names.is_empty()).map_or_else(|| Wanted::Subjects(topics.into()), Wanted::Released);
-    match runtime.block_on(Brokers::change_in(replica, &wanted, Log::Local)) {
+    match runtime.block_on(Brokers::change_in(replica, &Wanted::Move(moving), Log::Local)) {
         Ok(_) => Ok(()),
         Err(NotMade::Forbidden(error) | NotMade::Refused(error)) => Err(error.message),
     }
@@ -433,8 +426,8 @@ impl Topic for Brokers {
         let (replica, wanted) = (Arc::clone(&self.replica), self.wanted.clone());
         let decide = move || match (replica.state(), &wanted) {
             (registry, _) if registry.has_local_log() != is_local => Err(topics_changed()),
-            (registry, Wanted::Subjects(topics)) => Ok(registry.keep_subjects(topics)),
-            (registry, Wanted::Released(topics)) => Ok(registry.release_subjects(topics)),
+            (registry, Wanted::Move(SubjectMove::Keep(topics))) => Ok(registry.keep_subjects(topics)),
+            (registry, Wanted::Move(SubjectMove::Release(topics))) => Ok(registry.release_subjects(topics)),
             (registry, Wanted::Request(request)) => {
                 request.decide(&registry).map_err(|denied| refuse(&request.user, &denied))
             }

@@ -174,8 +174,17 @@ pub struct RegistryTrouble {
     pub needs_operator: bool,
 }
 
-/// Topics whose subjects must no longer follow other clusters, and where to send the result.
-pub type MovingTopics = (Vec<String>, Sender<Result<(), String>>);
+/// A change of the cluster that decides about the subjects of some topics.
+#[derive(Clone, Debug)]
+pub enum SubjectMove {
+    /// They become this cluster's own.
+    Keep(Arc<[String]>),
+    /// They follow the other clusters again.
+    Release(Arc<[String]>),
+}
+
+/// A move, and where to send its result.
+pub type MovingTopics = (SubjectMove, Sender<Result<(), String>>);
 
 #[derive(Debug)]
 struct Shared {
@@ -253,20 +262,20 @@ impl KnownSchemas {
         self.0.waiting.1.clone()
     }
 
-    /// Has the registry copy the subjects of topics to the [local log](super::local_schema_logs) of this cluster, which it
-    /// creates if necessary. The caller limits the time.
+    /// Has the registry record a move in the [local log](super::local_schema_logs) of this cluster, which it creates if
+    /// necessary. The caller limits the time.
     ///
     /// # Errors
     /// The registry has failed to do that.
-    pub async fn keep_subjects(&self, topics: Vec<String>) -> Result<(), String> {
+    pub async fn move_subjects(&self, change: SubjectMove) -> Result<(), String> {
         let ((done, when_done), busy) = (bounded(1), || "the schema registry does not respond".to_owned());
-        self.0.moving.0.try_send((topics, done)).map_err(|_| busy())?;
+        self.0.moving.0.try_send((change, done)).map_err(|_| busy())?;
         // If the queue is full, the registry will look all the same.
         let _ = self.0.waiting.0.try_send(bounded(1).0);
         when_done.recv_async().await.map_err(|_| busy())?
     }
 
-    /// Takes the calls of [`Self::keep_subjects`] that still wait.
+    /// Takes the calls of [`Self::move_subjects`] that still wait.
     pub fn take_moving(&self) -> impl Iterator<Item = MovingTopics> {
         self.0.moving.1.try_iter().filter(|(_, done)| !done.is_disconnected())
     }

@@ -7,7 +7,7 @@ use crate::host::MirrorHost;
 use crate::shared_schemas::IDS_DIFFER;
 use crate::source_response_parsing::Cluster;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
-use coreline_formats::log::schema_ids::TOPIC;
+use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
 use coreline_io::Clock;
 use futures_util::future::{Either, select};
 use std::pin::pin;
@@ -41,7 +41,8 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Makes the subjects of some topics this cluster's own. From then on, new ids come from its own range.
     pub(super) async fn keep_subjects(&self, topics: Vec<String>) -> Result<(), String> {
-        self.tell_registry(topics).await.map_err(|why| format!("cannot keep the schemas of the topics: {why}"))
+        let kept = self.tell_registry(SubjectMove::Keep(topics.into())).await;
+        kept.map_err(|why| format!("cannot keep the schemas of the topics: {why}"))
     }
 
     /// Lets the subjects of some topics follow the source again.
@@ -49,15 +50,14 @@ impl<H: MirrorHost> Mirrors<H> {
         if topics.is_empty() || own_log(&self.host.image()).is_none() {
             return Ok(());
         }
-        // The registry recognizes a release by this character, which the name of no topic has.
-        self.tell_registry(topics.iter().map(|topic| format!("!{topic}")).collect()).await.map_err(|why| {
+        self.tell_registry(SubjectMove::Release(topics.iter().copied().cloned().collect())).await.map_err(|why| {
             format!("The subjects of the topics may not follow the source again: {why}. Compare them before the next promotion.")
         })
     }
 
-    async fn tell_registry(&self, topics: Vec<String>) -> Result<(), String> {
+    async fn tell_registry(&self, change: SubjectMove) -> Result<(), String> {
         let schemas = self.host.schemas();
-        match select(pin!(schemas.keep_subjects(topics)), pin!(self.host.runtime().sleep(KEPT_WITHIN))).await {
+        match select(pin!(schemas.move_subjects(change)), pin!(self.host.runtime().sleep(KEPT_WITHIN))).await {
             Either::Left((kept, _)) => kept,
             Either::Right(_) => Err("the schema registry does not respond".to_owned()),
         }
