@@ -27,6 +27,7 @@ with Cluster(*SETTINGS, count=5) as cluster:
     has_moved = wait_for(lambda: any(4 not in isr and len(isr) > 1 for _, isr in cluster.partitions("orders", 1)), 60)
     is_explained = CONTROL or wait_for(lambda: says("reassignment", "list") and says("broker", "list") and says("status"), 30)
     if not CONTROL:
-        cluster.start(5)
+        # The cluster's own start would also wait for broker 4, which may be unregistered by then.
+        cluster[5].start()
     status = cluster.command(1, "broker", "decommission", 4, timeout=60)["status"]
 finish(has_moved and is_explained and status == "complete", f"moved without broker 5: {has_moved}; the other move says why not: {is_explained}")
