@@ -1,5 +1,6 @@
 """The restore drill with librdkafka: drill.py DIRECTORY directory|s3 short|long. See scripts/tests/restore."""
 
+import functools
 import json
 import os
 import shutil
@@ -125,15 +126,12 @@ def prepare(cluster: BackedUp) -> dict[bytes, bytes]:
 def advance(applications: list[Application], steps: int) -> None:
     goals = [application.steps + steps for application in applications]
 
-    def has_advanced() -> bool:
-        assert not any(application.failure for application in applications)
-        return all(application.steps >= goal for application, goal in zip(applications, goals, strict=True))
+    def has_reached(application: Application, goal: int) -> bool:
+        assert not any(other.failure for other in applications)
+        return application.steps >= goal
 
-    try:
-        until("all applications have advanced", has_advanced)
-    except BaseException:
-        print("steps:", {type(application).__name__: (application.steps, goal) for application, goal in zip(applications, goals, strict=True)})
-        raise
+    for application, goal in zip(applications, goals, strict=True):
+        until(f"{type(application).__name__} has advanced to step {goal}", functools.partial(has_reached, application, goal))
 
 
 def corrupt_restore(cluster: BackedUp, store: Directory) -> None:

@@ -6,6 +6,7 @@ import threading
 import time
 import urllib.request
 from collections.abc import Callable
+from concurrent import futures
 from http.client import HTTPException
 from typing import Any
 
@@ -169,15 +170,23 @@ class Copier(Transactional):
         self.consumer = Consumer({**client, **GROUP, "group.id": "copier", "session.timeout.ms": 30_000, "heartbeat.interval.ms": 200})
         self.consumer.subscribe(["events"])
 
+    def send_offsets(self, messages: list[Message]) -> None:
+        # If the group's coordinator has left the metadata, the call may ignore its timeout, and never return:
+        # https://github.com/confluentinc/librdkafka/issues/5511. Its thread then stays with the producer that is replaced.
+        arguments = after(messages), self.consumer.consumer_group_metadata(), 5
+        try:
+            futures.ThreadPoolExecutor(1).submit(self.producer.send_offsets_to_transaction, *arguments).result(10)
+        except futures.TimeoutError:
+            raise KafkaException(KafkaError(KafkaError._TIMED_OUT)) from None
+
     def step(self) -> bool:
         if not (messages := consume(self.consumer)):
             return False
-        group = self.consumer.consumer_group_metadata()
 
         def write() -> None:
             for message in messages:
                 self.producer.produce("copies", message.value())
-            self.producer.send_offsets_to_transaction(after(messages), group, 5)
+            self.send_offsets(messages)
 
         if not (is_committed := self.transact(write)):
             # After an outage of all brokers, librdkafka 2.16 may hang when the same producer sends offsets again.
