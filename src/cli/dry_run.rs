@@ -33,6 +33,7 @@ const NOT_CHECKED: &[(&str, &str)] = &[
         "the Alter permission on the cluster, patterns, names to forget, and a new address with its credentials",
     ),
     ("mirror promote", "the Alter permission on the cluster, and whether the groups have been used in this cluster"),
+    ("mirror copy-back", "the permissions to write to the source, and whether it accepts the records"),
     ("mirror pause", "the Alter permission on the cluster"),
     ("mirror resume", "the Alter permission on the cluster"),
     ("mirror delete", "the Alter permission on the cluster, and delete.topic.enable"),

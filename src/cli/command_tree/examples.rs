@@ -111,6 +111,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "mirror promote old --timeout 5m",
     "mirror promote old --group billing --topic invoices --dry-run",
     "mirror reverse back --from broker-1:9092",
+    "mirror copy-back old --group billing --topic invoices --source-config kafka.properties",
     "mirror delete old",
     "tier status --config server.properties",
     "tier verify --config server.properties --topic orders",

@@ -2,10 +2,12 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `copy_back` | copies the records and offsets of an application back to the source |
 //! | `output` | tables and JSON |
 //! | `preview` | what `--dry-run` prints |
 //! | `verify` | reads both clusters and compares them |
 
+mod copy_back;
 mod output;
 mod preview;
 mod verify;
@@ -181,6 +183,9 @@ enum Command {
         #[command(flatten)]
         dry_run: DryRun,
     },
+    /// Roll back an application: append the records that it has written here to the source, and set its groups there. Stop it
+    /// first. After any failure, the command can be repeated.
+    CopyBack(copy_back::CopyBackArgs),
     /// Delete a mirror. Promoted topics, and the ACLs and quotas that were copied, stay.
     Delete {
         /// The name of the mirror.
@@ -235,6 +240,7 @@ impl Command {
             | Self::Resume { dry_run, .. }
             | Self::Promote { dry_run, .. }
             | Self::Reverse { dry_run, .. }
+            | Self::CopyBack(copy_back::CopyBackArgs { dry_run, .. })
             | Self::Delete { dry_run, .. } => dry_run.is_on,
         }
     }
@@ -386,6 +392,7 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
             return Ok(output::describe(&mirror, &details, *partitions, common.json));
         }
         Command::Verify(args) => return verify::run(args, &describe_one(&mut connect()?, &args.name)?.0, common),
+        Command::CopyBack(args) => return copy_back::run(args, common),
         Command::Plan(link) => (Action::Plan, "", link.request()?, None),
         Command::Create { name, link, .. } => (Action::Create, name.as_str(), link.request()?, Some("created")),
         Command::Alter { name, from, source_config, throttle, .. } => {

@@ -166,6 +166,18 @@ fn known_difference(topic: &TopicRow, source_partitions: Option<usize>) -> Optio
     }
 }
 
+/// Requests the metadata of all topics, and fails if they are not those of the mirror's source.
+pub(super) fn check_source(source: &mut Leaders, mirror: &MirrorRow) -> Result<(), String> {
+    let reported = source.refresh(None)?.id.clone().unwrap_or_default();
+    if cluster_id_of(&reported, &mirror.source_cluster_id, &mirror.source) != mirror.source_cluster_id {
+        return Err(format!(
+            "{} does not lead to cluster {} from this machine",
+            mirror.source, mirror.source_cluster_id
+        ));
+    }
+    Ok(())
+}
+
 pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) -> Result<String, String> {
     let mut topics: Vec<_> = mirror
         .topics
@@ -181,13 +193,7 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
     }
     let mut source = Leaders::connect(&mirror.source, options_of_file(args.source_config.as_deref(), TIMEOUT.into())?)?;
     let mut here = Leaders::connect(&common.bootstrap_server, common.options(TIMEOUT)?)?;
-    let reported = source.refresh(None)?.id.clone().unwrap_or_default();
-    if cluster_id_of(&reported, &mirror.source_cluster_id, &mirror.source) != mirror.source_cluster_id {
-        return Err(format!(
-            "{} does not lead to cluster {} from this machine",
-            mirror.source, mirror.source_cluster_id
-        ));
-    }
+    check_source(&mut source, mirror)?;
     here.refresh(None)?;
     let mut targets = Vec::new();
     for row in topics {

@@ -219,9 +219,8 @@ def register(servers, subject, name):
 
 
 def roll_back():
-    schemas, copy, commands, forget = blocks("Roll back an application")
-    for name, script in ("copy-schemas", schemas), ("copy-records", copy):
-        (HOME / name).write_text(localized(script))
+    schemas, commands, forget = blocks("Roll back an application")
+    (HOME / "copy-schemas").write_text(localized(schemas))
     # The rollback does not import this one, and the source must not assign its id.
     ids = [register(KAFKA, "early-there", "A"), register(CORELINE, "early-here", "B")]
     stop_with_backlog("events")
@@ -265,7 +264,7 @@ def rules(servers):
 
 def start_clusters():
     (HOME / "bin").mkdir()
-    for name in "coreline", "kafka-configs", "kafka-get-offsets":
+    for name in "coreline", "kafka-configs":
         (HOME / "bin" / name).symlink_to(BINARY)
     for name, user in {"kafka": "admin", "coreline": "admin", **{user: user for user in ["mirror", *NAMES]}}.items():
         jaas = f'sasl.jaas.config={LOGIN} username="{user}" password="{user}-secret";'

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`copy-records` of migration.md copies each record once, and lets the group skip none, whatever happens between two attempts.
+"""`copy-back` of migration.md copies each record once, and lets the group skip none, whatever happens between two attempts.
 
 One attempt is interrupted, another producer writes to the source, a late record arrives here, and the application later moves and
 is rolled back again.
@@ -21,8 +21,8 @@ def read(cluster, *flags):
     return cluster.run("consume", "events", "--exit", *flags).split()
 
 
-def copy(*produce):
-    return rollback.copy(old, new, "events", "g", *produce)
+def copy():
+    return rollback.copy(new, "events", "g")
 
 
 def move(*values):
@@ -41,9 +41,9 @@ with old, new:
     move("a1", "a2", "a2", "a3")
     codes, expected, unread = [0], ["k1", "a1", "a2", "a2", "a3"], ["a2", "a3"]
     if not CONTROL:
-        codes = [copy('head -1 | "$BIN" "$@"; exit 130') - 130]
+        rollback.interrupt(old, new, "events", 1)
         write(old, "x1", "x2")
-        codes.append(copy('"$BIN" "$@"; echo late | "$BIN" produce events') - 1)
+        codes.append(copy()), write(new, "late")
         expected, unread = ["k1", "a1", "x1", "x2", "a2", "a2", "a3", "late"], ["x1", "x2", "a2", "a2", "a3", "late"]
     codes.append(copy())
     first = read(old), read(old, "--group", "g")

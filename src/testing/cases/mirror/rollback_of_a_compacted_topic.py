@@ -1,4 +1,4 @@
-"""`copy-records` is repeated, as its page says, after one side has compacted.
+"""`copy-back` is repeated, as its page says, after one side has compacted.
 
 there: the source compacts the copy; a repetition must append nothing and leave the group at the end.
 here: an attempt is interrupted and this cluster compacts; the source must end with the last value of each key.
@@ -10,7 +10,7 @@ import time
 
 from move_steps import must
 from nodes import until
-from rollback import copy
+from rollback import copy, interrupt
 from three_nodes import CONTROL, finish
 from two_clusters import pair
 
@@ -33,7 +33,7 @@ def compact(cluster, topic):
             "topic", "alter", topic, "--config", "max.compaction.lag.ms=500", "--config", "segment.ms=500", "--config", "min.cleanable.dirty.ratio=0.01"
         )
         time.sleep(1), write(new, topic, "roll=1")
-        cluster is old and copy(old, new, topic, "")
+        cluster is old and copy(new, topic, "")
         until("compacted", lambda: len(read(cluster, topic)) <= count, 20)
 
 
@@ -45,21 +45,21 @@ with old, new:
     must(new, "create", "old", "--from", old.address(1)), must(new, "promote", "old", "--topic", "there", "--topic", "here", "--topic", "stamped")
     old.run("topic", "alter", "stamped", "--config", "max.message.bytes=100000")
     write(new, "here", "door=locked", "door=open", "door=locked")
-    codes = [copy(old, new, "here", "", 'head -2 | "$BIN" "$@"; exit 130')]
+    interrupt(old, new, "here", 2)
     compact(new, "here")
-    codes.append(copy(old, new, "here", ""))
+    codes = [copy(new, "here", "")]
     last = [line for line in read(old, "here") if "door" in line][-1]
 
     write(new, "there", "a=1", "b=1", "a=2", "c=1"), new.run("group", "reset", "g", "--topic", "there", "--to-latest", "--execute")
-    codes.append(copy(old, new, "there", "g"))
+    codes.append(copy(new, "there", "g"))
     compact(old, "there"), new.run("group", "reset", "g", "--topic", "there", "--to-latest", "--execute")
 
-    codes.append(copy(old, new, "there", "g"))
+    codes.append(copy(new, "there", "g"))
     write(new, "stamped", "a=1", "a=2", "big=" + "x" * 900_000)
-    codes += [copy(old, new, "stamped", ""), copy(old, new, "stamped", "")]
+    codes += [copy(new, "stamped", ""), copy(new, "stamped", "")]
     is_whole = read(old, "stamped") == read(new, "stamped")
     again = read(old, "there", "--group", "g", "--dry-run")
 finish(
-    not any(codes[1:]) and is_whole and last == "door=locked" and not again,
+    not any(codes) and is_whole and last == "door=locked" and not again,
     f"the last value is door=locked here and {last} at the source; a group that had read all gets {again}; stamped is the same: {is_whole}; exits {codes}",
 )

@@ -1,7 +1,7 @@
 """Two applications are rolled back one after the other, each with its own topics and groups, as migration.md says.
 
 `payments` writes `out` in transactions, and `sink` reads it. `sink` must then get what it has not read. With --control, one
-run of the script has both applications. The group `workers` has no offsets.
+command has both applications. The group `workers` has no offsets.
 """
 
 import json
@@ -23,6 +23,8 @@ with old, new:
         producer.begin_transaction(), producer.produce("out", f"p{n}".encode(), partition=0), producer.commit_transaction(30)
     records = [json.loads(line) for line in new.run("consume", "out", "--exit", "--format", "json").splitlines()]
     commit(new, "sink", out=next(r["offset"] for r in records if r["value"] == "p3") + 1)
-    codes = [copy(old, new, "out lines", "sink")] if CONTROL else [copy(old, new, "out", ""), copy(old, new, "lines", "workers sink")]
+    codes = [copy(new, "out lines", "sink")] if CONTROL else [copy(new, "out", ""), copy(new, "lines", "workers sink")]
     read = old.run("consume", "out", "--exit", "--group", "sink", "--dry-run").split()
-finish(not any(codes) and read == [f"p{n}" for n in range(4, 10)], f"sink has read up to p3 here, and at the source gets {read}; the script ended with {codes}")
+finish(
+    not any(codes) and read == [f"p{n}" for n in range(4, 10)], f"sink has read up to p3 here, and at the source gets {read}; the commands ended with {codes}"
+)
