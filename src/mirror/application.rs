@@ -9,10 +9,12 @@ use crate::topic_selection::{Selection, is_purged_by_streams};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE, Moved, first_name, only_reads};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::EntityPart;
 use coreline_security::{Acl, Principal};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// What is known about a group of the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -130,6 +132,26 @@ impl Move {
         Ok(Some(Self { named, waiting, own_topics: BTreeSet::new() }))
     }
 
+    /// Returns the move that the promotion of a whole mirror must record, because other mirrors of its source go on copying all
+    /// ACLs and quotas. It has no groups: they may still read the topics of those mirrors at the source.
+    #[must_use]
+    pub fn of_whole(image: &ClusterImage, name: &str) -> Option<Self> {
+        let mirrors = &image.mirrors;
+        let source = &mirrors.links.get(name)?.source_cluster_id;
+        let goes_on = |(other, link): (&String, &Arc<Link>)| {
+            let has_rights = link.extras.acls || link.extras.quotas;
+            other != name && link.source_cluster_id == *source && link.state != LinkState::Promoted && has_rights
+        };
+        let is_due = mirrors.links.iter().any(goes_on) && mirrors.all_copies().next().is_some();
+        let pending = mirrors
+            .topics_of(name)
+            .filter(|(_, topic)| matches!(topic.state, TopicState::Mirroring | TopicState::Stopped(_)));
+        let topics = pending.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string()));
+        let topics: BTreeSet<String> = topics.filter(|topic| !is_registry_topic(topic)).collect();
+        (is_due && image.features.has_recorded_decisions() && !topics.is_empty())
+            .then(|| Self { named: Application { topics, ..Application::default() }, ..Self::default() })
+    }
+
     /// Adds the internal topics that a link mirrors.
     pub fn add_internal_topics(&mut self, image: &ClusterImage, link: &str, around: &Surroundings) {
         let internal = around.internal_topics(&self.waiting).into_iter();
@@ -233,7 +255,8 @@ impl Move {
     }
 
     /// Returns the groups that read the topics without being named: those that are taken along, and those that are left behind.
-    /// A consumer that assigns its partitions is no member, so only one that has nothing left to read counts as idle.
+    /// A consumer that assigns its partitions is no member, so only one that has nothing left to read counts as idle. A Streams
+    /// application stays with its internal topics.
     #[must_use]
     pub fn other_readers(
         &self,
@@ -247,12 +270,17 @@ impl Move {
             let ends = promoted.map(|(topic, _)| &topic.ends).or(around.ends.get(topic));
             ends.is_some_and(|ends| (0..).zip(ends).all(|(index, end)| offsets.get(&index).unwrap_or(&0) >= end))
         };
+        let has_state_there = |id: &String| {
+            let internal = around.internal_topics(&BTreeSet::from([id.clone()]));
+            internal.difference(&self.named.topics).any(|topic| !moved.has(ResourceKind::Topic, topic))
+        };
         let (mut along, mut left_behind) = (Vec::new(), Vec::new());
         for (id, facts) in &around.groups {
             let is_known = self.named.groups.contains(id) || moved.has(ResourceKind::Group, id);
             if !is_known && facts.offsets.keys().any(|topic| self.named.topics.contains(topic)) {
                 let is_idle = facts.failure.is_none() && !facts.has_members && facts.offsets.iter().all(is_drained);
-                if is_idle && copies_group(link, id) { &mut along } else { &mut left_behind }.push(id.clone());
+                if is_idle && copies_group(link, id) && !has_state_there(id) { &mut along } else { &mut left_behind }
+                    .push(id.clone());
             }
         }
         (along, left_behind)
@@ -295,12 +323,16 @@ impl Move {
                 || state(image, name, topic) == Some(&TopicState::Promoted)
         };
         let (along, left_behind) = self.other_readers(image, (name, link), around);
-        application.groups.extend(along);
+        application.groups.extend(along.iter().cloned());
         application.reads = &around.read_by(&application.groups) - &application.topics;
         let acls: Vec<&Acl> = image.security.acls.iter().collect();
         let sides = Sides::new(&application, &moved, around);
         application.prefixes = acls.iter().filter_map(|acl| sides.own_prefix(acl, &application, around)).collect();
         let mut advice = sides.add_users(&acls, &moved, &mut application);
+        for id in along {
+            let users = self.users_only_of(&id, &acls, &application);
+            application.taken_along.insert(id, users);
+        }
         if !left_behind.is_empty() {
             advice.push(format!(
                 "These groups stay at the source, where the promoted topics get no new records; move them with --group: {}",
@@ -316,6 +348,22 @@ impl Move {
             ));
         }
         (application, advice)
+    }
+
+    /// Returns the principals of an application that may use a group, but neither write what was named nor are named.
+    fn users_only_of(&self, group: &str, acls: &[&Acl], application: &Application) -> BTreeSet<String> {
+        let (mut users, mut of_named) = (BTreeSet::new(), self.named.users.clone());
+        for acl in acls.iter().filter(|acl| acl.permission == Permission::Allow) {
+            let names = match acl.resource {
+                ResourceKind::Group => &self.named.groups,
+                ResourceKind::Topic if acl.operation.implies(Operation::Write) => &self.named.topics,
+                _ => continue,
+            };
+            of_named.extend(covered(acl, names).next().map(|_| acl.principal.to_string()));
+            users.extend(acl.is_about(ResourceKind::Group, group).then(|| acl.principal.to_string()));
+        }
+        users.retain(|user| application.users.contains(user) || application.shared_users.contains(user));
+        &users - &of_named
     }
 }
 

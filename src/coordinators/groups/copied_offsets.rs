@@ -7,11 +7,24 @@ use super::offsets::{commit_value, slot_for_commit};
 use super::records::{OffsetCommitValue, offset_commit_key};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The committed offsets of a group, each with whether it is marked as a copy.
 pub type HeldOffsets = BTreeMap<PartitionId, (i64, bool)>;
+
+/// A copy is committed again after one in so many parts of `offsets.retention.minutes`.
+const RENEWALS: i64 = 10;
+
+/// What a group has committed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Held {
+    /// Its offsets.
+    pub offsets: HeldOffsets,
+    /// The copies that are due to be committed again. Members and repeated commits keep an offset at the source from expiring,
+    /// but its copy has neither.
+    pub aging: BTreeSet<PartitionId>,
+}
 
 /// For some partitions: a new offset with its metadata, which stays as it is if there is none; or `None` to delete the offset.
 pub type Changes = Vec<(PartitionId, Option<(i64, Option<String>)>)>;
@@ -29,20 +42,23 @@ pub struct CopyOffsets {
     pub marks: bool,
 }
 
-fn held(cx: &Context<'_>, groups: &Groups, group: &str) -> HeldOffsets {
-    let mut held = HeldOffsets::new();
+fn held(cx: &Context<'_>, groups: &Groups, group: &str) -> Held {
+    let (mut held, due_ms) =
+        (Held::default(), cx.now.wall_ms.saturating_sub(cx.config.offsets_retention_ms / RENEWALS));
     for (name, partitions) in groups.get(group).into_iter().flat_map(|slot| slot.offsets.iter()) {
         let Some(topic) = cx.topics.id_of(name) else { continue };
         let current = partitions.iter().filter(|(_, value)| super::offsets::belongs_to(value, topic));
-        held.extend(current.filter(|(_, value)| value.offset >= 0).map(|(index, value)| {
-            (PartitionId { topic, index: PartitionIndex(*index) }, (value.offset, value.is_copy))
-        }));
+        for (index, value) in current.filter(|(_, value)| value.offset >= 0) {
+            let id = PartitionId { topic, index: PartitionIndex(*index) };
+            held.offsets.insert(id, (value.offset, value.is_copy));
+            held.aging.extend((value.is_copy && value.commit_timestamp_ms <= due_ms).then_some(id));
+        }
     }
     held
 }
 
 /// Returns the offsets that the group had before. Fails with `NON_EMPTY_GROUP` if the group is in use here.
-pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffsets) -> Result<HeldOffsets, ErrorCode> {
+pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffsets) -> Result<Held, ErrorCode> {
     let CopyOffsets { group, expected, changes, marks } = request;
     let held = held(cx, groups, group);
     if changes.is_empty() {
@@ -51,7 +67,7 @@ pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffs
     let is_in_use = groups.get(group).is_some_and(|slot| {
         matches!(slot.group, Group::Share(_)) || !slot.group.is_empty() || !slot.offsets.pending.is_empty()
     });
-    if is_in_use || held != *expected {
+    if is_in_use || held.offsets != *expected {
         return Err(ErrorCode::NonEmptyGroup);
     }
     // To look up a topic takes time in proportion to its partitions.

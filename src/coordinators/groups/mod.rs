@@ -139,7 +139,7 @@ pub enum Response {
     TxnOffsetCommit(codec::TxnOffsetCommitResponse),
     OffsetFetch(codec::offset_fetch_response::OffsetFetchResponseGroup),
     OffsetDelete(codec::OffsetDeleteResponse),
-    CopyOffsets(Result<copied_offsets::HeldOffsets, coreline_formats::error_code::ErrorCode>),
+    CopyOffsets(Result<copied_offsets::Held, coreline_formats::error_code::ErrorCode>),
     DescribeGroup(codec::describe_groups_response::DescribedGroup),
     DeleteGroup(codec::delete_groups_response::DeletableGroupResult),
     ListGroups(ListPart<codec::list_groups_response::ListedGroup>),

@@ -41,7 +41,7 @@ const GROUPS_AT_ONCE: usize = 32;
 /// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
 pub(super) const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
 
-/// The beginning of the note about partitions in which a share group may get records that the source would not deliver.
+/// The beginning of the note about partitions for which the source does not tell where a share group has begun.
 pub(super) const NO_START: &str = "The source has no start offset for share group";
 
 /// What an operator should know about a group.
@@ -56,6 +56,7 @@ enum Remark {
     Forbidden,
     MovedButActive,
     DeletedHere,
+    DeletedThere,
 }
 
 impl Remark {
@@ -71,6 +72,9 @@ impl Remark {
             Self::UsedHere => USED_HERE,
             Self::Forbidden => "The mirror may not describe these groups, so their offsets are not copied",
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
+            Self::DeletedThere => {
+                "These groups keep offsets in promoted topics that the source no longer has; if they are to read again, reset them here"
+            }
             Self::DeletedHere => {
                 "These groups have moved before, and stay without offsets here; to copy one again, first use `alter --forget-group`"
             }
@@ -452,6 +456,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let marks = !group.is_share && image.features.has_recorded_decisions();
         let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
+        let (mut renewed, mut is_stale) = (BTreeSet::new(), false);
         let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys().filter(|_| !is_owned_here)).copied().collect();
         for id in ids.into_iter().filter(|id| pass.copies(&image, group, id.topic)) {
             let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
@@ -465,12 +470,20 @@ impl<H: MirrorHost> Mirrors<H> {
             }
             // The source may tidy up after what has moved, which deletes nothing here.
             if source.is_none() && (is_last || has_moved) {
+                is_stale |= !has_moved && matches!(here.get(&id), Some((_, Owner::Source)));
                 continue;
             }
             let is_own = pass.is_own_input(group, id.topic);
             seen.extend(source.filter(|_| !is_own).map(|source| (id, source)));
             let here = here.get(&id).copied();
-            let Some(step) = (rules::Offsets { source, before, here, end }).step(marks) else { continue };
+            let step = match ((rules::Offsets { source, before, here, end }).step(marks), here) {
+                (Some(step), _) => step,
+                (None, Some((offset, Owner::Source))) if local.aging.contains(&id) => {
+                    renewed.insert(id);
+                    Step::Commit(offset)
+                }
+                (None, _) => continue,
+            };
             let offset = if let Step::Commit(offset) = step { Some(offset) } else { None };
             // No fetcher notices that a promoted topic was created again at the source.
             lowered.extend((!is_own && (is_last || offset < here.map(|(here, _)| here))).then_some(id.topic));
@@ -479,12 +492,14 @@ impl<H: MirrorHost> Mirrors<H> {
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
         let gone = self.gone_at_source(running, coordinator, &lowered, &pass.ends).await?;
         changes.retain(|(id, _)| !gone.contains(&id.topic));
-        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
+        let only_renews = changes.iter().all(|(id, _)| renewed.contains(id));
+        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? && !only_renews {
             // What was seen before stays, so that the change is made once the members have left.
             return failure.map_or(Ok(Some(Remark::InUseHere)), Err);
         }
         let remark = match listed {
             _ if owned_here.is_some() => owned_here,
+            _ if is_stale => Some(Remark::DeletedThere),
             _ if seen.is_empty() => None,
             Some((_, true)) => Some(Remark::ActiveThere),
             _ => group.is_share.then_some(Remark::Repeats),
@@ -508,31 +523,33 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let (source, image) = (&pass.running.source, self.host.image());
         let is_empty = pass.source.listed.get(group).is_some_and(|(_, has_members)| !has_members);
-        match source.offset_reset(group, coordinator).await?.as_deref() {
-            Some("latest") if is_empty => {
-                // The end of a topic of this cluster is not known. Offset 0 leaves the group where it is.
-                let end = |id| pass.end(&image, id).map(|(end, _)| end).filter(|end| *end < i64::MAX);
-                return Ok(ids.iter().map(|id| (*id, end(*id).unwrap_or(0))).collect());
-            }
-            Some("earliest") => {}
-            _ if pass.moves(group) => {
-                let keys =
-                    ids.iter().filter_map(|id| Some((Arc::clone(&image.topic_by_id(id.topic)?.name), id.index.0)));
-                let counts = source.record_counts(keys.collect()).await?;
-                pass.notes.borrow_mut().extend(counts.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
-                    let (id, topic) = (&group.id, &of_topic[0].0.0);
-                    let named = Vec::from_iter(of_topic.iter().map(|((_, index), count)| format!("{topic}-{index} ({count} records)")));
-                    let indexes = Vec::from_iter(of_topic.iter().map(|((_, index), _)| index.to_string())).join(",");
-                    format!(
-                        "{NO_START} {id} in {}, so it gets all their records here. To skip them, run after the promotion: \
-                         coreline group reset {id} --topic {topic}:{indexes} --to-latest --execute",
-                        first_few(&named, ", ")
-                    )
-                }));
-            }
-            _ => {}
+        let reset = source.offset_reset(group, coordinator).await?;
+        let begins_at_end = is_empty && reset.as_deref() == Some("latest");
+        if pass.moves(group) && reset.as_deref() != Some("earliest") {
+            let (effect, target) = if begins_at_end {
+                (
+                    "so it gets none of their records, as at the source. To get those since some time",
+                    "--to-datetime TIME",
+                )
+            } else {
+                ("so it gets all their records here. To skip them", "--to-latest")
+            };
+            let keys = ids.iter().filter_map(|id| Some((Arc::clone(&image.topic_by_id(id.topic)?.name), id.index.0)));
+            let counts = source.record_counts(keys.collect()).await?;
+            pass.notes.borrow_mut().extend(counts.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
+                let (id, topic) = (&group.id, &of_topic[0].0.0);
+                let named = of_topic.iter().map(|((_, index), count)| format!("{topic}-{index} ({count} records)"));
+                let indexes = Vec::from_iter(of_topic.iter().map(|((_, index), _)| index.to_string())).join(",");
+                format!(
+                    "{NO_START} {id} in {}, {effect}, run after the promotion: coreline group reset {id} --topic \
+                     {topic}:{indexes} {target} --execute",
+                    first_few(&Vec::from_iter(named), ", ")
+                )
+            }));
         }
-        Ok(ids.iter().map(|id| (*id, 0)).collect())
+        // The end of a topic of this cluster is not known. Offset 0 leaves the group where it is.
+        let end = |id| pass.end(&image, id).map(|(end, _)| end).filter(|end| begins_at_end && *end < i64::MAX);
+        Ok(ids.iter().map(|id| (*id, end(*id).unwrap_or(0))).collect())
     }
 
     /// The last offset of a group that moves is beyond the `end` here. It would repeat records unless the source ends there, too.

@@ -237,10 +237,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
         image.features.has_recorded_decisions() && moving.any(|(moving, link)| !moving.is_recorded(&image, link))
     }
 
+    fn move_of_whole(&self) -> Option<Move> {
+        self.moving.is_none().then(|| Move::of_whole(&self.mirrors.host.image(), &self.request.name)).flatten()
+    }
+
     /// Copies ACLs and quotas for the last time. A move holds for all mirrors of its source, so each of them does.
     async fn copy_last_rights(&self, (source, cluster): (&Source<H>, &Cluster)) -> Result<(), String> {
-        let (host, own, records_move) = (&*self.mirrors.host, &self.request.name, self.records_move());
-        let image = host.image();
+        let (host, own) = (&*self.mirrors.host, &self.request.name);
+        let (image, records_move) = (host.image(), self.records_move() || self.move_of_whole().is_some());
         let id = &find_link(&image, own).map_err(|error| error.message)?.source_cluster_id;
         let mut paused = Vec::new();
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *id) {
@@ -272,7 +276,8 @@ impl<H: MirrorHost> Promotion<'_, H> {
     /// Returns true if another mirror holds an ACL or a quota that concerns the application.
     fn needs_copies_of(&self, other: &str) -> bool {
         let (image, name, unknown) = (self.mirrors.host.image(), self.request.name.as_str(), Surroundings::default());
-        self.moving.as_ref().zip(image.mirrors.links.get(name)).is_none_or(|(moving, link)| {
+        let whole = self.move_of_whole();
+        self.moving.as_ref().or(whole.as_ref()).zip(image.mirrors.links.get(name)).is_none_or(|(moving, link)| {
             let (application, _) = moving.decide(&image, (name, link), self.around.as_ref().unwrap_or(&unknown));
             is_concerned(&application, image.mirrors.copies_of(other))
         })
@@ -292,6 +297,16 @@ impl<H: MirrorHost> Promotion<'_, H> {
     async fn application(&mut self) -> Result<Option<Application>, CommandError> {
         let (name, image) = (self.request.name.as_str(), self.mirrors.host.image());
         let link = find_link(&image, name)?;
+        if let Some(whole) = self.move_of_whole() {
+            let around = self.mirrors.survey_without_source(name, &whole, false).await?;
+            let (application, _) = whole.decide(&image, (name, link), &around);
+            self.messages.push(format!(
+                "Other mirrors still copy the ACLs and quotas of this source. To keep them from those of groups and consumers, too, \
+                 repeat the command with --group or --user. Moved: {}",
+                application.in_words()
+            ));
+            return Ok(Some(application));
+        }
         let Some(moving) = self.moving.as_ref().filter(|moving| !moving.is_recorded(&image, link)) else {
             return Ok(None);
         };

@@ -291,6 +291,47 @@ fn a_group_without_members_is_taken_along_only_if_it_has_read_every_partition() 
 }
 
 #[test]
+fn a_streams_group_is_not_taken_along_without_its_internal_topics() {
+    let (bed, all) = (Bed::with_acls(""), around("a shop-n-changelog", &[("shop", "a")]));
+    for (topics, count) in [("a", 0), ("a shop-n-changelog", 1)] {
+        let moving = Move { named: Application { topics: set(topics), ..Application::default() }, ..Move::default() };
+        assert_eq!(moving.other_readers(&bed.image, ("m", &with_groups()), &all).0.len(), count, "{topics}");
+    }
+}
+
+#[test]
+fn a_group_that_was_taken_along_is_forgotten_alone_and_leaves_when_it_is_named() {
+    // Whether the group is named later, what is forgotten, and the applications that are left.
+    let table = [
+        (false, ("", "idle"), "topics a; users User:u"),
+        (true, ("", "idle"), "topics a; users User:u"),
+        (false, ("a", ""), ""),
+        (true, ("a", ""), "groups idle; reading a; users User:r"),
+    ];
+    for (is_named, (topics, groups), expected) in table {
+        let mut bed = Bed::with_acls("+u write topic a, +r read topic a, +r read group idle");
+        bed.mirror(MirrorCommand::BeginMove(Vec::new(), bed.decide("a", "").into())).expect("moved");
+        if is_named {
+            bed.mirror(MirrorCommand::BeginMove(Vec::new(), bed.decide("", "idle").into())).expect("moved");
+        }
+        let names = Application { topics: set(topics), groups: set(groups), ..Application::default() };
+        bed.mirror(MirrorCommand::Forget(names.into())).expect("forgotten");
+        let left: String = bed.image.mirrors.applications_from("").map(|(_, left)| left.in_words()).collect();
+        assert_eq!(left, expected, "{is_named} {topics} {groups}");
+    }
+}
+
+#[test]
+fn what_is_left_of_a_revoked_prefix_ends_with_the_move() {
+    let mut bed = Bed::with_acls("+u all topic a~");
+    bed.move_a();
+    assert_eq!(bed.follow_acls(""), acls("+u all topic a"));
+    let names = Application { topics: set("a"), ..Application::default() };
+    bed.mirror(MirrorCommand::Forget(names.into())).expect("forgotten");
+    assert_eq!(bed.follow_acls(""), acls(""));
+}
+
+#[test]
 fn a_user_moves_once_and_must_exist() {
     let mut bed = Bed::with_acls("+r read topic a, +r read group g");
     let begin = |application: Application| MirrorCommand::BeginMove(Vec::new(), application.into());

@@ -1,11 +1,11 @@
 //! Turns the ACLs and quotas of a mirror's source into metadata records, and tracks which mirror holds each copy.
 
 use crate::controller::image::ClusterImage;
-use crate::controller::mirrors::{Copied, MirrorChange, TopicState, left_behind, moved_from};
+use crate::controller::mirrors::{Copied, LinkState, MirrorChange, TopicState, left_behind, moved_from};
 use crate::controller::records::MetadataRecord;
 use crate::controller::security::SecurityChange;
 use coreline_security::Acl;
-use coreline_security::acl_binding::Operation;
+use coreline_security::acl_binding::{Operation, Permission};
 use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +64,20 @@ fn followed(
     followed
 }
 
+/// Returns the ACLs that allow, and the quotas, that the promotion of another link of the same source has handed over. If one of
+/// them is missing, this cluster has deleted it.
+fn handed_over_by_others<'a>(image: &'a ClusterImage, name: &str) -> BTreeSet<&'a Copied> {
+    let (mirrors, mut found) = (&image.mirrors, BTreeSet::new());
+    let cluster = mirrors.links.get(name).map(|link| &link.source_cluster_id);
+    for (other, link) in &mirrors.links {
+        if link.state == LinkState::Promoted && Some(&link.source_cluster_id) == cluster && other != name {
+            found.extend(mirrors.copies_of(other));
+        }
+    }
+    found.retain(|copied| !matches!(copied, Copied::Acl(acl) if acl.permission == Permission::Deny));
+    found
+}
+
 /// Returns the records that give this cluster the ACLs and quotas of a source. A link never changes or removes what this
 /// cluster has created for itself, nor what has moved here with an [application](crate::controller::mirrors::applications).
 #[must_use]
@@ -81,7 +95,7 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
     };
     let moved =
         image.mirrors.links.get(name).map(|link| image.mirrors.moved(&link.source_cluster_id)).unwrap_or_default();
-    let mut records = Vec::new();
+    let (mut records, handed_over) = (Vec::new(), handed_over_by_others(image, name));
     for (copied, limit) in wanted.iter().filter(|(copied, _)| !source.echoes.contains(copied)) {
         let is_due = match copied {
             Copied::Acl(acl) => !image.security.acls.contains(acl) && moved.admits(acl, image.mirrors.is_copy(copied)),
@@ -90,7 +104,7 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
                 (here.is_none() || here != limit.as_ref() && followed.contains_key(copied)) && !moved.owns_quota(entity)
             }
         };
-        if is_due {
+        if is_due && (followed.contains_key(copied) || !handed_over.contains(copied)) {
             records.extend([change(copied, true, *limit), ownership(name, copied, true)]);
         }
     }
@@ -119,8 +133,10 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
         let released = holders.iter().filter(|holder| !stays || !image.mirrors.links.contains_key(*holder));
         records.extend(released.map(|holder| ownership(holder, copied, false)));
     }
-    // These are this cluster's own. One that it has deleted must not return in this way.
+    // The link holds these, so that they end with the move. One that this cluster has deleted must not return in this way.
     let narrowed = narrowed.into_iter().filter(|acl| !image.security.acls.contains(acl)).map(Copied::Acl);
-    records.extend(narrowed.filter(|acl| !image.mirrors.is_copy(acl)).map(|acl| change(&acl, true, None)));
+    for acl in narrowed.filter(|acl| !image.mirrors.is_copy(acl)) {
+        records.extend([change(&acl, true, None), ownership(name, &acl, true)]);
+    }
     records
 }

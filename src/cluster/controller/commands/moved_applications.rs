@@ -13,42 +13,54 @@ fn set(changes: &mut Changes, source: &str, number: u64, application: Option<App
     changes.records.push(MetadataRecord::Mirror(change));
 }
 
-/// Adds an application. It becomes one with those that have one of its topics or groups.
+/// Adds an application. It becomes one with those that have one of its topics or groups, unless they only took the group along.
 pub(super) fn record(image: &ClusterImage, source: &str, application: &Application, changes: &mut Changes) {
     let (mut merged, mut next) = (application.clone(), 0);
     for (number, known) in image.mirrors.applications_from(source) {
         next = number + 1;
-        if known.overlaps(application) || known == application {
-            merged.merge(known);
+        let mut rest = known.clone();
+        merged.merge(&rest.split_off(&application.groups));
+        if rest.overlaps(application) || known == application {
+            merged.merge(&rest);
             set(changes, source, number, None);
+        } else if rest != *known {
+            set(changes, source, number, Some(rest));
         }
     }
     set(changes, source, next, Some(merged));
 }
 
-/// Forgets the applications that have some of these names, as an operator has asked.
+fn lists(of: &Application) -> [&BTreeSet<String>; 5] {
+    [&of.topics, &of.groups, &of.users, &of.client_ids, &of.transactional_ids]
+}
+
+/// Forgets the applications that have some of these names, as an operator has asked. A group that was taken along is one of its own.
 pub(super) fn forget(
     image: &ClusterImage,
     source: &str,
     names: &Application,
     changes: &mut Changes,
 ) -> Result<(), CommandError> {
-    let lists = |of: &Application| {
-        [&of.topics, &of.groups, &of.users, &of.client_ids, &of.transactional_ids].map(BTreeSet::clone)
-    };
     let named = lists(names);
-    let has = |known: &Application| lists(known).iter().zip(&named).any(|(known, named)| !known.is_disjoint(named));
+    let has = |known: &Application| lists(known).into_iter().zip(named).any(|(known, named)| !known.is_disjoint(named));
     let (mut found, mut kept) = (Application::default(), Application::default());
     for (number, known) in image.mirrors.applications_from(source) {
-        if has(known) {
+        let is_named =
+            |(id, users): &(&String, &BTreeSet<String>)| names.groups.contains(*id) || !users.is_disjoint(&names.users);
+        let mut rest = known.clone();
+        found.merge(&rest.split_off(&known.taken_along.iter().filter(is_named).map(|(id, _)| id.clone()).collect()));
+        if has(&rest) {
             set(changes, source, number, None);
-            found.merge(known);
-        } else {
-            kept.merge(known);
+            found.merge(&rest);
+            continue;
+        }
+        kept.merge(&rest);
+        if rest != *known {
+            set(changes, source, number, Some(rest));
         }
     }
-    let all = lists(&found);
-    if let Some(name) = named.iter().zip(&all).find_map(|(named, found)| named.difference(found).next()) {
+    let unknown = named.into_iter().zip(lists(&found)).find_map(|(named, found)| named.difference(found).next());
+    if let Some(name) = unknown {
         return refuse(format!("No application has moved here with '{name}'. See `coreline mirror describe`."));
     }
     report_forgotten(found, &kept, changes);

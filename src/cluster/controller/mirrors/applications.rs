@@ -42,6 +42,10 @@ pub struct Application {
     pub transactional_ids: BTreeSet<String>,
     /// The prefixes of ACLs that were about nothing else when it moved.
     pub prefixes: BTreeSet<(ResourceKind, String)>,
+    /// Those of its groups that no command has named, each with the principals that have moved only because of it. They read its
+    /// topics, but may be other applications.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub taken_along: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Application {
@@ -53,8 +57,10 @@ impl Application {
 
     /// Adds all that another one has.
     pub fn merge(&mut self, other: &Self) {
-        let Self { topics, groups, reads, users, shared_users, client_ids, transactional_ids, prefixes } =
+        let Self { topics, groups, reads, users, shared_users, client_ids, transactional_ids, prefixes, taken_along } =
             other.clone();
+        self.taken_along.retain(|id, _| !groups.contains(id) || taken_along.contains_key(id));
+        self.taken_along.extend(taken_along.into_iter().filter(|(id, _)| !self.groups.contains(id)));
         self.topics.extend(topics);
         self.groups.extend(groups);
         self.reads.extend(reads);
@@ -65,6 +71,26 @@ impl Application {
         self.prefixes.extend(prefixes);
         self.reads.retain(|topic| !self.topics.contains(topic));
         self.shared_users.retain(|user| !self.users.contains(user));
+    }
+
+    /// Removes those of some groups that were only taken along, and returns them with their principals and prefixes.
+    #[must_use]
+    pub fn split_off(&mut self, groups: &BTreeSet<String>) -> Self {
+        let (mut part, mut users) = (Self::default(), BTreeSet::new());
+        for (id, of_group) in self.taken_along.extract_if(.., |id, _| groups.contains(id)) {
+            self.groups.remove(&id);
+            part.groups.insert(id);
+            users.extend(of_group);
+        }
+        users.retain(|user| self.taken_along.values().all(|others| !others.contains(user)));
+        part.users.extend(self.users.extract_if(.., |user| users.contains(user)));
+        part.shared_users.extend(self.shared_users.extract_if(.., |user| users.contains(user)));
+        let is_of = |groups: &BTreeSet<String>, (kind, prefix): &(ResourceKind, String)| {
+            *kind != ResourceKind::Topic && groups.iter().any(|id| id.starts_with(prefix) || prefix.starts_with(id))
+        };
+        part.prefixes =
+            self.prefixes.extract_if(.., |it| is_of(&part.groups, it) && !is_of(&self.groups, it)).collect();
+        part
     }
 
     /// Returns the topics that it has or reads.

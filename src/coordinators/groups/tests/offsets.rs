@@ -334,6 +334,21 @@ fn a_jump_of_the_wall_clock_expires_neither_sessions_nor_offsets_of_members() {
 }
 
 #[test]
+fn a_copy_is_due_to_be_committed_again_long_before_it_expires() {
+    let mut world = World::new();
+    let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
+    let mut expected = HeldOffsets::new();
+    for (age_ms, is_due) in [(0, false), (WEEK / 5, true), (WEEK / 20, false)] {
+        world.pass(age_ms);
+        let changes = vec![(id, Some((5, None)))];
+        let request = CopyOffsets { group: GROUP.into(), expected, changes, marks: true };
+        let Response::CopyOffsets(Ok(held)) = world.other(0, Request::CopyOffsets(request)) else { panic!("refused") };
+        assert_eq!(held.aging.contains(&id), is_due, "{age_ms}");
+        expected = HeldOffsets::from([(id, (5, true))]);
+    }
+}
+
+#[test]
 fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit() {
     let mut world = World::new();
     let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
@@ -342,7 +357,7 @@ fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit
         let changes = Vec::from_iter(change.map(|offset| (id, offset.map(|offset| (offset, None)))));
         match world.other(0, Request::CopyOffsets(CopyOffsets { group: GROUP.into(), expected, changes, marks: true }))
         {
-            Response::CopyOffsets(result) => result.map_err(|code| code.code()),
+            Response::CopyOffsets(result) => result.map(|held| held.offsets).map_err(|code| code.code()),
             other => panic!("{other:?}"),
         }
     };

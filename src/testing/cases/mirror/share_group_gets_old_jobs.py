@@ -57,6 +57,7 @@ with new, source:
     assert first and "old" not in first, first
     add("waiting", 0)
     said = must(new, "promote", "m", "--group", "workers", "--topic", "jobs")
+    is_named &= ("jobs-1 (100 records), so it gets none" in said) != CONTROL
     here = work(new.client(), 10, enough=lambda got: got.count("old") == 100)
 finish(
     is_named and "old" not in here and "waiting" in here,
