@@ -84,8 +84,13 @@ impl<H: MirrorHost> Mirrors<H> {
                 image.topics().filter(|topic| image.mirrors.read_only(topic.id).is_some()).map(|topic| &*topic.name);
             let new =
                 selection.topics(cluster).map(|(name, _)| name.as_str()).filter(|name| image.topic(name).is_none());
-            let closing =
-                guard.closing_acls(&there, &acls_after(&image, name, &security), &mirrored.chain(new).collect());
+            let after = acls_after(&image, name, &security);
+            let mut closing = guard.closing_acls(&there, &after, &mirrored.chain(new).collect());
+            // What the source removes must not open a topic that has moved here, or that is this cluster's own.
+            let writable =
+                image.visible_topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
+            let writable = writable.map(|topic| &*topic.name).collect();
+            closing.extend(guard.closing_acls(&image.security.acls, &after, &writable));
             security.acls.iter_mut().for_each(|acls| acls.extend(closing.iter().cloned()));
         }
         Ok(security)
