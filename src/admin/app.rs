@@ -76,7 +76,7 @@ impl App {
         let registry = SharedRegistry::new(in_process_client::access(&link, Asker::Node), link.schemas.clone())
             .within(config.large_schema_bytes);
         Arc::new(Self {
-            logins: Logins::new(&config),
+            logins: Logins::new(&config).with_guard(link.passwords.clone()),
             config,
             registry,
             statuses: Answers::default(),

@@ -13,14 +13,17 @@ use bearer::{BearerTokens, Rejection};
 use coreline_broker::net::on_behalf::Asker;
 use coreline_broker::security::audit;
 use coreline_broker::security::limited_log::LimitedLog;
+use coreline_broker::security::password_guard::{PasswordGuard, WITHHELD};
 use coreline_client::users::fill_randomly;
 use coreline_cluster::controller::security::SecurityImage;
 use coreline_config::BrokerConfig;
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use coreline_security::authorizer::{AuthorizerRules, ClientRights, Refused};
+use coreline_security::keyring::Keyring;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ScramCredential;
 use coreline_security::server_login::LOGGED_CHARS;
+use coreline_security::wrong_passwords::{Attempt, Guess, INTERVAL_KEY};
 use coreline_security::{Identity, Mechanism, Principal, Resource, Rights, Secret, SecurityProtocol};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
@@ -201,6 +204,10 @@ pub(super) struct Logins {
     key: Option<hmac::Key>,
     remembered: Mutex<HashMap<String, Remembered>>,
     checks: Arc<Semaphore>,
+    /// Decrypts the credentials of SCRAM.
+    credential_keys: Keyring,
+    /// Slows wrong passwords, with this interval.
+    guard: (PasswordGuard, Duration),
     failures: LimitedLog,
     tokens: BearerTokens,
     sessions: Mutex<Sessions<Proof>>,
@@ -223,12 +230,20 @@ impl Logins {
             key: hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).ok(),
             remembered: Mutex::default(),
             checks: Arc::new(Semaphore::new(CHECKS_MAX)),
+            credential_keys: config.credential_keys.clone(),
+            guard: (PasswordGuard::default(), Duration::from_millis(config.integer(INTERVAL_KEY).unsigned_abs())),
             failures: LimitedLog::of("console authentication failed"),
             tokens: BearerTokens::new(config),
             sessions: Mutex::default(),
             cookie_name: format!("coreline-session-{}", config.node_id),
             is_encrypted: config.http_listener.as_ref().is_some_and(|http| http.tls.is_some()),
         }
+    }
+
+    /// Counts wrong passwords where the node's metrics find them.
+    pub(super) fn with_guard(mut self, guard: PasswordGuard) -> Self {
+        self.guard.0 = guard;
+        self
     }
 
     /// Returns true if users must log in.
@@ -319,17 +334,35 @@ impl Logins {
         password: &Secret,
         known: &SecurityImage,
     ) -> Result<Proof, Refusal> {
-        if self.is_plain_user(name, password) {
-            return Ok(Proof::Plain);
-        }
-        let proof = match self.remembered_proof(name, password, known) {
+        let plain = self.is_plain_user(name, password).then_some(Proof::Plain);
+        let proof = match plain.or_else(|| self.remembered_proof(name, password, known)) {
             None => self.scram_proof(name, password, known).await,
             remembered => remembered,
         };
+        self.slow_down(head, name, proof.is_none().then_some(password)).await?;
         if proof.is_none() {
             self.fail(head, &wrong_login(name)).await;
         }
         proof.ok_or_else(|| unauthorized("invalid user name or password"))
+    }
+
+    /// Holds the result of a check back, for as long as its source must [wait](coreline_security::wrong_passwords). `wrong` is
+    /// the password if that was wrong.
+    async fn slow_down(&self, head: &Head, name: &str, wrong: Option<&Secret>) -> Result<(), Refusal> {
+        let guess =
+            |password: &Secret| Guess::of(&[&name.len().to_be_bytes(), name.as_bytes(), password.expose()].concat());
+        let attempt = wrong.map_or(Attempt::Right, |password| Attempt::Wrong(Some(guess(password))));
+        let (guard, interval) = &self.guard;
+        match guard.judge(now(), *interval, (head.peer.ip(), name), attempt) {
+            Some(Duration::ZERO) => {}
+            Some(wait) => sleep(wait).await,
+            None => {
+                self.fail(head, WITHHELD).await;
+                let why = "too many wrong passwords have come from this address: try again in a few seconds";
+                return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, why));
+            }
+        }
+        Ok(())
     }
 
     /// Logs a failed authentication, and makes its client wait.
@@ -370,9 +403,12 @@ impl Logins {
     async fn scram_proof(&self, name: &str, password: &Secret, known: &SecurityImage) -> Option<Proof> {
         let place = Arc::clone(&self.checks).acquire_owned().await.ok()?;
         let (credentials, asked) = (credentials_of(&self.hashes, name, known), password.clone());
+        let (keys, user) = (self.credential_keys.clone(), name.to_owned());
         let checked = tokio::task::spawn_blocking(move || {
             let _place = place;
-            credentials.into_iter().find(|(hash, credential)| credential.is_of(*hash, &asked))
+            credentials.into_iter().find(|(hash, stored)| {
+                keys.decrypt_scram(&user, *hash, stored).is_ok_and(|credential| credential.is_of(*hash, &asked))
+            })
         });
         let proof = checked.await.ok()?.map(|(hash, credential)| Proof::Scram(hash, credential))?;
         if let Some(key) = &self.key {

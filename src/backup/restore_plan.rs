@@ -2,6 +2,7 @@
 
 use crate::format::Head;
 use bytes::Bytes;
+use coreline_cluster::controller::credential_encryption::EncryptionChange;
 use coreline_cluster::controller::features::{Feature, REPLICATION_VERSION};
 use coreline_cluster::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
 use coreline_cluster::controller::meta_properties::MetaProperties;
@@ -177,6 +178,7 @@ impl Plan {
                 | M::ShardsChanged { .. }
                 | M::Balancing(_)
                 | M::Departures(_)
+                | M::Encryption(EncryptionChange::Node(..))
                 | M::ConfigChanged { resource: ConfigResource::Broker(Some(_)), .. } => continue,
                 M::PartitionsCreated { topic, first, partitions } => {
                     let name = old.topic_by_id(topic).map_or("", |topic| &topic.name);

@@ -15,6 +15,7 @@ use super::net::request_memory::RequestMemory;
 use super::net::{Close, Service};
 use super::peers::PeerError;
 use super::security::ServerSecurity;
+use super::security::password_guard::PasswordGuard;
 use super::security::quota_usage::{KnownQuotas, Received, Usage};
 use super::shard::Shard;
 use bytes::{Bytes, BytesMut};
@@ -89,6 +90,8 @@ enum Reply {
 pub struct HttpLink {
     /// The ids of registered schemas, which the HTTP side publishes.
     pub schemas: KnownSchemas,
+    /// Slows the wrong passwords of the HTTP side.
+    pub passwords: PasswordGuard,
     requests: Sender<(LocalRequest, Reply)>,
     /// Wakes a core that waits for requests. The queue would do so while it is locked, and the core would then wait for the
     /// thread that has asked, which gives way to all others.
@@ -105,6 +108,8 @@ pub struct HttpLink {
 pub struct HttpLinkToCores {
     /// The ids of registered schemas, which the cores read.
     pub schemas: KnownSchemas,
+    /// The same as in [`HttpLink`], for metrics.
+    pub(crate) passwords: PasswordGuard,
     requests: Receiver<(LocalRequest, Reply)>,
     came: Arc<Notify>,
     questions: Receiver<Question>,
@@ -129,6 +134,7 @@ pub fn http_link() -> (HttpLink, HttpLinkToCores) {
     let (schemas, came, asked) = (KnownSchemas::default(), Arc::new(Notify::new()), Arc::new(Notify::new()));
     let to_cores = HttpLinkToCores {
         schemas: schemas.clone(),
+        passwords: PasswordGuard::default(),
         requests: taken_requests,
         came: Arc::clone(&came),
         questions: taken_questions,
@@ -136,7 +142,7 @@ pub fn http_link() -> (HttpLink, HttpLinkToCores) {
         has_ended: Arc::default(),
     };
     let has_ended = Arc::clone(&to_cores.has_ended);
-    (HttpLink { schemas, requests, came, questions, asked, has_ended }, to_cores)
+    (HttpLink { schemas, passwords: to_cores.passwords.clone(), requests, came, questions, asked, has_ended }, to_cores)
 }
 
 /// Takes the next entry of a queue. Waits for one if there is none.

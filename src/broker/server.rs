@@ -351,6 +351,7 @@ async fn accept<R: Runtime>(
     // Dropping `_end` ends the task.
     let (_end, ended) = oneshot::<()>();
     if let Some(http) = node.http.clone() {
+        node.security.count_http_passwords(&http.passwords);
         let serving = http.serve(Rc::clone(&handlers), Arc::clone(&node.security), options.limits.memory.clone());
         ctx.runtime.spawn(TaskGroup::Background, "requests of the HTTP side", async move {
             futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;

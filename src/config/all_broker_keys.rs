@@ -20,6 +20,7 @@ const TABLES: &[&[Definition]] = &[
     OAUTH_KEYS,
     super::client_metrics::KEYS,
     TOKEN_KEYS,
+    super::dynamic_stores::KEYS,
     QUOTA_KEYS,
     ACL_KEYS,
     super::racks::KEYS,

@@ -1,13 +1,14 @@
 //! Validates changes of settings, and computes the new values.
 
-use super::client_metrics;
-use super::find_key::{broker_key, topic_key};
+use super::dynamic_stores::is_store_setting;
+use super::find_key::{broker_key, named_key, topic_key};
 use super::group::group_key;
 use super::key_definition::{Definition, Kind};
 use super::topic::check_len;
 use super::unknown_key_checks::is_accepted_unread;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::{ConfigError, items, parse_value};
+use super::{client_metrics, policy};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +70,13 @@ impl Scope {
 }
 
 fn definition(scope: Scope, key: &str) -> Result<&'static Definition, CommandError> {
+    if let (Scope::Broker, Some(named)) = (scope, named_key(key)) {
+        return Ok(named);
+    }
+    if scope == Scope::Broker && is_store_setting(key) {
+        let message = "These security configs can be dynamically updated only per-listener using the listener prefix";
+        return Err(CommandError::new(ErrorCode::InvalidRequest, format!("{message}: Set({key})")));
+    }
     let found = match scope {
         Scope::Topic => topic_key(key).map(|t| &t.key),
         Scope::Broker => broker_key(key),
@@ -132,6 +140,10 @@ pub fn alter(
         check_len(&new).map_err(|error| CommandError::new(ErrorCode::InvalidConfig, error.to_string()))?;
         if scope == Scope::ClientMetrics {
             client_metrics::check(key, &new)?;
+        }
+        if scope == Scope::Broker && policy::is_key(key) {
+            policy::check(key, &new)
+                .map_err(|why| CommandError::new(ErrorCode::InvalidConfig, format!("{key}: {why}")))?;
         }
         parse_value(key, known.kind, known.rule, &new)
             .map_err(|error| CommandError::new(scope.invalid_value(), error.to_string()))?;

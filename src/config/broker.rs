@@ -18,6 +18,7 @@ use super::value::{ConfigError, Value, parse_value};
 use coreline_formats::log::log_config::Durability;
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::delegation_token::TokenRules;
+use coreline_security::keyring::Keyring;
 use coreline_security::settings::{ClientLogin, ClientSecurity, ListenerSecurity, SaslSettings};
 use coreline_security::{Secret, SecurityProtocol};
 use reader::Reader;
@@ -132,6 +133,8 @@ pub struct BrokerConfig {
     pub to_brokers: ClientSecurity,
     /// How it connects to controllers.
     pub to_controllers: ClientSecurity,
+    /// The keys that encrypt the credentials in the metadata.
+    pub credential_keys: Keyring,
     /// The host that clients are told to connect to where a listener accepts connections at all interfaces and
     /// `advertised.listeners` has no host for it.
     pub host: String,

@@ -143,7 +143,7 @@ pub fn describe(own: &BTreeMap<String, String>) -> Vec<Described> {
             own.get(key.name).map_or((Source::Default, key.default), |text| (Source::ClientMetrics, Some(text)));
         let value = value.map(str::to_owned);
         let synonyms = vec![Synonym { name: key.name.to_owned(), value: value.clone(), source }];
-        Described { name: key.name, value, source, read_only: false, kind: key.kind, doc: key.doc, synonyms }
+        Described { name: key.name.into(), value, source, read_only: false, kind: key.kind, doc: key.doc, synonyms }
     };
     SUBSCRIPTION_KEYS.iter().map(entry).collect()
 }

@@ -2,11 +2,13 @@
 
 use super::BrokerConfig;
 use super::all_broker_keys::BROKER_KEYS;
+use super::find_key::named_key;
 use super::key_definition::{Definition, Kind, Rule, TopicDefinition};
 use super::topic::{effective, sources};
 use super::topic_keys::TOPIC_KEYS;
 use super::unsupported_kafka_keys;
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The source of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +69,7 @@ pub struct Synonym {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
     /// The key.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The effective value; `None` if it is not set and has no default.
     pub value: Option<String>,
     /// The source of the effective value.
@@ -105,7 +107,7 @@ pub fn describe_topic(
             synonyms.push(Synonym { name: (*name).to_owned(), value, source: Source::Default });
         }
         Described {
-            name: t.key.name,
+            name: t.key.name.into(),
             value: Some(effective(t, broker, dynamic, own)),
             source,
             read_only: false,
@@ -132,15 +134,15 @@ fn set_at_start<'a>(broker: &'a BrokerConfig, name: &str) -> Option<&'a str> {
     broker.explicit(name).or_else(|| broker.explicit(other?))
 }
 
-/// Describes all keys that a broker obeys, and those without effect that were set at run time.
+/// Describes all keys that a broker obeys, and the others that were set at run time.
 #[must_use]
 pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec<Described> {
-    let entry = |d: &Definition| {
-        let dynamic_of = |values: Option<&BTreeMap<String, String>>| values.and_then(|v| v.get(d.name)).cloned();
+    let entry = |name: Cow<'static, str>, d: &Definition| {
+        let dynamic_of = |values: Option<&BTreeMap<String, String>>| values.and_then(|v| v.get(&*name)).cloned();
         let all = [
             (Source::DynamicBroker, dynamic_of(dynamic.broker)),
             (Source::DynamicDefaultBroker, dynamic_of(dynamic.default)),
-            (Source::StaticBroker, set_at_start(broker, d.name).map(str::to_owned)),
+            (Source::StaticBroker, set_at_start(broker, &name).map(str::to_owned)),
             (Source::Default, d.default.map(str::to_owned)),
         ];
         // As in Kafka, secrets have no value.
@@ -148,10 +150,10 @@ pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec
         let synonyms: Vec<Synonym> = all
             .into_iter()
             .filter(|(_, value)| value.is_some())
-            .map(|(source, value)| Synonym { name: d.name.to_owned(), value: shown(value), source })
+            .map(|(source, value)| Synonym { name: name.to_string(), value: shown(value), source })
             .collect();
         Described {
-            name: d.name,
+            name,
             value: synonyms.first().and_then(|s| s.value.clone()),
             source: synonyms.first().map_or(Source::Default, |s| s.source),
             read_only: !d.dynamic,
@@ -163,9 +165,14 @@ pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec
     let is_set = |name: &&str| [dynamic.broker, dynamic.default].iter().flatten().any(|set| set.contains_key(*name));
     let unread = unsupported_kafka_keys::names().filter(is_set).map(|name| {
         let doc = "Accepted, but has no effect in Coreline.";
-        entry(&Definition { name, kind: Kind::String, default: None, rule: Rule::Any, dynamic: true, doc })
+        entry(name.into(), &Definition { name, kind: Kind::String, default: None, rule: Rule::Any, dynamic: true, doc })
     });
-    BROKER_KEYS.iter().map(&entry).chain(unread).collect()
+    let set: BTreeSet<&String> =
+        [dynamic.broker, dynamic.default].into_iter().flatten().flat_map(BTreeMap::keys).collect();
+    let named = set.into_iter().filter_map(|name| {
+        Some(entry(name.clone().into(), &Definition { dynamic: true, default: None, ..*named_key(name)? }))
+    });
+    BROKER_KEYS.iter().map(|d| entry(d.name.into(), d)).chain(unread).chain(named).collect()
 }
 
 #[cfg(test)]

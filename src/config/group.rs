@@ -163,7 +163,7 @@ pub fn describe_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> 
         };
         let synonyms: Vec<Synonym> = values.into_iter().filter_map(synonym).collect();
         Described {
-            name: g.key.name,
+            name: g.key.name.into(),
             value: synonyms.first().and_then(|first| first.value.clone()),
             source: synonyms.first().map_or(Source::Default, |first| first.source),
             read_only: false,
@@ -281,7 +281,7 @@ mod tests {
     fn a_described_value_is_the_groups_own_or_the_brokers() {
         let broker = BrokerConfig::of(&[("group.consumer.session.timeout.ms", "50000")]);
         let all = describe_group(&broker, &map(&[("consumer.heartbeat.interval.ms", "6000")]));
-        let shown: Vec<_> = all.iter().map(|d| (d.name, d.value.as_deref(), d.source, d.synonyms.len())).collect();
+        let shown: Vec<_> = all.iter().map(|d| (&*d.name, d.value.as_deref(), d.source, d.synonyms.len())).collect();
         let expected = [
             ("consumer.heartbeat.interval.ms", Some("6000"), Source::Group, 2),
             ("consumer.session.timeout.ms", Some("50000"), Source::StaticBroker, 2),

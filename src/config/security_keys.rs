@@ -26,7 +26,7 @@ pub(super) const SECURITY_KEYS: &[Definition] = &[
         "ssl.keystore.location",
         None,
         "The key store file with this node's certificate and private key. Replace the file to renew the certificate; \
-         existing connections stay open.",
+         existing connections stay open. With a listener prefix, the settings of both stores are dynamic: see secrets.md.",
     ),
     key(
         "ssl.keystore.type",
@@ -129,6 +129,11 @@ pub(super) const SECURITY_KEYS: &[Definition] = &[
          expire (KIP-368). With 0, only the expiry of credentials ends a session.",
     ),
     number("connection.failed.authentication.delay.ms", "100", "The delay of the response to a failed authentication."),
+    number(
+        coreline_security::wrong_passwords::INTERVAL_KEY,
+        "1000",
+        "After 20 wrong passwords from one address, its responses are slowed so that it can try one password in this time. 0 disables the limit. See secrets.md.",
+    ),
 ];
 
 /// The keys about delegation tokens.

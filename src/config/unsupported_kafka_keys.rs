@@ -43,8 +43,16 @@ pub(super) const REFUSED_KEYS: &[RefusedKey] = &[
         "",
         "the quotas in the cluster metadata would apply instead of those from the callback",
     ),
-    refused("create.topic.policy.class.name", "", "topics that violate the policy could be created"),
-    refused("alter.config.policy.class.name", "", "configuration changes that violate the policy would be accepted"),
+    refused(
+        "create.topic.policy.class.name",
+        "",
+        "topics that violate the policy could be created; see policies.md for its replacement",
+    ),
+    refused(
+        "alter.config.policy.class.name",
+        "",
+        "configuration changes that violate the policy would be accepted; see policies.md for its replacement",
+    ),
     refused("log.cleaner.enable", "true", "topics with cleanup.policy=compact are always compacted"),
     refused(
         "transaction.two.phase.commit.enable",
@@ -237,7 +245,6 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         &[
             "sasl.client.callback.handler.class",
             "sasl.login.class",
-            "ssl.allow.dn.changes",
             "ssl.allow.san.changes",
             "ssl.engine.factory.class",
             "ssl.keymanager.algorithm",

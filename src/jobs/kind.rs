@@ -19,6 +19,8 @@ pub enum Kind {
     Backup,
     /// Records, offsets or ACLs are copied from another cluster.
     Mirror,
+    /// The credentials in the metadata are encrypted with the configured key.
+    Credentials,
     /// A share group writes to its dead-letter topic.
     DeadLetters,
     /// A coordinator works off the requests that wait behind its long steps, or its internal topic is created.
@@ -29,7 +31,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Replication,
         Self::Compaction,
         Self::Retention,
@@ -38,6 +40,7 @@ impl Kind {
         Self::Tiering,
         Self::Backup,
         Self::Mirror,
+        Self::Credentials,
         Self::DeadLetters,
         Self::Coordinator,
         Self::Schemas,
@@ -55,6 +58,7 @@ impl Kind {
             Self::Tiering => "tiering",
             Self::Backup => "backup",
             Self::Mirror => "mirror",
+            Self::Credentials => "credentials",
             Self::DeadLetters => "dead_letters",
             Self::Coordinator => "coordinator",
             Self::Schemas => "schemas",
@@ -80,6 +84,7 @@ impl Kind {
             }
             Self::Tiering | Self::Backup => "check that this broker can reach the object store",
             Self::Mirror => "check that this broker can reach the source cluster",
+            Self::Credentials => "check that all nodes have the same encryption keys",
             Self::Coordinator => "stop or slow down the clients of that group, or give it fewer partitions",
         }
     }

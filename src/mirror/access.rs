@@ -3,10 +3,24 @@
 use coreline_cluster::controller::mirrors::SourceAccess;
 use coreline_config::Endpoint;
 use coreline_security::SecurityProtocol;
+use coreline_security::keyring::{Keyring, Place};
 use coreline_security::settings::{ClientSecurity, TokenSource};
 
 /// The most bytes in all security settings of a link, which every node keeps in memory.
 const SECURITY_BYTES_MAX: usize = 256 << 10;
+
+/// Returns the stored settings of a source in plain form.
+///
+/// # Errors
+/// Names a setting that cannot be decrypted, and says what to do.
+pub fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, String> {
+    let mut access = stored.clone();
+    for (key, value) in &mut access.security {
+        let plain = keys.decrypt(&Place::of_mirror(&stored.bootstrap, key), value.expose());
+        *value = plain.map_err(|error| format!("{key} of the source: {error}"))?;
+    }
+    Ok(access)
+}
 
 /// Reads the bootstrap servers and the security settings.
 ///

@@ -4,12 +4,14 @@
 //! | file | job |
 //! | --- | --- |
 //! | `secret` | bytes that are never shown |
+//! | `keyring` | encrypts the credentials in the metadata |
 //! | `principal` | the name of a client, and what is known of it |
 //! | `protocol` | Kafka's security protocols and SASL mechanisms |
 //! | `settings` | Kafka's settings about TLS and SASL, for listeners and for clients |
 //! | `tls_errors` | errors of TLS in words |
 //! | `jaas` | reads `sasl.jaas.config` |
 //! | `server_login`, `plain`, `scram_server` | the server's side of SASL: which message may follow which, and the mechanisms |
+//! | `wrong_passwords` | how fast one source may try passwords |
 //! | `oauth` | logins with access tokens of an identity provider |
 //! | `client_login` | the client's side of SASL |
 //! | `gssapi`, `kerberos_rules` | both sides of a login by Kerberos; the names of its clients |
@@ -50,6 +52,7 @@ pub mod jaas;
 mod java_regex;
 pub mod kerberos_rules;
 mod key_store;
+pub mod keyring;
 pub mod oauth;
 mod own_certificates;
 pub mod plain;
@@ -71,6 +74,7 @@ pub mod time_quota;
 pub mod tls_config;
 pub mod tls_errors;
 mod tls_warnings;
+pub mod wrong_passwords;
 
 pub use acl_binding::{Acl, AclFilter};
 pub use acl_matching::Acls;

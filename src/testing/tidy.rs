@@ -103,7 +103,10 @@ const BROKER_EDGES: Edges = &[
     ("advertised_brokers", &["cores/core_brokers", "shard"]),
     ("security", &["logging_rate_limit"]),
     ("peers", &["security"]),
-    ("controller", &["cores/messages", "disks/create", "disks/stores", "fatal", "peers", "security"]),
+    (
+        "controller",
+        &["cores/messages", "disks/create", "disks/stores", "fatal", "logging_rate_limit", "peers", "security"],
+    ),
     (
         "metrics",
         &[
@@ -146,6 +149,7 @@ const BROKER_EDGES: Edges = &[
             "metrics",
             "net",
             "peers",
+            "security/password_guard",
             "shard",
             "telemetry",
         ],

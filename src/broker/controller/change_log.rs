@@ -15,7 +15,7 @@ use std::sync::Arc;
 const LINES_MAX: usize = 100;
 
 /// Settings whose names contain one of these words have secret values.
-const SECRET: [&str; 4] = ["password", "secret", "credential", "jaas"];
+const SECRET: [&str; 6] = ["password", "secret", "credential", "jaas", "keystore.key", "certificate"];
 
 /// The client whose request changes something.
 #[derive(Clone, Debug, PartialEq, Eq)]

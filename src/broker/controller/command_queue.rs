@@ -3,6 +3,7 @@
 use coreline_cluster::controller::commands::{Command, CommandError, Outcome};
 use coreline_cluster::controller::node_messages::Ticket;
 use coreline_cluster::controller::voters::Voter;
+use coreline_config::policy::Settings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use std::cell::{Cell, RefCell};
@@ -42,6 +43,8 @@ pub(super) struct Waiting {
     pub(super) work: Work,
     /// Present for a command of another node.
     pub(super) ticket: Option<Ticket>,
+    /// That node's defaults of topic settings, for policies.
+    pub(super) defaults: Settings,
     pub(super) answer: OneshotSender<Done>,
 }
 
@@ -66,20 +69,25 @@ pub(super) struct CommandQueue {
 impl CommandQueue {
     /// Queues a command for this node. One of another node has a ticket.
     pub(super) async fn commit(&self, command: Command, ticket: Option<Ticket>) -> Done {
-        self.enqueue(Work::Command(command), ticket).await
+        self.enqueue(Work::Command(command), ticket, Settings::new()).await
+    }
+
+    /// Queues a command of another node, with that node's defaults of topic settings.
+    pub(super) async fn commit_forwarded(&self, command: Command, ticket: Ticket, defaults: Settings) -> Done {
+        self.enqueue(Work::Command(command), Some(ticket), defaults).await
     }
 
     /// Queues a change of the voters: new ones, and the numbers in Raft of those to remove.
     pub(super) async fn change_voters(&self, add: Vec<Voter>, remove: Vec<u64>) -> Done {
-        self.enqueue(Work::Voters(add, remove), None).await
+        self.enqueue(Work::Voters(add, remove), None, Settings::new()).await
     }
 
-    async fn enqueue(&self, work: Work, ticket: Option<Ticket>) -> Done {
+    async fn enqueue(&self, work: Work, ticket: Option<Ticket>, defaults: Settings) -> Done {
         if self.closed.get() || self.ended.get() {
             return Err(NotDone::Stopping);
         }
         let (answer, answered) = oneshot();
-        self.waiting.borrow_mut().push(Waiting { work, ticket, answer });
+        self.waiting.borrow_mut().push(Waiting { work, ticket, defaults, answer });
         self.arrived.notify_all();
         // The committer answers whatever it has taken out of the queue.
         answered.await.unwrap_or(Err(NotDone::Stopping))

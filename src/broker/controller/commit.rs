@@ -3,6 +3,7 @@
 
 mod delegation_token_expiration;
 mod full_disk;
+mod policy_violations;
 
 use super::brokers::Brokers;
 use super::command_queue::{CommandQueue, Done, NotDone, Waiting, Work};
@@ -17,7 +18,8 @@ use super::snapshot_schedule::{Snapshots, is_misread_by_older_versions};
 use bytes::BytesMut;
 use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
 use coreline_cluster::controller::broker_sessions::Sessions;
-use coreline_cluster::controller::commands::{Context, Evaluation, SecurityCommand, delete_acls};
+use coreline_cluster::controller::commands::{Context, Evaluation, PolicyCheck, SecurityCommand, delete_acls};
+use coreline_cluster::controller::credential_encryption::{self, has_credentials};
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::log_comparison::Comparison;
 use coreline_cluster::controller::node_messages::encode_outcomes;
@@ -29,9 +31,11 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender};
 use coreline_io::{Blocking, Runtime, TaskGroup};
+use coreline_security::keyring::{KEY, KeyId};
 use full_disk::is_vital;
 use futures_util::future::{Either, select};
-use std::cell::Cell;
+use policy_violations::ViolationLog;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -84,6 +88,7 @@ pub(super) struct Committer<R: Runtime> {
     first_users: FirstUsers,
     /// How many leaders this node has made, as the active controller, that may lack records.
     unclean_elections: Cell<u64>,
+    violations: RefCell<ViolationLog>,
 }
 
 impl<R: Runtime> Committer<R> {
@@ -110,6 +115,7 @@ impl<R: Runtime> Committer<R> {
             long_helpers,
             first_users,
             unclean_elections: Cell::new(0),
+            violations: RefCell::new(ViolationLog::new()),
         })
     }
 
@@ -119,6 +125,10 @@ impl<R: Runtime> Committer<R> {
 
     pub(super) fn unclean_elections(&self) -> u64 {
         self.unclean_elections.get()
+    }
+
+    pub(super) fn policy_violations(&self) -> [u64; 2] {
+        self.violations.borrow().counts
     }
 
     /// Commits commands until the node stops.
@@ -151,6 +161,12 @@ impl<R: Runtime> Committer<R> {
             let (current, outdated) = batch.into_iter().partition(is_current);
             refuse(outdated, &NotDone::NotLeader);
             batch = current;
+            if let Some(key) = base.encryption.missing_in(self.node.config.credential_keys.ids()) {
+                let is_secret = |w: &Waiting| matches!(&w.work, Work::Command(command) if has_credentials(command));
+                let (secret, others) = batch.into_iter().partition(is_secret);
+                refuse(secret, &lacks_key(self.node.node_id(), key));
+                batch = others;
+            }
             if batch.is_empty() {
                 return;
             }
@@ -246,7 +262,13 @@ impl<R: Runtime> Committer<R> {
         for waiting in batch {
             self.node.runtime.yield_if_due().await;
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
-            let (records, outcome) = self.evaluate_one((base, &done.image), command, elections).await;
+            let mut defaults = self.node.policy_defaults(&done.image, command);
+            defaults.extend(waiting.defaults.clone());
+            let policies = PolicyCheck::new(defaults);
+            let (mut records, outcome) = self.evaluate_one((base, &done.image), command, (elections, &policies)).await;
+            self.violations.borrow_mut().note(self.node.now(), policies.finish());
+            let keys = &self.node.config.credential_keys;
+            credential_encryption::convert(&done.image, &mut records, keys, &mut || self.node.runtime.next_u64());
             self.brokers.note_session(command, &outcome);
             done.add(records, &self.node.runtime).await;
             done.outcomes.push(outcome);
@@ -261,7 +283,7 @@ impl<R: Runtime> Committer<R> {
     fn with_context<T>(
         &self,
         base: &ClusterImage,
-        elections: ElectionSettings,
+        (elections, policies): (ElectionSettings, &PolicyCheck),
         evaluate: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
         let mut random = || self.node.runtime.next_u64();
@@ -283,6 +305,7 @@ impl<R: Runtime> Committer<R> {
                 .unwrap_or(i16::MAX),
             delete_topics: self.node.config.delete_topics,
             elections,
+            policies,
             random: &mut random,
             is_alive: &is_alive,
             is_running: &is_running,
@@ -301,7 +324,7 @@ impl<R: Runtime> Committer<R> {
         &self,
         (base, image): (&ClusterImage, &ClusterImage),
         command: &Command,
-        elections: ElectionSettings,
+        rules: (ElectionSettings, &PolicyCheck),
     ) -> (Vec<MetadataRecord>, Outcome) {
         match command {
             Command::RegisterBroker { id, member: Some(member), .. }
@@ -320,12 +343,12 @@ impl<R: Runtime> Committer<R> {
             }
             _ => {
                 let mut evaluation =
-                    self.with_context(base, elections, |context| Evaluation::begin(image, command, context));
+                    self.with_context(base, rules, |context| Evaluation::begin(image, command, context));
                 // Meanwhile, this core must send the heartbeats of Raft and serve its clients.
-                while self.with_context(base, elections, |context| evaluation.step(context)) {
+                while self.with_context(base, rules, |context| evaluation.step(context)) {
                     self.node.runtime.yield_if_due().await;
                 }
-                self.with_context(base, elections, |context| evaluation.finish(context))
+                self.with_context(base, rules, |context| evaluation.finish(context))
             }
         }
     }
@@ -383,6 +406,15 @@ impl<R: Runtime> Committer<R> {
 
 fn refuse(batch: Vec<Waiting>, why: &NotDone) {
     batch.into_iter().for_each(|waiting| waiting.answer.send(Err(why.clone())));
+}
+
+/// Returns the refusal of a credential that this node could store only in plain form.
+fn lacks_key(node: BrokerId, key: KeyId) -> NotDone {
+    let message = format!(
+        "Node {node}, the active controller, lacks the encryption key {key}, so it cannot store credentials. Give all nodes \
+         the same {KEY}, and unregister brokers that are gone."
+    );
+    NotDone::Refused(CommandError::new(ErrorCode::InvalidRequest, message))
 }
 
 fn lost_leadership() -> NotDone {

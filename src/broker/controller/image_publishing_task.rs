@@ -1,7 +1,7 @@
 //! Publishes each new image to the shards of this node, and gives them access to the controller.
 
 use super::published_images::Apply;
-use super::{Controller, ControllerHandle};
+use super::{Controller, ControllerHandle, dynamic_stores};
 use crate::cores::messages::BrokerMesh;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::{ClusterImage, CommandError};
@@ -47,6 +47,7 @@ impl<R: Runtime> Controller<R> {
             })
         };
         self.node.replica().keep_images();
+        dynamic_stores::follow(&self.node.config, None, &self.node.image());
         let handle = ControllerHandle::new(self.node.image(), submit, ask);
         self.publisher.begin(handle.clone());
         handle
@@ -71,7 +72,13 @@ impl<R: Runtime> Controller<R> {
         let next = || replica.next_image().or_else(|| self.publisher.take_again());
         loop {
             match self.publisher.is_active().then(next).flatten() {
-                Some(image) => self.publisher.publish(image, self.node.node_id()).await,
+                Some(image) => {
+                    // First, so that the response to a change of a store finds it in effect.
+                    let before = self.publisher.handle().map(|handle| handle.image());
+                    dynamic_stores::follow(&self.node.config, before.as_deref(), &image);
+                    drop(before);
+                    self.publisher.publish(image, self.node.node_id()).await;
+                }
                 None => {
                     select(pin!(replica.changed()), pin!(self.publisher.changed())).await;
                 }

@@ -27,6 +27,8 @@
 //! | `first_users`, `data_loss_warnings`, `commit` | `Committer` | makes and commits records, while this node leads |
 //! | `submit` | `Submitter` | brings commands to the node that leads, and finds out what became of them |
 //! | `rack_defaults` | | stores the settings about racks in this node's file as the cluster's |
+//! | `credential_keys` | | tells the cluster this node's encryption keys, and has credentials converted |
+//! | `dynamic_stores` | | applies this node's dynamic key stores and trust stores |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
 //! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status` | [`Controller`] | startup, requests of other nodes, metrics |
@@ -39,8 +41,10 @@ mod change_log;
 mod command_queue;
 mod commit;
 mod contacts;
+mod credential_keys;
 mod data_directory;
 mod data_loss_warnings;
+mod dynamic_stores;
 mod error;
 mod first_users;
 mod handle;

@@ -3,14 +3,17 @@
 use super::data_directory::DataDirectory;
 use super::replica::Replica;
 use crate::fatal::FatalHandler;
+use coreline_cluster::controller::commands::PolicyCheck;
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::node_messages::QuorumView;
 use coreline_cluster::controller::quorum_followers::Moment;
 use coreline_cluster::controller::raft_node::{Input, RaftNode};
 use coreline_cluster::controller::voters::{Voter, first_voter_id};
-use coreline_cluster::controller::{ClusterImage, NamedAddress};
+use coreline_cluster::controller::{ClusterImage, Command, NamedAddress};
+use coreline_cluster::settings::dynamic_values;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_config::BrokerConfig;
+use coreline_config::policy::{self, Settings};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup, within};
@@ -154,6 +157,14 @@ impl<R: Runtime> Node<R> {
     /// Takes the newest registration of this node's broker for that of this process.
     pub(super) fn adopt_registration(&self) {
         self.epoch.set(self.broker_epoch(self.node_id()));
+    }
+
+    /// Returns this node's defaults of the topic settings that policies limit, if they matter for a command.
+    pub(super) fn policy_defaults(&self, image: &ClusterImage, command: &Command) -> Settings {
+        if !PolicyCheck::needs_defaults(command) {
+            return Settings::new();
+        }
+        policy::defaults(&self.config, dynamic_values(image, self.node_id()))
     }
 
     pub(super) fn thresholds(&self) -> Thresholds {

@@ -15,13 +15,14 @@ use super::node::Node;
 use super::observer_fetch::MetadataFetcher;
 use super::published_images::Publisher;
 use super::quorum::Quorum;
-use super::rack_defaults;
 use super::registration::OwnBroker;
 use super::replica::Replica;
 use super::snapshot_schedule::Snapshots;
 use super::stall_watch::StallWatch;
 use super::submit::Submitter;
-use super::{Controller, ControllerHandle, LOG_BYTES_MAX, meta_properties};
+use super::{
+    Controller, ControllerHandle, LOG_BYTES_MAX, credential_keys, dynamic_stores, meta_properties, rack_defaults,
+};
 use crate::fatal::FatalHandler;
 use bytes::Bytes;
 use coreline_cluster::controller::features::FeatureLevels;
@@ -78,6 +79,7 @@ impl<R: Runtime> Controller<R> {
         if let Some(found) = properties.as_ref().filter(|_| !is_empty) {
             let known = log::image_of(&durable, log.directory())?;
             meta_properties::check_cluster(&config, found, &log::cluster_id(&known, &durable))?;
+            dynamic_stores::recall(&config, &known, &durable);
             image = Some(known);
         }
         // A node that has voted belongs to a cluster, even if it has not got any metadata yet.
@@ -194,6 +196,9 @@ impl<R: Runtime> Controller<R> {
         self.spawn(TaskGroup::Replication, "metadata images", async |c| c.publish_images().await);
         self.spawn(TaskGroup::Replication, "settings of the file", async |c| c.follow_settings().await);
         self.spawn(TaskGroup::Replication, "metadata snapshots", async |c| c.snapshots.write_snapshots().await);
+        self.spawn(TaskGroup::Background, "credential keys", async |c| {
+            credential_keys::keep(&c.node, &c.submitter, &c.snapshots).await
+        });
         if self.node.config.tokens().is_some() {
             self.spawn(TaskGroup::Background, "delegation tokens", async |c| c.committer.remove_ended_tokens().await);
         }

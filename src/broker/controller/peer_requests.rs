@@ -6,6 +6,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{Command, CommandError};
+use coreline_config::policy::Settings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
@@ -76,7 +77,9 @@ impl<R: Runtime> Controller<R> {
                     None => (NodeResponse::NotLeader(self.node.view()), None),
                 };
             }
-            NodeRequest::Submit { command, ticket, .. } => self.answer_submit(command, ticket).await,
+            NodeRequest::Submit { command, ticket, defaults, .. } => {
+                self.answer_submit(command, ticket, defaults).await
+            }
             NodeRequest::ChangeVoters { add, remove, .. } => match self.quorum.change_voters(add, remove).await {
                 Ok(_) => NodeResponse::Described(self.quorum.quorum_state()),
                 Err(why) => self.not_done(why),
@@ -95,9 +98,9 @@ impl<R: Runtime> Controller<R> {
         (response, None)
     }
 
-    async fn answer_submit(&self, command: Command, ticket: Ticket) -> NodeResponse {
+    async fn answer_submit(&self, command: Command, ticket: Ticket, defaults: Settings) -> NodeResponse {
         self.brokers.hear(&command);
-        let done: Done = self.commands.commit(command, Some(ticket)).await;
+        let done: Done = self.commands.commit_forwarded(command, ticket, defaults).await;
         match done {
             Ok((outcome, index)) => NodeResponse::Submitted { outcome, index },
             Err(why) => self.not_done(why),

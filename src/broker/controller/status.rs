@@ -31,6 +31,8 @@ pub struct QuorumStatus {
     pub is_unreached: bool,
     /// How many leaders the node has made, as the active controller, that may lack records.
     pub unclean_elections: u64,
+    /// How many changes it has refused for a policy, and how many it has allowed with a warning.
+    pub policy_violations: [u64; 2],
     /// What the node has found in its last check for stalls.
     pub symptom: Option<Symptom>,
 }
@@ -60,6 +62,7 @@ impl<R: Runtime> Controller<R> {
                 disk_is_full: !replica.writer.has_room(),
                 is_unreached: node.is_voter() && node.leader().is_some() && !node.is_led(),
                 unclean_elections: self.committer.unclean_elections(),
+                policy_violations: self.committer.policy_violations(),
                 symptom: self.stalls.symptom(),
             }
         })

@@ -107,8 +107,9 @@ impl<R: Runtime> Submitter<R> {
     async fn forward(&self, address: &Endpoint, command: &Command) -> Done {
         let ticket = Ticket { id: self.node.runtime.next_u64(), term: self.node.image().term };
         let verdict = self.node.replica().unanswered.expect(ticket);
-        let request =
-            NodeRequest::Submit { cluster_id: self.node.directory.cluster_id(), command: command.clone(), ticket };
+        let (cluster_id, defaults) =
+            (self.node.directory.cluster_id(), self.node.policy_defaults(&self.node.image(), command));
+        let request = NodeRequest::Submit { cluster_id, command: command.clone(), ticket, defaults };
         let is_heartbeat = matches!(command, Command::Heartbeat { .. });
         let patience = if is_heartbeat { HEARTBEAT_ANSWER_WITHIN } else { ANSWER_WITHIN };
         let answer = self.contacts.ask(address, &request, &[], patience);

@@ -17,7 +17,7 @@ pub(crate) fn settings_file(config: &BrokerConfig, dynamic: DynamicValues<'_>) -
     for (source, heading) in SECTIONS {
         let _ = writeln!(out, "# {heading}");
         for key in all.iter().filter(|key| key.source == source && !key.synonyms.is_empty()) {
-            put_line(&mut out, key.name, key.kind, key.value.as_deref().unwrap_or_default());
+            put_line(&mut out, &key.name, key.kind, key.value.as_deref().unwrap_or_default());
         }
         out.push('\n');
     }

@@ -6,6 +6,7 @@
 
 mod backups;
 mod balancer;
+mod credentials;
 mod departed_replicas;
 mod feature_trait;
 mod host;
@@ -49,6 +50,7 @@ impl<R: Runtime> Features<R> {
             telemetry::plug(&host),
             tiering::plug(&host),
             topic_restore::plug(&host),
+            credentials::plug(&host),
             trash::plug(&host),
             departed_replicas::plug(&host),
             schema_registry::plug(&host),

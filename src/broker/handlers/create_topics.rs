@@ -151,7 +151,7 @@ fn result<R: Runtime>(node: &MetadataAccess<'_, R>, outcome: &TopicOutcome, topi
     let entries = describe_topic(node.config, dynamic_values(&image, node.node_id()), &topic.configs);
     let entry = |d: &coreline_config::Described| {
         CreatableTopicConfigs::default()
-            .with_name(text(d.name))
+            .with_name(text(&d.name))
             .with_value(d.value.as_deref().map(text))
             .with_read_only(d.read_only)
             .with_config_source(d.source.wire())

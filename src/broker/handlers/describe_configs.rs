@@ -46,7 +46,7 @@ pub(super) async fn handle<R: Runtime>(
                 return Ok(loggers.into_iter().filter(|logger| is_wanted(&logger.name)).collect());
             }
             let entries = describe(node, &image, &resource(node, kind, name)?)?;
-            Ok(entries.iter().filter(|d| is_wanted(d.name)).map(|d| entry(&asked, d)).collect())
+            Ok(entries.iter().filter(|d| is_wanted(&d.name)).map(|d| entry(&asked, d)).collect())
         });
         match found {
             Err(CommandError { code, message }) => {
@@ -80,7 +80,7 @@ fn entry(asked: &DescribeConfigsRequest, described: &Described) -> DescribeConfi
     };
     let synonyms = if asked.include_synonyms { described.synonyms.iter().map(synonym).collect() } else { Vec::new() };
     DescribeConfigsResourceResult::default()
-        .with_name(text(described.name))
+        .with_name(text(&described.name))
         .with_value(described.value.as_deref().map(text))
         .with_read_only(described.read_only)
         .with_config_source(described.source.wire())

@@ -1,11 +1,11 @@
 //! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from single settings (KIP-339), and changes log
 //! levels (KIP-412).
 
-use super::support::broker_loggers;
 use super::support::config_resources::{
     BROKER_LOGGER, changed_resource, check_change, own_values, repeated, validate_change,
 };
 use super::support::metadata_access::MetadataAccess;
+use super::support::{broker_loggers, store_changes};
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_config::{AlterOperation, Unused, alter, unused_settings};
@@ -75,9 +75,16 @@ fn check<R: Runtime>(
 /// Submits the valid changes. The outcomes are in the order of `checked`; a refused change keeps its place.
 pub(super) async fn commit<R: Runtime>(
     node: &MetadataAccess<'_, R>,
-    checked: Vec<Result<ConfigChange, CommandError>>,
+    mut checked: Vec<Result<ConfigChange, CommandError>>,
     validate_only: bool,
 ) -> Vec<Result<(), CommandError>> {
+    for one in &mut checked {
+        if let Ok(change @ ConfigChange { resource: ResourceRef::Broker(Some(_)), .. }) = &*one
+            && let Err(error) = Box::pin(store_changes::check(node, change)).await
+        {
+            *one = Err(error);
+        }
+    }
     let changes: Vec<ConfigChange> = checked.iter().filter_map(|change| change.as_ref().ok().cloned()).collect();
     if changes.is_empty() {
         return checked.into_iter().map(|refused| refused.map(drop)).collect();
@@ -92,6 +99,7 @@ pub(super) async fn commit<R: Runtime>(
         let change = change?;
         results.as_mut().map_err(|error| error.clone())?.next().expect("one outcome for each change")?;
         if !validate_only && matches!(change.resource, ResourceRef::Broker(_)) {
+            store_changes::reload(node, &change);
             warn_of_unused(change);
         }
         Ok(())

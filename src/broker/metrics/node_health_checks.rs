@@ -5,10 +5,12 @@ use crate::cores::messages::{Reply, Request};
 use crate::disks::space::accepts_data;
 use crate::disks::{Disks, Trouble};
 use crate::security::ServerSecurity;
+use coreline_cluster::controller::credential_encryption::forgotten_key;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::protocol::describe_health::SLOW_DISK;
 use coreline_io::{Monotonic, Runtime, within};
+use coreline_security::keyring;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::path::Path;
@@ -33,6 +35,8 @@ pub enum Problem {
     FullDisk,
     /// An OAUTHBEARER listener has no keys. The text has the cause and the next step.
     NoProviderKeys(String),
+    /// This node lacks the key with which the others encrypt credentials. The text has the cause and the next step.
+    NoEncryptionKey(String),
     /// Writes are slow. Those of the other nodes may be, too.
     SlowDisk,
     /// One of several log directories has this trouble.
@@ -48,19 +52,29 @@ pub enum Problem {
 
 impl Problem {
     /// All values of [`Self::cause`].
-    pub(super) const CAUSES: [&str; 7] =
-        ["stopped_core", "hung_disk", "fenced", "full_disk", "no_provider_keys", SLOW_DISK, "offline_disk"];
+    pub(super) const CAUSES: [&str; 8] = [
+        "stopped_core",
+        "hung_disk",
+        "fenced",
+        "full_disk",
+        "no_provider_keys",
+        SLOW_DISK,
+        "offline_disk",
+        "no_encryption_key",
+    ];
 
     /// Returns the label of the problem in metrics.
     #[must_use]
     pub const fn cause(&self) -> &'static str {
-        let [stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk, offline_disk] = Self::CAUSES;
+        let [stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk, offline_disk, no_key] =
+            Self::CAUSES;
         match self {
             Self::StoppedCore(_) => stopped_core,
             Self::HungDisk | Self::LogDir { trouble: Trouble::Hung, .. } => hung_disk,
             Self::Fenced | Self::CutOff => fenced,
             Self::FullDisk | Self::LogDir { trouble: Trouble::Full, .. } => full_disk,
             Self::NoProviderKeys(_) => no_provider_keys,
+            Self::NoEncryptionKey(_) => no_key,
             Self::SlowDisk | Self::LogDir { trouble: Trouble::Slow, .. } => slow_disk,
             Self::LogDir { trouble: Trouble::Offline, .. } => offline_disk,
         }
@@ -88,7 +102,9 @@ impl Problem {
                      quota"
                 )
             }
-            Self::NoProviderKeys(message) | Self::LogDir { message, .. } => message.clone(),
+            Self::NoProviderKeys(message) | Self::NoEncryptionKey(message) | Self::LogDir { message, .. } => {
+                message.clone()
+            }
             Self::SlowDisk => format!("writes to {directory} are slow; check the disk, and what else uses it"),
         }
     }
@@ -136,6 +152,13 @@ pub async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
         .extend(shard.store.several().into_iter().flat_map(|own| problems_of_disks(&own.disks, shard.runtime.now())));
     if !shard.image().is_active(shard.node_id()) {
         problems.push(Problem::Fenced);
+    }
+    if let Some((key, other)) = forgotten_key(&shard.image(), shard.node_id(), shard.config.credential_keys.ids()) {
+        let (new, old) = (keyring::KEY, keyring::OLD_KEYS);
+        problems.push(Problem::NoEncryptionKey(format!(
+            "credentials are encrypted with key {key}, which node {other} has and this node lacks; add it to {new} or {old}, \
+             and restart the node"
+        )));
     }
     // A core that has refused a write learns of free space only from its next one.
     if problems.contains(&Problem::FullDisk) {

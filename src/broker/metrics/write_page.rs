@@ -119,6 +119,11 @@ fn put_cluster(page: &mut Page, node: &NodeReport) {
     }
     whole(Family::QuorumEpoch, node.quorum.term);
     whole(Family::CommittedMetadata, node.quorum.committed);
+    if node.config.quorum.is_controller {
+        for (action, count) in ["refused", "warned"].into_iter().zip(node.quorum.policy_violations) {
+            page.whole(Family::PolicyViolations, &[("action", action)], count);
+        }
+    }
     page.real(Family::QuorumLeader, &[], node.quorum.leader.map_or(-1.0, |leader| f64::from(leader.0)));
 }
 

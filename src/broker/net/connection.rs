@@ -113,6 +113,7 @@ impl<S: Stream> Connection<S> {
     pub fn new(stream: S, mut session: Session, gate: Option<Gate>, slot: ConnectionSlot, now: Monotonic) -> Rc<Self> {
         // A connection that comes from another shard keeps its age.
         session.opened.get_or_insert(now);
+        let gate = gate.map(|gate| gate.of_client(session.peer.ip()));
         if gate.is_none() || session.login.is_some() {
             slot.authenticated();
         }

@@ -6,6 +6,7 @@
 //! | `tls` | handshakes, and encryption |
 //! | `sasl_gate` | keeps requests back until their client has authenticated by SASL |
 //! | `shared_authentication_state` | what the logins of all connections share |
+//! | `password_guard` | slows and counts wrong passwords |
 //! | `limited_log` | a few lines in the log for what anybody can cause, such as failed logins |
 //! | `issuer_keys` | the keys of identity providers, which check access tokens |
 //! | `kerberos` | checks Kerberos tickets, and gets those of this process |
@@ -25,6 +26,7 @@ pub(super) mod kerberos;
 pub mod limited_log;
 pub mod outgoing;
 pub mod own_login;
+pub mod password_guard;
 mod peer_login;
 pub(crate) mod provider_request;
 pub mod quota_ledger;
@@ -46,6 +48,7 @@ use coreline_shards::Blocking;
 use issuer_keys::IssuerKeys;
 use kerberos::TicketCheck;
 use limited_log::LimitedLog;
+use password_guard::{PasswordCounts, PasswordGuard};
 use quota_ledger::Ledger;
 use quota_usage::{KnownQuotas, Received, Usage};
 use sasl_gate::{Gate, LoggedIn};
@@ -153,6 +156,20 @@ impl ServerSecurity {
     #[must_use]
     pub fn missing_provider_keys(&self) -> Option<String> {
         self.loaded.get()?.issuers.iter().flatten().find_map(|issuer| issuer.missing())
+    }
+
+    /// Includes the HTTP side in [`Self::password_counts`].
+    pub fn count_http_passwords(&self, guard: &PasswordGuard) {
+        self.logins.http_passwords.get_or_init(|| guard.clone());
+    }
+
+    /// Returns the numbers of wrong passwords at these listeners, and at the HTTP side.
+    #[must_use]
+    pub fn password_counts(&self) -> [PasswordCounts; 2] {
+        [
+            self.logins.passwords.counts(),
+            self.logins.http_passwords.get().map(PasswordGuard::counts).unwrap_or_default(),
+        ]
     }
 
     /// Lets clients of the only listener log in by Kerberos, with a key that a test has made.

@@ -3,6 +3,7 @@
 
 use super::issuer_keys::IssuerKeys;
 use super::kerberos::TicketCheck;
+use super::password_guard::WITHHELD;
 use super::shared_authentication_state::{Logins, random};
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_cluster::controller::security::SecurityImage;
@@ -19,12 +20,13 @@ use coreline_security::server_login::{
     Asked, Authenticated, Credentials, Expected, LOGGED_CHARS, Login, Refusal, Step, TokenCredential, Turn,
 };
 use coreline_security::settings::{ListenerSecurity, SaslSettings, TokenCheck};
+use coreline_security::wrong_passwords::{Attempt, Guess};
 use coreline_security::{Identity, Mechanism, Principal, Secret};
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use std::cell::{Cell, RefCell};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +36,9 @@ pub const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(30);
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The first version of ApiVersions in which clients name their software.
 const NAMED_SOFTWARE: i16 = 3;
+
+/// A longer message of PLAIN is not recognized when it is repeated, because hashing it would hold the core.
+const GUESS_BYTES_MAX: usize = 4096;
 
 /// What a client has proved. It moves with the connection to another core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +100,10 @@ pub struct Gate {
     /// Checks Kerberos tickets.
     tickets: Option<Arc<TicketCheck>>,
     login: RefCell<Login>,
+    /// The client's address.
+    source: IpAddr,
+    /// The mechanism of the last handshake.
+    mechanism: Cell<Option<Mechanism>>,
     /// When the first login must be complete; `None` before the first message.
     first_until: Cell<Option<Monotonic>>,
     /// When the client must have authenticated again; `None` for never.
@@ -118,6 +127,8 @@ struct Users {
     tickets: Option<Arc<TicketCheck>>,
     /// The time since the Unix epoch.
     now_ms: i64,
+    /// Why the credential that a client has named cannot be used on this node.
+    unreadable: Cell<Option<Refusal>>,
 }
 
 impl Credentials for Users {
@@ -126,7 +137,14 @@ impl Credentials for Users {
     }
 
     fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential> {
-        self.image.scram.get(&(user.to_owned(), hash)).cloned()
+        let stored = self.image.scram.get(&(user.to_owned(), hash))?;
+        let opened = sasl(&self.listener).credential_keys.decrypt_scram(user, hash, stored);
+        // As without the keys of an identity provider, the client should try again, or try another broker.
+        let refuse = |why| {
+            let why = format!("the password of user {user:?} cannot be checked: {why}");
+            self.unreadable.set(Some(Refusal { why, is_transient: true, ..Refusal::default() }));
+        };
+        opened.map_err(refuse).ok()
     }
 
     fn made_up(&self, hash: ScramHash, user: &str) -> ScramCredential {
@@ -182,11 +200,19 @@ impl Gate {
             issuer,
             tickets,
             login: RefCell::new(login),
+            source: Ipv4Addr::UNSPECIFIED.into(),
+            mechanism: Cell::default(),
             first_until: Cell::default(),
             until: Cell::new(before.and_then(|before| before.until)),
             again_at: Cell::default(),
             knows_versions: Cell::default(),
         }
+    }
+
+    /// Sets the address to which wrong passwords are charged.
+    #[must_use]
+    pub fn of_client(self, source: IpAddr) -> Self {
+        Self { source, ..self }
     }
 
     fn sasl(&self) -> &SaslSettings {
@@ -333,6 +359,7 @@ impl Gate {
             self.again_at.set(Some(runtime.now()));
         }
         let begun = login.handshake(request.header.api_version, &asked.mechanism, random(runtime));
+        self.mechanism.set(Mechanism::parse(&asked.mechanism));
         let code = begun.err().unwrap_or(ErrorCode::None);
         // As in Kafka, a client that has broken the order learns nothing else.
         let allowed = login.allowed().filter(|_| code != ErrorCode::IllegalSaslState);
@@ -385,6 +412,7 @@ impl Gate {
             keys,
             tickets: self.tickets.clone(),
             now_ms: runtime.wall_ms(),
+            unreadable: Cell::default(),
         };
         let (token, proved) = match self.take_token(runtime, token, users, &client.principal).await? {
             Step::More(token) => return Ok(Progress { token, client: None, lifetime: None }),
@@ -401,6 +429,37 @@ impl Gate {
         Ok(Progress { token, client: Some((identity, LoggedIn { mechanism, until })), lifetime })
     }
 
+    /// Holds the result of a check of a password back, for as long as its source must [wait](coreline_security::wrong_passwords).
+    /// `before` is who has authenticated on this connection before.
+    ///
+    /// # Errors
+    /// The client must not learn the result.
+    async fn slow_down<R: Runtime>(
+        &self,
+        runtime: &R,
+        step: &Result<Step, Refusal>,
+        before: Option<&Principal>,
+        guess: Option<Guess>,
+    ) -> Result<(), Refusal> {
+        let (user, attempt) = match step {
+            _ if !matches!(self.mechanism.get(), Some(Mechanism::Plain | Mechanism::Scram(_))) => return Ok(()),
+            Ok(Step::More(_)) | Err(Refusal { is_transient: true, .. }) => return Ok(()),
+            Ok(Step::Done(_, proved)) => (proved.principal.name.as_str(), Attempt::Right),
+            Err(refusal) => (refusal.user.as_deref().unwrap_or_default(), Attempt::Wrong(guess)),
+        };
+        // The right password of another user is refused without a name, and must not wait less than a wrong one.
+        let client = (self.source, before.map_or(user, |before| before.name.as_str()));
+        let Some(wait) = self.logins.passwords.judge(runtime.now(), self.sasl().failure_interval, client, attempt)
+        else {
+            let user = Some(user.chars().take(LOGGED_CHARS).collect());
+            return Err(Refusal { user, why: WITHHELD.to_owned(), is_transient: true, ..Refusal::default() });
+        };
+        if !wait.is_zero() {
+            runtime.sleep(wait).await;
+        }
+        Ok(())
+    }
+
     /// Lets the login take a token, on a helper thread: passwords are hashed, signatures checked and files read for it.
     /// `client` is who has authenticated before.
     async fn take_token<R: Runtime>(
@@ -410,17 +469,22 @@ impl Gate {
         users: Users,
         client: &Arc<Principal>,
     ) -> Result<Step, Refusal> {
-        let _place = match &self.tickets {
+        let place = match &self.tickets {
             Some(tickets) => Some(tickets.places.take(runtime).await),
             None => None,
         };
+        let before = self.login.borrow().proved().map(|_| &**client);
+        let has_password = self.mechanism.get() == Some(Mechanism::Plain) && token.len() <= GUESS_BYTES_MAX;
+        let guess = has_password.then(|| Guess::of(&token));
         let (mut login, client) = (self.login.borrow_mut().lend(), Arc::clone(client));
         let work = move || {
             let step = login.token(&token, &users, &client);
-            (login, step)
+            (login, users.unreadable.take().map_or(step, Err))
         };
         let done = self.logins.helpers().run(work).await;
         let (login, step) = done.map_err(|error| Refusal { why: error.to_string(), ..Refusal::default() })?;
+        drop(place);
+        self.slow_down(runtime, &step, before, guess).await?;
         *self.login.borrow_mut() = login;
         step
     }

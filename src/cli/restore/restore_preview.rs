@@ -7,13 +7,16 @@ use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted, printable};
+use coreline_cluster::controller::credential_encryption::{Credential, credentials};
 use coreline_cluster::controller::{RackSettings, TopicImage};
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
+use coreline_security::keyring::{KEY, OLD_KEYS};
 use coreline_tiering::Bucket;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 #[derive(Default)]
@@ -25,6 +28,8 @@ pub(super) struct Survey {
     /// What else is left out.
     pub(super) notes: Vec<String>,
     warnings: Vec<String>,
+    /// The credentials whose encryption key this node lacks.
+    to_set_again: Vec<String>,
 }
 
 /// One topic of the plan.
@@ -83,7 +88,19 @@ impl Survey {
         }
         survey.add_metadata(restore);
         survey.add_racks(restore, config);
+        survey.add_credentials(restore, config);
         Ok(survey)
+    }
+
+    fn add_credentials(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {
+        let unreadable = || credentials(new).filter(|one| !one.is_readable(config.credential_keys.ids()));
+        self.to_set_again = unreadable().map(|one| one.to_string()).collect();
+        for key in unreadable().filter_map(Credential::key).collect::<BTreeSet<_>>() {
+            self.warnings.push(format!(
+                "this node lacks the encryption key {key}. All records are restored, but the credentials to set again do not \
+                 work until you set them, or add the key to {KEY} or {OLD_KEYS} on all nodes"
+            ));
+        }
     }
 
     fn add_racks(&mut self, Restore { new, plan, .. }: &Restore, config: &BrokerConfig) {
@@ -227,7 +244,8 @@ impl Survey {
         let lines =
             self.notes.iter().map(|note| ("Not restored", note)).chain(self.losses.iter().map(|loss| ("LOST", loss)));
         let warnings = self.warnings.iter().chain(&restore.obstacle).map(|warning| ("Warning", warning));
-        for (label, line) in lines.chain(warnings) {
+        let to_set_again = self.to_set_again.iter().map(|credential| ("Set again", credential));
+        for (label, line) in lines.chain(to_set_again).chain(warnings) {
             let _ = writeln!(text, "{label}: {}", printable(line));
         }
         text
@@ -248,6 +266,7 @@ impl Survey {
             "brokers": Vec::from_iter(nodes.brokers.keys()), "controllers": Vec::from_iter(nodes.controllers.keys()),
             "topics": Vec::from_iter(Self::rows(restore).into_iter().map(topic)),
             "left_out": self.notes, "lost": self.losses, "warning": restore.obstacle,
+            "credentials_to_set_again": self.to_set_again,
         });
         format!("{plan:#}\n")
     }

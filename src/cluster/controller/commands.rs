@@ -17,6 +17,7 @@
 //! | `mirrored_topics` | the topics that a mirror creates and updates |
 //! | `moved_applications` | the applications that have moved here from the source of a mirror |
 //! | `alter_configs` | settings |
+//! | `policy_checks` | the policies that all changes of topics must meet |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `broker_heartbeat_and_fencing` | registrations; heartbeats |
 //! | `broker_unregistration` | the removal of brokers |
@@ -50,6 +51,7 @@ mod mirrored_topics;
 mod moved_applications;
 mod new_replica_assignment;
 mod partition_sweep;
+mod policy_checks;
 mod producer_ids;
 mod rack_checks;
 mod reassignments;
@@ -67,6 +69,7 @@ pub use elect_leaders::check_election;
 pub use internal_topic_replication::more_internal_replicas;
 pub use mirror_lifecycle::{MirrorCommand, check_new_link, find_link};
 pub use mirror_reversal::{ReversedTopic, RewindStep};
+pub use policy_checks::{PolicyCheck, Violations};
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;
 pub use refused_truncations::RefusedTruncation;
@@ -494,6 +497,14 @@ pub enum Command {
     },
     /// A broker has no files of these [departed replicas](super::departed_replicas). Older versions have none.
     ForgetDepartures(BrokerId, Vec<super::departed_replicas::Departure>),
+    /// Notes the keys of a node, and takes the next step of the [encryption](super::credential_encryption) that they allow. Only
+    /// sent from level 1 of `coreline.format.version` on.
+    UpdateEncryption {
+        /// The node that asks.
+        node: BrokerId,
+        /// Its keys.
+        keys: coreline_security::keyring::KeyIds,
+    },
     /// Sets a default of the cluster, unless it has one with this name. Older versions do not know this command.
     AddDefault {
         /// The name of the setting.
@@ -551,6 +562,8 @@ pub struct Context<'a> {
     pub delete_topics: bool,
     /// Settings about leaders, for topics of which the metadata have none.
     pub elections: ElectionSettings,
+    /// Checks changes of topics, and collects the violations.
+    pub policies: &'a PolicyCheck,
     /// Source of random numbers, for new topic ids and secrets.
     pub random: &'a mut dyn FnMut() -> u64,
     /// Tells whether a broker has been heard of lately.
@@ -620,11 +633,11 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, None, context),
         Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, Some(*rule), context),
         Command::UndeleteTopics { topics, settings, accept_loss, validate_only } => {
-            undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only)
+            undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only, context.policies)
         }
         Command::PurgeTopics { topics, reason } => undelete_and_purge::purge(image, topics, reason),
         Command::CreatePartitions { topics, validate_only } => {
-            create_partitions::create_partitions(image, topics, *validate_only, context.elections.racks)
+            create_partitions::create_partitions(image, topics, *validate_only, context)
         }
         Command::AlterReassignments { reassignments, factor_may_change, unclean } => {
             let rules = ReassignmentRules { factor_may_change: *factor_may_change, unclean: *unclean };
@@ -632,12 +645,16 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::AddInternalReplicas { factors } => (internal_topic_replication::add(image, factors), Outcome::Done),
         Command::AlterConfigs { changes, validate_only } => {
-            let altered = alter_configs::alter_configs(image, changes, *validate_only, context.elections.racks);
+            let altered =
+                alter_configs::alter_configs(image, changes, *validate_only, context.elections.racks, context.policies);
             elect_leaders::follow_settings(image, altered, context)
         }
         Command::AddDefault { name, value } => {
             let added = alter_configs::add_default(image, name, value, context.elections.racks);
             elect_leaders::follow_settings(image, added, context)
+        }
+        Command::UpdateEncryption { node, keys } => {
+            (super::credential_encryption::update(image, *node, keys), Outcome::Done)
         }
         Command::AllocateProducerIds => producer_ids::allocate(image),
         Command::RegisterBroker { id, host, port, rack, served, member } => {

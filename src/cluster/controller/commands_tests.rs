@@ -6,6 +6,8 @@ use crate::controller::{NamedAddress, PartitionImage};
 use coreline_formats::error_code::ErrorCode;
 use uuid::Uuid;
 
+#[path = "commands/policy_tests.rs"]
+mod policies;
 #[path = "commands/replication_tests.rs"]
 mod replication;
 #[path = "commands/trash_tests.rs"]
@@ -45,6 +47,7 @@ fn run_beside(image: &mut ClusterImage, (alive, running): (&[i32], &[i32]), comm
         num_partitions: 3,
         replication_factor: 1,
         delete_topics: true,
+        policies: &Default::default(),
         elections: ElectionSettings::default(),
         random: &mut random,
         is_alive: &|id| alive.contains(&id.0),
@@ -256,7 +259,8 @@ fn settings_that_stay_as_they_are_are_not_written_again() {
             |(key, operation, value): (&str, AlterOperation, &str)| (key.to_owned(), operation, Some(value.to_owned()));
         let operations = operations.map(operation).to_vec();
         let changes = [ConfigChange { resource: ResourceRef::Topic("a".into()), operations, replace }];
-        let (records, outcome) = alter_configs::alter_configs(&image, &changes, false, Default::default());
+        let (records, outcome) =
+            alter_configs::alter_configs(&image, &changes, false, Default::default(), &Default::default());
         assert_eq!((records.len(), outcome), (expected, Outcome::Configs(vec![Ok(())])), "{changes:?}");
     }
 }
@@ -531,6 +535,7 @@ fn the_default_number_of_replicas_is_for_clusters() {
         num_partitions: 1,
         replication_factor: 3,
         delete_topics: true,
+        policies: &Default::default(),
         elections: ElectionSettings::default(),
         random: &mut random,
         is_alive: &|_| false,

@@ -6,6 +6,7 @@ mod renamed_topics;
 use super::balancing::{BalancingChange, BalancingImage, Mode};
 use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
+use super::credential_encryption::EncryptionImage;
 use super::departed_replicas::DepartedReplicas;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
 use super::mirrors::MirrorsImage;
@@ -277,6 +278,8 @@ pub struct ClusterImage {
     pub object_store: ObjectStoreImage,
     /// The replicas that have left brokers which may still have their files.
     pub departed: DepartedReplicas,
+    /// Which key encrypts the credentials.
+    pub encryption: Arc<EncryptionImage>,
 }
 
 /// Returns the name with `_` for each `.`, because metric names cannot tell the two apart; `None` for a name with
@@ -466,6 +469,7 @@ impl ClusterImage {
             MetadataRecord::Mirror(change) => self.mirrors.apply(change),
             MetadataRecord::ObjectStore(change) => self.object_store.apply(change),
             MetadataRecord::Departures(change) => self.departed.apply(change),
+            MetadataRecord::Encryption(change) => Arc::make_mut(&mut self.encryption).apply(change),
         }
     }
 
@@ -686,6 +690,7 @@ impl ClusterImage {
         records.extend(self.mirrors.to_changes().map(MetadataRecord::Mirror));
         records.extend(self.object_store.to_changes().map(MetadataRecord::ObjectStore));
         records.extend(self.departed.to_changes().map(MetadataRecord::Departures));
+        records.extend(self.encryption.to_changes().map(MetadataRecord::Encryption));
         records
     }
 

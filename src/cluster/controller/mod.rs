@@ -25,6 +25,7 @@
 //! | `partition_names` | names many partitions in one line of the log |
 //! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
+//! | `credential_encryption` | which key encrypts the credentials |
 //! | `object_store` | which object store is the cluster's, and whose objects may be deleted |
 //! | `departed_replicas` | which directories of replicas that have moved away may be freed |
 //! | `trash` | deleted topics that can be brought back |
@@ -49,6 +50,7 @@ pub mod commands;
 pub mod core_balancing;
 mod core_loads;
 pub mod core_placement;
+pub mod credential_encryption;
 pub mod departed_replicas;
 pub mod elections;
 mod encoding;

@@ -64,6 +64,10 @@ pub enum NodeRequest {
         command: Command,
         /// Lets the sender find out what became of the command if the answer gets lost.
         ticket: Ticket,
+        /// The sender's defaults of the topic settings that policies limit, which a controller that is no broker may not have.
+        /// A cluster with older versions has no policies.
+        #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+        defaults: coreline_config::policy::Settings,
     },
     /// Add voters to the quorum and remove others, in one step.
     ChangeVoters {
@@ -364,7 +368,7 @@ mod tests {
         let topics = vec![NewTopic { name: "é".into(), assignments: vec![(0, vec![1, 2])], ..NewTopic::default() }];
         let command = Command::CreateTopics { topics, validate_only: true };
         let ticket = Ticket { id: u64::MAX, term: 3 };
-        let submit = NodeRequest::Submit { cluster_id: "c".into(), command, ticket };
+        let submit = NodeRequest::Submit { cluster_id: "c".into(), command, ticket, defaults: Default::default() };
         assert_eq!(round_trip(&submit, &[]), (submit, Vec::new()));
         let done = NodeResponse::Submitted { outcome: Outcome::ProducerIds(1000), index: u64::MAX };
         assert_eq!(round_trip(&done, &[]), (done, Vec::new()));

@@ -2,6 +2,7 @@
 //! each.
 
 use super::balancing::BalancingChange;
+use super::credential_encryption::EncryptionChange;
 use super::departed_replicas::DepartureChange;
 use super::encoding::{DecodeError, Decoder, put_ints, put_option, put_string};
 use super::features::SupportedLevels;
@@ -157,6 +158,8 @@ pub enum MetadataRecord {
     ObjectStore(ObjectStoreChange),
     /// Replicas have left a broker, or it has no files of them any more.
     Departures(DepartureChange),
+    /// A node has other encryption keys, or the cluster uses another one.
+    Encryption(EncryptionChange),
 }
 
 /// The highest version of a kind's layout. Records with a higher one are refused with an error that says so.
@@ -171,6 +174,17 @@ const VERSION_MAX: u8 = 3;
 const PARTITIONS_CREATED: u8 = 5;
 
 impl MetadataRecord {
+    /// Returns the record without the value of a setting that is a password. Other secrets never show in its `Debug` form.
+    #[must_use]
+    pub fn without_password(mut self) -> Self {
+        if let Self::ConfigChanged { name, value: Some(value), .. } = &mut self
+            && coreline_config::dynamic_stores::is_credential(name)
+        {
+            "(hidden)".clone_into(value);
+        }
+        self
+    }
+
     const fn kind(&self) -> u8 {
         match self {
             Self::ClusterFormatted { .. } => 1,
@@ -195,6 +209,7 @@ impl MetadataRecord {
             Self::Mirror(_) => MirrorChange::KIND,
             Self::ObjectStore(change) => change.kind(),
             Self::Departures(_) => DepartureChange::KIND,
+            Self::Encryption(_) => EncryptionChange::KIND,
         }
     }
 
@@ -303,6 +318,7 @@ impl MetadataRecord {
             Self::Mirror(change) => change.encode(b),
             Self::ObjectStore(change) => change.encode(b),
             Self::Departures(change) => change.encode(b),
+            Self::Encryption(change) => change.encode(b),
         }
     }
 
@@ -372,6 +388,7 @@ impl MetadataRecord {
             kind if BalancingChange::KINDS.contains(&kind) => Self::Balancing(BalancingChange::decode(kind, d)?),
             kind if ObjectStoreChange::KINDS.contains(&kind) => Self::ObjectStore(ObjectStoreChange::decode(kind, d)?),
             DepartureChange::KIND => Self::Departures(DepartureChange::decode(d)?),
+            EncryptionChange::KIND => Self::Encryption(EncryptionChange::decode(d)?),
             MirrorChange::KIND => Self::Mirror(MirrorChange::decode(d)?),
             _ => return d.fail_newer("a known kind of metadata record; the log was written by a newer Coreline"),
         })
@@ -666,6 +683,9 @@ pub(super) mod tests {
             crate::controller::balancing::tests::change().prop_map(MetadataRecord::Balancing),
             crate::controller::object_store::tests::change().prop_map(MetadataRecord::ObjectStore),
             crate::controller::departed_replicas::tests::change().prop_map(MetadataRecord::Departures),
+            any::<Option<u64>>().prop_map(|key| {
+                MetadataRecord::Encryption(EncryptionChange::Active(key.map(coreline_security::keyring::KeyId)))
+            }),
         ]
     }
 

@@ -15,6 +15,7 @@ use crate::reload::Reloads;
 use crate::security_keys::security_default;
 use crate::value::{ConfigError, Value, items, parse_value};
 use coreline_security::SecurityProtocol;
+use coreline_security::keyring::Keyring;
 use coreline_security::settings::{ClientSecurity, Find, ListenerSecurity, SettingError, TokenCheck};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -99,6 +100,7 @@ impl Reader<'_> {
             closed_listeners: listeners.closed,
             to_brokers,
             to_controllers,
+            credential_keys: Keyring::read(&|key| self.explicit.get(key).cloned())?,
             cores: if quorum.is_broker { self.cores()? } else { self.cores()?.first() },
             test_shards: self.value(TEST_SHARDS).filter(|_| quorum.is_broker).map(|_| self.size(TEST_SHARDS)),
             quorum,

@@ -122,7 +122,8 @@ fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> 
 
 impl<H: MirrorHost> Source<H> {
     pub(super) fn new(host: &H, name: &str, link: &Link) -> Result<Self, String> {
-        let ((bootstrap, mut security), allowed) = (access::read(&link.access)?, host.config().mirror_paths());
+        let plain = access::decrypt(&link.access, &host.config().credential_keys)?;
+        let ((bootstrap, mut security), allowed) = (access::read(&plain)?, host.config().mirror_paths());
         if let Some(allowed) = &allowed {
             allowed.limit(&mut security).map_err(|error| error.to_string())?;
         }

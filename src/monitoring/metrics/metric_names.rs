@@ -147,6 +147,12 @@ families! {
         "Connections that authenticated successfully with SASL or, on listeners without SASL, with TLS.";
     Unauthenticated Counter "kafka_server_socketservermetrics_failed_authentication" ["shard"]
         "Connections closed because authentication failed. The broker logs the reason.";
+    WrongPasswords Counter "coreline_wrong_passwords" ["shard" "protocol"]
+        "Authentication attempts with a wrong password or an unknown user, by protocol: kafka or http.";
+    SlowedLogins Counter "coreline_slowed_authentications" ["shard" "protocol" "response"]
+        "Authentication attempts whose response was delayed or withheld, because their address had sent too many wrong passwords.";
+    Credentials Gauge "coreline_credentials" ["shard" "state"]
+        "Credentials in the metadata: not encrypted (plain), or encrypted with the cluster's key (active_key), with another key of this broker (old_key), or with a key that it lacks (unreadable).";
     Reauthenticated Counter "kafka_server_socketservermetrics_successful_reauthentication" ["shard"]
         "Successful re-authentications of open connections (connections.max.reauth.ms).";
     NotReauthenticated Counter "kafka_server_socketservermetrics_failed_reauthentication" ["shard"]
@@ -194,9 +200,9 @@ families! {
     DiskFull Gauge "coreline_disk_full" []
         "1 while writes or metadata changes are rejected because the disk of the data directory is full, otherwise 0.";
     NodeProblem Gauge "coreline_node_problem" ["cause"]
-        "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk or offline_disk.";
+        "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys, no_encryption_key, slow_disk or offline_disk.";
     StuckJobs Gauge "coreline_stuck_jobs" ["kind"]
-        "Background jobs that have work to do and do not advance: replication, compaction, retention, move, repair, tiering, backup, mirror, dead_letters or coordinator.";
+        "Background jobs that have work to do and do not advance: replication, compaction, retention, move, repair, tiering, backup, mirror, credentials, dead_letters or coordinator.";
     DiskFreeBytes Gauge "coreline_disk_free_bytes" []
         "Free space on the disk of the data directory.";
     DiskBytes Gauge "coreline_disk_size_bytes" []
@@ -251,6 +257,8 @@ families! {
         "Partitions that are not led by their preferred leader. Only controllers export this metric.";
     UncleanElections Counter "kafka_controller_controllerstats_uncleanleaderelections" []
         "Unclean leader elections, which can lose acknowledged records. Only controllers export this metric.";
+    PolicyViolations Counter "coreline_policy_violations" ["action"]
+        "Changes of topics that violated a policy, and were refused or allowed with a warning (warned). The active controller counts them.";
     Segments Gauge "coreline_segments" ["shard"]
         "Segments of loaded partitions.";
     TopicLogBytes Gauge "coreline_topic_log_bytes" ["topic"]

@@ -11,7 +11,7 @@ pub use allowed_paths::AllowedPaths;
 pub use kerberos::{KerberosLogin, KerberosService, KerberosVariable};
 pub use oauth::{Address, HttpProxy, KeySource, TokenCheck, TokenEndpoint, TokenLogin, TokenSource};
 pub use sasl::{ClientLogin, SaslSettings};
-pub use tls::{ClientAuth, Store, StoreFormat, StoreSource, TlsSettings, TlsVersion};
+pub use tls::{ClientAuth, DynamicStores, Store, StoreFormat, StoreSource, Stores, TlsSettings, TlsVersion};
 
 /// Returns the text of a setting; `None` if it is neither set nor has a default.
 pub type Find<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -4,8 +4,10 @@ use super::kerberos::{KerberosLogin, KerberosService};
 use super::oauth::{TokenCheck, TokenLogin};
 use super::{Find, SettingError, items};
 use crate::jaas::JaasEntry;
+use crate::keyring::Keyring;
 use crate::protocol::Mechanism;
 use crate::secret::Secret;
+use crate::wrong_passwords::INTERVAL_KEY;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +34,10 @@ pub struct SaslSettings {
     reauth_within: Vec<(Mechanism, Duration)>,
     /// `connection.failed.authentication.delay.ms`.
     pub failure_delay: Duration,
+    /// The interval of [wrong passwords](crate::wrong_passwords); 0 for no limit.
+    pub failure_interval: Duration,
+    /// The keys that decrypt the credentials of SCRAM.
+    pub credential_keys: Keyring,
     /// `delegation.token.secret.key`; `None` if there are no delegation tokens.
     pub token_key: Option<Secret>,
 }
@@ -73,6 +79,8 @@ impl SaslSettings {
             kerberos,
             receive_bytes_max: usize::try_from(receive_bytes_max).unwrap_or(usize::MAX),
             failure_delay: Duration::from_millis(failure_delay),
+            failure_interval: Duration::from_millis(number(INTERVAL_KEY).unwrap_or(0)),
+            credential_keys: Keyring::read(find)?,
             token_key: find("delegation.token.secret.key").filter(|key| !key.is_empty()).map(Secret::new),
         })
     }

@@ -3,6 +3,7 @@
 use super::{AllowedPaths, Find, SettingError, items};
 use crate::secret::Secret;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Whether clients must have a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,6 +64,54 @@ pub struct Store {
     pub key_password: Option<Secret>,
 }
 
+/// Both stores of a listener, as in [`TlsSettings`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stores {
+    /// The own certificate and its key.
+    pub key_store: Option<Store>,
+    /// Whom to trust.
+    pub trust_store: Option<Store>,
+}
+
+/// The stores that dynamic settings have put in place of those of the file, and the number of changes so far. Clones share
+/// them, so they reach whatever was made from the same settings, on any thread.
+#[derive(Clone, Debug, Default)]
+pub struct DynamicStores(Arc<Mutex<(u64, Option<Stores>)>>);
+
+impl DynamicStores {
+    fn lock(&self) -> MutexGuard<'_, (u64, Option<Stores>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the stores; `None` goes back to those of the file.
+    pub fn set(&self, stores: Option<Stores>) {
+        let mut state = self.lock();
+        if state.1 != stores {
+            *state = (state.0 + 1, stores);
+        }
+    }
+
+    /// Has the same stores read again.
+    pub fn reload(&self) {
+        self.lock().0 += 1;
+    }
+
+    /// Returns how often the stores have changed.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.lock().0
+    }
+}
+
+/// Settings are compared as the file has them.
+impl PartialEq for DynamicStores {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for DynamicStores {}
+
 /// How connections are encrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
@@ -84,6 +133,8 @@ pub struct TlsSettings {
     pub mapping_rules: String,
     /// Where the files of both stores must be; `None` for anywhere.
     pub allowed_paths: Option<AllowedPaths>,
+    /// What replaces both stores while the node runs: see [`Self::current`].
+    pub dynamic: DynamicStores,
 }
 
 impl TlsSettings {
@@ -111,7 +162,24 @@ impl TlsSettings {
             checks_host: find("ssl.endpoint.identification.algorithm").is_none_or(|text| !text.trim().is_empty()),
             mapping_rules: text("ssl.principal.mapping.rules").unwrap_or_else(|| "DEFAULT".to_owned()),
             allowed_paths: None,
+            dynamic: DynamicStores::default(),
         })
+    }
+
+    /// Returns these settings with other stores, or unchanged for `None`.
+    #[must_use]
+    pub fn with_stores(&self, stores: Option<Stores>) -> Self {
+        stores.map_or_else(
+            || self.clone(),
+            |Stores { key_store, trust_store }| Self { key_store, trust_store, ..self.clone() },
+        )
+    }
+
+    /// Returns the number of [changes](DynamicStores::changes), and these settings with the stores after them.
+    #[must_use]
+    pub fn current(&self) -> (u64, Self) {
+        let (changes, stores) = self.dynamic.lock().clone();
+        (changes, self.with_stores(stores))
     }
 }
 

@@ -10,6 +10,7 @@ use coreline_io::sim::SimRng;
 /// Makes the generator of a seed differ from the one for its other choices.
 const OWN: u64 = 0x6665_6174;
 const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
+const OWN_OF_GOVERNANCE: u64 = 0x7275_6c65;
 
 /// The features that are on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +41,8 @@ pub(crate) struct Features {
     pub(crate) upgrades_format: bool,
     /// An operator deletes a topic into the trash, and undeletes it.
     pub(crate) trash: bool,
+    /// The cluster has a policy, and encrypts its credentials.
+    pub(crate) governed: bool,
     /// The interval of uploads and of backups.
     interval_ms: u64,
 }
@@ -83,6 +86,8 @@ impl Features {
             // A full disk is one of the faults, and must not take the topic away.
             settings.push(("coreline.topic.trash.min.free.percent", "0".to_owned()));
         }
+        settings
+            .extend(self.governed.then(|| ("coreline.credential.encryption.key", crate::governance::KEY.to_owned())));
         settings.extend(self.rack(server).map(|rack| ("broker.rack", rack)));
         settings.extend(self.prefers_latency.then(|| ("coreline.stall.keep.racks", "false".to_owned())));
         settings.extend(self.leader_racks.map(|racks| ("coreline.leader.racks", racks.to_owned())));
@@ -135,6 +140,8 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
     scenario.features.upgrades_format |= wanted.trash || wanted.racks;
     let has_trash = SimRng::new(seed ^ OWN_OF_TRASH).one_in(if is_cluster { 3 } else { 8 }) || wanted.trash;
     scenario.features.trash = has_trash && scenario.features.upgrades_format;
+    let is_governed = SimRng::new(seed ^ OWN_OF_GOVERNANCE).one_in(if is_cluster { 4 } else { 10 });
+    scenario.features.governed = is_governed && scenario.features.upgrades_format;
     if rng.one_in(4) && scenario.group_members > 0 || wanted.streams {
         (scenario.group_plan, scenario.group_members) = (GroupPlan::Streams, scenario.group_members.max(1));
     }

@@ -67,6 +67,7 @@ mod epochs;
 mod failover;
 mod features;
 mod finale;
+mod governance;
 mod group_oracle;
 mod groups;
 mod half_sent;

@@ -2,7 +2,7 @@
 
 use crate::second_cluster::SecondCluster;
 use crate::world::World;
-use crate::{acls, admin, archive, bucket, deleted_keys, queue, racks, side_topic, trash, unclean_topic};
+use crate::{acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, trash, unclean_topic};
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -51,6 +51,9 @@ impl SideClients {
         }
         if world.has_users() {
             world.start(acls::WHO, acls::run(Rc::clone(world)));
+        }
+        if features.governed {
+            world.start(governance::TOPIC, governance::run(Rc::clone(world)));
         }
         if features.archive {
             self.start_writer(archive::TOPIC, archive::run(Rc::clone(world)));

@@ -27,9 +27,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The names of all such topics.
-pub(crate) const ALL: [&str; 9] = [
+pub(crate) const ALL: [&str; 10] = [
     archive::TOPIC,
     deleted_keys::TOPIC,
+    crate::governance::TOPIC,
     older_controller::TOPIC,
     racks::TOPIC,
     second_cluster::INCOMING,

@@ -158,7 +158,7 @@ pub(in crate::handlers) fn describe<R: Runtime>(
         ResourceRef::Broker(None) => {
             let set = dynamic.default;
             let mut all = describe_broker(node.config, coreline_config::DynamicValues { broker: None, default: set });
-            all.retain(|d| set.is_some_and(|s| s.contains_key(d.name)));
+            all.retain(|d| set.is_some_and(|s| s.contains_key(&*d.name)));
             all.iter_mut().for_each(|d| d.synonyms.retain(|s| s.source == Source::DynamicDefaultBroker));
             Ok(all)
         }

@@ -74,6 +74,14 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
         }
     }
 
+    /// Runs work that can take seconds. A broker does so on a helper thread.
+    pub(in crate::handlers) async fn run_long<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        self.list(|_| LISTED_ON_CORE_MAX, |_| work()).await
+    }
+
     /// Returns the newest metadata on this shard.
     pub(in crate::handlers) fn image(&self) -> Arc<ClusterImage> {
         self.controller.image()

@@ -26,5 +26,6 @@ pub(super) mod report;
 pub(crate) mod request_codec;
 pub(super) mod response_of;
 pub(super) mod slow_decoding;
+pub(super) mod store_changes;
 pub(super) mod transaction_client;
 pub(super) mod waiting_fetch_memory;

@@ -183,7 +183,8 @@ fn submit(
         }
         let mut image = (*shard.image()).clone();
         let mut random = || shard.runtime.next_u64();
-        let mut context = context(&mut random);
+        let policies = Default::default();
+        let mut context = context(&mut random, &policies);
         let (records, outcome) = controller::evaluate(&image, &command, &mut context);
         records.iter().for_each(|record| image.apply(record));
         image.index += 1;
@@ -200,12 +201,16 @@ fn submit(
     })
 }
 
-fn context(random: &mut dyn FnMut() -> u64) -> controller::Context<'_> {
+fn context<'a>(
+    random: &'a mut dyn FnMut() -> u64,
+    policies: &'a controller::commands::PolicyCheck,
+) -> controller::Context<'a> {
     controller::Context {
         num_partitions: 1,
         replication_factor: 1,
         delete_topics: true,
         elections: controller::elections::ElectionSettings::default(),
+        policies,
         random,
         is_alive: &|_| false,
         is_running: &|_| false,
@@ -230,7 +235,8 @@ fn first_image(machines: &[SimNode]) -> Arc<ClusterImage> {
     let mut image = ClusterImage::default();
     let runtime = machines[0].runtime();
     let mut random = || runtime.next_u64();
-    let mut context = context(&mut random);
+    let policies = Default::default();
+    let mut context = context(&mut random, &policies);
     let mut commands = vec![
         Command::Format { cluster_id: "cluster".into() },
         Command::ChangeShards { broker: None, epoch: None, shards: SHARDS as u16 },

@@ -1,7 +1,7 @@
 //! Reads the files with certificates and keys, and notices when they are replaced.
 //!
 //! A handshake looks at the files if nobody has for ten seconds: a node without new connections needs no new
-//! certificate.
+//! certificate. After a change of the dynamic settings, all handshakes wait for the new stores.
 
 use crate::security::secret_files::warn_if_open;
 use coreline_io::Monotonic;
@@ -18,6 +18,9 @@ use std::time::Duration;
 /// How often the files are looked at.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
+/// The largest file that a dynamic setting may name.
+const STORE_BYTES_MAX: u64 = 16 << 20;
+
 /// Makes a configuration of rustls.
 type Make<C> = fn(&TlsSettings, &StoreFiles) -> Result<Arc<C>, CertificateError>;
 
@@ -30,6 +33,8 @@ struct Shared<C> {
     settings: TlsSettings,
     make: Make<C>,
     current: Mutex<Current<C>>,
+    /// Held while the files are read again, so that a slow reader cannot bring older ones back.
+    renewing: Mutex<()>,
     /// When somebody looked at the files, in nanoseconds of the monotonic clock.
     looked_at: AtomicU64,
 }
@@ -39,6 +44,8 @@ struct Current<C> {
     config: Arc<C>,
     /// The files that were read last, also if they were useless: each change gets one warning.
     versions: Versions,
+    /// The changes of the dynamic settings that were seen by then.
+    changes: u64,
 }
 
 /// Tells whether a file was written again, or replaced by another one.
@@ -62,10 +69,17 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
     pub(super) async fn load(settings: &TlsSettings, make: Make<C>, helpers: &Blocking) -> Result<Self, String> {
         let settings = settings.clone();
         let read = move || -> Result<Self, String> {
-            let versions = versions(&settings);
-            let config = read_files(&settings).and_then(|files| make(&settings, &files).map_err(|e| e.to_string()))?;
-            let current = Mutex::new(Current { config, versions });
-            Ok(Self(Arc::new(Shared { settings, make, current, looked_at: AtomicU64::new(0) })))
+            let (changes, newest) = settings.current();
+            let versions = versions(&newest);
+            let config = match configure(&newest, make) {
+                Err(why) if newest != settings => {
+                    tracing::warn!("failed to load a dynamic store; using those of the configuration file: {why}");
+                    configure(&settings, make)?
+                }
+                config => config?,
+            };
+            let (current, renewing) = (Mutex::new(Current { config, versions, changes }), Mutex::new(()));
+            Ok(Self(Arc::new(Shared { settings, make, current, renewing, looked_at: AtomicU64::new(0) })))
         };
         helpers.run(read).await.map_err(|error| error.to_string())?
     }
@@ -76,7 +90,8 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
         let is_due = now.since(Monotonic { nanos: looked_at }) >= LOOK_AGAIN;
         // Other handshakes do not wait for the one that looks.
         let turn = || self.0.looked_at.compare_exchange(looked_at, now.nanos, Ordering::Relaxed, Ordering::Relaxed);
-        if is_due && turn().is_ok() {
+        let is_replaced = self.0.current().changes != self.0.settings.dynamic.changes();
+        if is_replaced || is_due && turn().is_ok() {
             let shared = Arc::clone(&self.0);
             // If this fails, the certificate stays.
             let _ = helpers.run(move || shared.renew()).await;
@@ -92,15 +107,17 @@ impl<C> Shared<C> {
 
     /// Reads the files again if they have changed.
     fn renew(&self) {
+        let _turn = self.renewing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (changes, settings) = self.settings.current();
         // Before the files are read: one that is still being written is then read again.
-        let versions = versions(&self.settings);
-        if self.current().versions == versions {
+        let versions = versions(&settings);
+        let is_known = |current: &Current<C>| current.versions == versions && current.changes == changes;
+        if is_known(&self.current()) {
             return;
         }
-        let files = read_files(&self.settings);
-        let config = files.and_then(|files| (self.make)(&self.settings, &files).map_err(|e| e.to_string()));
+        let config = configure(&settings, self.make);
         let mut current = self.current();
-        current.versions = versions;
+        (current.versions, current.changes) = (versions, changes);
         match config {
             Ok(config) => {
                 current.config = config;
@@ -108,6 +125,22 @@ impl<C> Shared<C> {
             }
             Err(why) => tracing::warn!("failed to reload the certificates; the previous ones remain in use: {why}"),
         }
+    }
+}
+
+fn configure<C>(settings: &TlsSettings, make: Make<C>) -> Result<Arc<C>, String> {
+    make(settings, &read_files(settings)?).map_err(|error| error.to_string())
+}
+
+/// Checks the files that a client names before they are read: a pipe would block the thread, and a device fill the memory.
+pub(super) fn check_regular_files(settings: &TlsSettings) -> Result<(), String> {
+    let is_odd =
+        |path: &PathBuf| fs::metadata(path).is_ok_and(|found| !found.is_file() || found.len() > STORE_BYTES_MAX);
+    match paths(settings).into_iter().flatten().find(is_odd) {
+        Some(path) => {
+            Err(format!("{}: expected a regular file of at most {} MiB", path.display(), STORE_BYTES_MAX >> 20))
+        }
+        None => Ok(()),
     }
 }
 

@@ -204,7 +204,11 @@ fn of_metadata_log(bytes: &Bytes) -> Vec<Value> {
 
 /// Returns metadata records as the output as text has them.
 fn metadata(records: Bytes) -> Vec<String> {
-    decode_records(records).unwrap_or_default().iter().map(|record| format!("{record:?}")).collect()
+    decode_records(records)
+        .unwrap_or_default()
+        .into_iter()
+        .map(|record| format!("{:?}", record.without_password()))
+        .collect()
 }
 
 fn of_checkpoint(kind: Kind, text: &str) -> Vec<Value> {

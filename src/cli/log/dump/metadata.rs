@@ -53,7 +53,9 @@ pub(super) fn print_snapshot(file: Bytes, dump: &mut Dump<'_>) -> io::Result<()>
 
 fn records(data: Result<Bytes, DecodeError>, what: &str, dump: &mut Dump<'_>) -> io::Result<()> {
     match data.and_then(decode_records) {
-        Ok(records) => records.iter().try_for_each(|record| writeln!(dump.out, "| {record:?}")),
+        Ok(records) => {
+            records.into_iter().try_for_each(|record| writeln!(dump.out, "| {:?}", record.without_password()))
+        }
         Err(e) => {
             dump.problems.push(format!("{what}: {e}"));
             Ok(())

@@ -1,13 +1,14 @@
 //! Commands about settings.
 
 use super::delete_topics::unknown_topic;
+use super::policy_checks::{PolicyCheck, check_policies, shape_of};
 use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef, rack_checks};
 use crate::controller::RackSettings;
 use crate::controller::image::ClusterImage;
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{AlterOperation, alter, deletion, tiering};
+use coreline_config::{AlterOperation, alter, deletion, dynamic_stores, policy, tiering};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 
@@ -17,12 +18,20 @@ pub(super) fn alter_configs(
     changes: &[ConfigChange],
     validate_only: bool,
     racks: RackSettings,
+    policies: &PolicyCheck,
 ) -> Evaluated {
     let mut records = Vec::new();
     let mut results = Vec::new();
     for change in changes {
-        let checked = alter_resource(image, change)
-            .and_then(|changed| rack_checks::check_raise(image, &changed, racks).map(|()| changed));
+        let checked = alter_resource(image, change).and_then(|changed| {
+            rack_checks::check_raise(image, &changed, racks)?;
+            if let ResourceRef::Topic(name) = &change.resource
+                && let Some(topic) = image.topic(name)
+            {
+                policies.check_settings(image, shape_of(topic), name, &changed)?;
+            }
+            Ok(changed)
+        });
         results.push(checked.map(|changed| {
             if !validate_only {
                 records.extend(changed);
@@ -40,7 +49,7 @@ pub(super) fn add_default(image: &ClusterImage, name: &str, value: &str, racks: 
     let operations = vec![(name.to_owned(), AlterOperation::Set, Some(value.to_owned()))];
     let change = ConfigChange { resource: ResourceRef::Broker(None), operations, replace: false };
     // The controller's own file may have the value already. That has bound no other leader, so it is a raise all the same.
-    alter_configs(image, &[change], false, RackSettings { min: 1, ..racks })
+    alter_configs(image, &[change], false, RackSettings { min: 1, ..racks }, &PolicyCheck::default())
 }
 
 /// Returns the records that change the settings of one resource.
@@ -64,6 +73,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let (resource, _) = found?;
     let is_guard = |key: &str| {
         deletion::GUARDS.contains(&key)
+            || policy::is_key(key)
             || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP].contains(&key)
     };
     let is_kept = |key: &String| !change.replace || is_guard(key);
@@ -71,6 +81,8 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
     let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
     check_guards(image, own, &after)?;
+    check_policies(image, &change.resource, own, &after)?;
+    check_stores(image, &change.resource, &values)?;
     rack_checks::check_settings(image, &change.resource, own, &after)?;
     if let ResourceRef::Topic(name) = &change.resource {
         let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
@@ -103,6 +115,23 @@ pub(super) fn check_guards(
 ) -> Result<(), CommandError> {
     let mut added = deletion::GUARDS.into_iter().filter(|key| after.contains_key(*key) && !before.contains_key(*key));
     added.try_for_each(|key| image.features.require_recorded_decisions(key))
+}
+
+/// Checks that key stores and trust stores are set only for one broker, which has checked them, and that no node of an older
+/// version could ignore them.
+fn check_stores(
+    image: &ClusterImage,
+    resource: &ResourceRef,
+    values: &[(String, Option<String>)],
+) -> Result<(), CommandError> {
+    let mut set = values.iter().filter(|(_, value)| value.is_some());
+    let Some((key, _)) = set.find(|(key, _)| dynamic_stores::listener_of(key).is_some()) else { return Ok(()) };
+    if *resource == ResourceRef::Broker(None) {
+        let message =
+            format!("Cannot update these configs at default cluster level, broker id must be specified: Set({key})");
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    }
+    image.features.require_recorded_decisions(key)
 }
 
 /// Checks that tiered storage may be enabled or disabled by a change of a topic's settings.

@@ -3,12 +3,12 @@
 use super::delete_topics::unknown_topic;
 use super::new_replica_assignment::replicas_of_more;
 use super::rack_checks::check_new_partitions;
-use super::{CommandError, Evaluated, MorePartitions, Outcome, PARTITIONS_PER_COMMAND_MAX, TopicOutcome};
+use super::{CommandError, Context, Evaluated, MorePartitions, Outcome, PARTITIONS_PER_COMMAND_MAX, TopicOutcome};
+use crate::controller::BrokerList;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration};
 use crate::controller::mirrors::read_only_message;
 use crate::controller::records::MetadataRecord;
-use crate::controller::{BrokerList, RackSettings};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use coreline_formats::protocol::topic_name::{self, OFFSETS_TOPIC, STATE_TOPIC};
@@ -40,7 +40,7 @@ pub(super) fn create_partitions(
     image: &ClusterImage,
     topics: &[MorePartitions],
     validate_only: bool,
-    racks: RackSettings,
+    context: &Context<'_>,
 ) -> Evaluated {
     let mut records = Vec::new();
     let mut outcomes = Vec::new();
@@ -59,7 +59,7 @@ pub(super) fn create_partitions(
         } else if let Some(mirrored) = image.topic(&more.name).and_then(|topic| image.mirrors.read_only(topic.id)) {
             Err(CommandError::new(ErrorCode::PolicyViolation, read_only_message(&more.name, &mirrored.link)))
         } else {
-            add_partitions(image, more, &mut placer, racks)
+            add_partitions(image, more, &mut placer, context)
         };
         let result = checked.map(|record| {
             if !validate_only {
@@ -72,12 +72,12 @@ pub(super) fn create_partitions(
     (records, Outcome::Topics(outcomes))
 }
 
-/// Returns the record that adds partitions to one topic. `racks` are the controller's own settings.
+/// Returns the record that adds partitions to one topic.
 pub(super) fn add_partitions(
     image: &ClusterImage,
     more: &MorePartitions,
     placer: &mut Placer<'_>,
-    racks: RackSettings,
+    context: &Context<'_>,
 ) -> Result<MetadataRecord, CommandError> {
     let topic = image.topic(&more.name).ok_or_else(|| unknown_topic(&more.name))?;
     let there = topic.partitions.len();
@@ -105,9 +105,11 @@ pub(super) fn add_partitions(
         return refuse(ErrorCode::InvalidPartitions, message);
     }
     let replicas = replicas_of_more(image, topic, wanted - there, more.assignments.as_deref())?;
+    context.policies.check_partitions(image, &more.name, more.count)?;
     let first = PartitionIndex(i32::try_from(there).expect("partitions are counted in 31 bits"));
     let partitions = place_partitions(image, placer, topic.id, &topic.partitions, replicas);
-    check_new_partitions(image, racks.of_topic(image, &topic.configs), &partitions, more.assignments.is_some())?;
+    let racks = context.elections.racks.of_topic(image, &topic.configs);
+    check_new_partitions(image, racks, &partitions, more.assignments.is_some())?;
     Ok(MetadataRecord::PartitionsCreated { topic: topic.id, first, partitions })
 }
 

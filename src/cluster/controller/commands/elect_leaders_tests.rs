@@ -102,6 +102,7 @@ impl Cluster {
             num_partitions: 1,
             replication_factor: 1,
             delete_topics: true,
+            policies: &Default::default(),
             elections: self.settings,
             random: &mut random,
             is_alive: &|id| self.alive.contains(&id.0),

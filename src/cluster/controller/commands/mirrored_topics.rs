@@ -4,8 +4,8 @@
 use super::create_partitions::add_partitions;
 use super::create_topics::create_topic;
 use super::mirror_lifecycle::{Changes, refuse};
+use super::policy_checks::shape_of;
 use super::{CommandError, Context, MorePartitions, NewTopic, PARTITIONS_PER_COMMAND_MAX};
-use crate::controller::RackSettings;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::schemas::may_continue;
@@ -72,7 +72,7 @@ pub(super) fn follow_topics(
             {
                 Ok(continue_topic(&working, name, local, source, now_ms))
             }
-            Some(local) => update_topic(&working, name, local, source, context.elections.racks),
+            Some(local) => update_topic(&working, name, local, source, context),
             None if moved.has(ResourceKind::Topic, &source.name) => continue,
             None => new_topic(&working, (name, link), source, now_ms, context),
         };
@@ -160,7 +160,7 @@ fn update_topic(
     name: &str,
     local: &TopicImage,
     source: &SourceTopic,
-    racks: RackSettings,
+    context: &Context<'_>,
 ) -> Result<Vec<MetadataRecord>, CommandError> {
     let mirrored = image.mirrors.topic(local.id);
     let Some(mirrored) =
@@ -184,9 +184,13 @@ fn update_topic(
             value: value.clone(),
         })
         .collect();
+    let allowed = context.policies.check_settings(image, shape_of(local), &local.name, &records);
     if usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()) {
         let more = MorePartitions { name: source.name.clone(), count: source.partitions, assignments: None };
-        records.push(add_partitions(image, &more, &mut Placer::new(image), racks)?);
+        // A refused setting must not keep the records of new partitions from being copied. The next round reports it.
+        records.retain(|_| allowed.is_ok());
+        records.push(add_partitions(image, &more, &mut Placer::new(image), context)?);
+        return Ok(records);
     }
-    Ok(records)
+    allowed.map(|()| records)
 }

@@ -6,6 +6,7 @@ use super::{CommandError, Context, NewTopic};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::replica_placement::{candidates, place_preferring};
+use coreline_config::policy::Shape;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 
@@ -18,9 +19,19 @@ pub(super) fn replicas_of_new_topic(
     topic: &NewTopic,
     context: &Context<'_>,
 ) -> Result<Replicas, CommandError> {
-    if !topic.assignments.is_empty() {
-        return assigned(image, topic);
-    }
+    let all = if topic.assignments.is_empty() { placed(image, topic, context) } else { assigned(image, topic) }?;
+    // Only now are the numbers of partitions and replicas known.
+    let replicas = all.first().map_or(0, Vec::len);
+    context.policies.check(
+        image,
+        None,
+        Shape { name: &topic.name, partitions: all.len(), replicas, settings: &topic.configs },
+    )?;
+    Ok(all)
+}
+
+/// Returns the replicas that the controller chooses for a new topic's partitions.
+fn placed(image: &ClusterImage, topic: &NewTopic, context: &Context<'_>) -> Result<Replicas, CommandError> {
     let refuse = |code, message: &str| Err(CommandError::new(code, message));
     // A node that is a cluster of its own refuses several replicas only where a topic asks for them: the default in a
     // file that was written for several nodes must not prevent every new topic.

@@ -12,6 +12,7 @@
 //! only the first one wanted are in both lists: they leave whether the other one is completed or cancelled.
 
 use super::new_replica_assignment::check_replicas;
+use super::policy_checks::shape_of;
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::BrokerList;
 use crate::controller::balancing::move_rules::{Wait, loses_racks, without};
@@ -20,6 +21,7 @@ use crate::controller::elections::{ElectionSettings, NO_LEADER};
 use crate::controller::image::{ClusterImage, PartitionImage, Registration, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
+use coreline_config::policy::Shape;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::topic_name;
@@ -65,6 +67,11 @@ pub(super) fn alter(
                 Some(replicas) => change(image, before, replicas, rules, context.elections.of_topic(image, topic))?,
                 None => cancel(image, (topic, index), before, rules, context)?,
             };
+            // A cancellation only brings back what the partition has had.
+            if reassignment.replicas.is_some() && target_factor(&after) != target_factor(before) {
+                let shape = |partition| Shape { replicas: target_factor(partition), ..shape_of(topic) };
+                context.policies.check(image, Some(shape(before)), shape(&after))?;
+            }
             if after != *before {
                 after.partition_epoch = before.partition_epoch.wrapping_add(1);
                 if after.replicas.len() > 1 {

@@ -4,11 +4,13 @@ use super::alter_configs::{alter_resource, check_tiering};
 use super::create_topics::check_name;
 use super::delete_topics::permanently;
 use super::mirrored_topics::new_leader_epochs;
+use super::policy_checks::{PolicyCheck, shape_of};
 use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef};
 use crate::controller::image::{ClusterImage, INTERNAL_TOPICS, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
 use coreline_config::AlterOperation;
+use coreline_config::policy::Shape;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
@@ -67,6 +69,7 @@ pub(super) fn undelete(
     settings: &[(String, String)],
     accept_loss: bool,
     validate_only: bool,
+    policies: &PolicyCheck,
 ) -> Evaluated {
     let decide = || -> Decided {
         let (mut working, mut records, mut texts) = (image.clone(), Vec::new(), Vec::new());
@@ -82,7 +85,11 @@ pub(super) fn undelete(
             let operations =
                 settings.iter().map(|(key, value)| (key.clone(), AlterOperation::Set, Some(value.clone())));
             let (resource, operations) = (ResourceRef::Topic(name.clone()), operations.collect());
-            records.extend(alter_resource(&working, &ConfigChange { resource, operations, replace: false })?);
+            let changed = alter_resource(&working, &ConfigChange { resource, operations, replace: false })?;
+            // It counts as a topic that exists, so a policy that is newer than the topic cannot keep its records in the trash.
+            let (topic, trashed) = entry.find(image)?;
+            policies.check_settings(image, Shape { name: &trashed.name, ..shape_of(topic) }, name, &changed)?;
+            records.extend(changed);
         }
         Ok(if validate_only { Default::default() } else { (records, texts) })
     };

@@ -1,6 +1,7 @@
 //! Targets and seeds for what strangers send before they have proved who they are, and for texts and files about security.
 
 use coreline::broker::security::tls::fuzz_client_hello;
+use coreline::config::policy;
 use coreline::controller::MetadataRecord;
 use coreline::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
 use coreline::controller::security::SecurityChange;
@@ -11,6 +12,7 @@ use coreline::security::certificate_authority::Authority;
 use coreline::security::delegation_token::DelegationToken;
 use coreline::security::fuzz::{certificates_in, fuzz_peer_certificate};
 use coreline::security::jaas::JaasEntry;
+use coreline::security::keyring::{Keyring, Place};
 use coreline::security::oauth::claims::{SignedRules, UnsecuredRules};
 use coreline::security::oauth::token_request::read_answer;
 use coreline::security::oauth::{KeySet, expiry_ms};
@@ -24,7 +26,7 @@ use coreline::security::{Principal, Secret};
 use std::time::{Duration, SystemTime};
 
 /// Reads `sasl.jaas.config`, a principal, and `ssl.principal.mapping.rules` with the subject of a certificate on the next
-/// line.
+/// line. Also reads the text as a rule of a policy, and as an encrypted credential.
 pub(crate) fn texts(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     if let Ok(entry) = JaasEntry::parse(text) {
@@ -35,6 +37,16 @@ pub(crate) fn texts(data: &[u8]) {
         let written = format!("{} required{};", quoted(&entry.module), options.collect::<String>());
         assert_eq!(JaasEntry::parse(&written), Ok(entry));
     }
+    let (key, value) = text.split_once('=').unwrap_or(("coreline.policy.p.retention.ms", text));
+    if policy::check(key, value).is_ok() {
+        let settings =
+            [("coreline.policy.p.prefixes", "*"), (key, value)].map(|(key, value)| (key.into(), value.into())).into();
+        let topic = policy::Shape { name: "t", partitions: 1, replicas: 1, settings: &settings };
+        let is_content = |one: &policy::Policy| one.violations(Some(topic), topic, &settings).is_empty();
+        assert!(policy::read(&settings).iter().all(is_content), "a topic may stay as it is");
+    }
+    let opened = Keyring::read(&|_| Some("a".repeat(32))).expect("a key").decrypt(&Place::of_setting(2, "s"), data);
+    assert!(opened.is_err() || opened.is_ok_and(|plain| plain.is(data)), "nobody can make up an encrypted value");
     if let Some(principal) = Principal::parse(text) {
         assert_eq!(principal.to_string(), text);
     }
@@ -51,6 +63,9 @@ pub(crate) fn text_seeds() -> Vec<Vec<u8>> {
         "/* a */ M required // b\n keyTab=/etc/key url=/* c */'d';",
         "User:CN=Duke,OU=Sales",
         "DEFAULT",
+        "coreline.policy.p.partitions=1..12",
+        "coreline.policy.p.cleanup.policy=delete,compact",
+        "coreline-encrypted:a70f2d756f2430ff:AAAAAAAAAAcAAAAAICC4V+wUNz+vR4lf8QV0UTP0vSGAumg=",
         "RULE:^CN=(.*?),OU=(.*?),.*$/$2-$1/L,RULE:^cn=(\\w+).*$/\\$$1/U,DEFAULT\nCN=Duke,OU=Sales,C=US",
     ]
     .map(|text| text.as_bytes().to_vec())

@@ -284,12 +284,17 @@ pub(crate) fn node_messages() -> Vec<Vec<u8>> {
         NodeRequest::Find { cluster_id: cluster_id() },
         NodeRequest::Raft { cluster_id: cluster_id(), sender: None, committed: Some(2) },
         NodeRequest::Fetch { cluster_id: cluster_id(), observer, next: 3, stored: 2, wait_ms: 500 },
-        NodeRequest::Submit { cluster_id: cluster_id(), command, ticket: Ticket { id: 5, term: 2 } },
+        NodeRequest::Submit {
+            cluster_id: cluster_id(),
+            command,
+            ticket: Ticket { id: 5, term: 2 },
+            defaults: Default::default(),
+        },
         NodeRequest::ChangeVoters { cluster_id: cluster_id(), add: Vec::new(), remove: vec![7] },
     ];
     let submit = |command| {
         let (command, ticket) = (Command::Security(command), Ticket { id: 6, term: 2 });
-        NodeRequest::Submit { cluster_id: cluster_id(), command, ticket }
+        NodeRequest::Submit { cluster_id: cluster_id(), command, ticket, defaults: Default::default() }
     };
     let requests: Vec<NodeRequest> = requests.into_iter().chain(security::commands().into_iter().map(submit)).collect();
     let outcome = Outcome::ProducerIds(1000);

@@ -86,6 +86,7 @@ fn a_client_cannot_pass_for_a_broker() {
         cluster_id,
         command: Change::CreateTopics { topics: vec![coreline::controller::NewTopic::default()], validate_only: false },
         ticket: Ticket { id: 1, term: 1 },
+        defaults: Default::default(),
     };
     let call = NodeCallRequest { message: node_messages::encode(&submit, &[]) };
     let controller = cluster.controller(1);

@@ -205,7 +205,10 @@ fn a_command_for_an_earlier_leader_is_not_carried_out() {
     let term = controller.node.image().term;
     for (id, term, is_carried_out) in [(1, term - 1, false), (2, term, true)] {
         let (cluster_id, command, ticket) = (CLUSTER.to_owned(), create("t"), Ticket { id, term });
-        let submit = node_messages::encode(&NodeRequest::Submit { cluster_id, command, ticket }, &[]);
+        let submit = node_messages::encode(
+            &NodeRequest::Submit { cluster_id, command, ticket, defaults: Default::default() },
+            &[],
+        );
         let asked = Rc::clone(&controller);
         let answer = on_node(&cluster.world, &cluster.machines[leader].node, async move |_| {
             asked.answer(submit).await.expect("an answer")

@@ -1,0 +1,58 @@
+//! Shares the [limit on wrong passwords](coreline_security::wrong_passwords) among threads, and counts what it does.
+
+use coreline_io::Monotonic;
+use coreline_security::wrong_passwords::{Attempt, WrongPasswords};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// What the log says of an attempt that gets no response.
+pub const WITHHELD: &str = "too many wrong passwords from this address; the result of the attempt was withheld";
+
+/// Numbers of attempts since startup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PasswordCounts {
+    /// Those with a wrong password or an unknown user.
+    pub wrong: u64,
+    /// Those whose response has waited, right or wrong.
+    pub delayed: u64,
+    /// Those whose result was withheld, right or wrong.
+    pub withheld: u64,
+}
+
+/// See the [module](self). Clones share their state, and must use the same clock.
+#[derive(Clone, Debug, Default)]
+pub struct PasswordGuard(Arc<Mutex<(WrongPasswords, PasswordCounts)>>);
+
+impl PasswordGuard {
+    fn lock(&self) -> MutexGuard<'_, (WrongPasswords, PasswordCounts)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// See [`WrongPasswords::judge`]. With an interval of 0, attempts are only counted.
+    #[must_use]
+    pub fn judge(
+        &self,
+        now: Monotonic,
+        interval: Duration,
+        client: (IpAddr, &str),
+        attempt: Attempt,
+    ) -> Option<Duration> {
+        let (state, counts) = &mut *self.lock();
+        let wait = if interval.is_zero() {
+            Some(interval)
+        } else {
+            state.judge((now.since_start(), interval), client, attempt)
+        };
+        counts.wrong += u64::from(attempt != Attempt::Right);
+        counts.delayed += u64::from(wait.is_some_and(|wait| !wait.is_zero()));
+        counts.withheld += u64::from(wait.is_none());
+        wait
+    }
+
+    /// Returns the numbers of attempts.
+    #[must_use]
+    pub fn counts(&self) -> PasswordCounts {
+        self.lock().1
+    }
+}
