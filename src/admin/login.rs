@@ -316,13 +316,17 @@ impl Logins {
 
     async fn check_token(&self, head: &Head, token: &str) -> Result<String, Refusal> {
         let (why, refusal) = match self.tokens.user_of(token).await {
-            Ok(name) => return Ok(name),
+            Ok(name) => {
+                audit::http::logged_in(head.peer, "bearer token", &name);
+                return Ok(name);
+            }
             Err(Rejection::Invalid(why)) => (why, unauthorized("invalid bearer token: the node's log has the reason")),
             Err(Rejection::NoKeys(why)) => {
                 let told = "the bearer token cannot be checked: the identity provider's keys are not available";
                 (why, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, told))
             }
         };
+        audit::http::login_failed(head.peer, "bearer token", None, &why);
         self.fail(head, &format!("bearer token: {why}")).await;
         Err(refusal)
     }
@@ -341,7 +345,10 @@ impl Logins {
         };
         self.slow_down(head, name, proof.is_none().then_some(password)).await?;
         if proof.is_none() {
+            audit::http::login_failed(head.peer, "password", Some(name), "unknown user or invalid password");
             self.fail(head, &wrong_login(name)).await;
+        } else {
+            audit::http::logged_in(head.peer, "password", name);
         }
         proof.ok_or_else(|| unauthorized("invalid user name or password"))
     }
@@ -357,6 +364,7 @@ impl Logins {
             Some(Duration::ZERO) => {}
             Some(wait) => sleep(wait).await,
             None => {
+                audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
                 self.fail(head, WITHHELD).await;
                 let why = "too many wrong passwords have come from this address: try again in a few seconds";
                 return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, why));

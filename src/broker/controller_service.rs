@@ -1,14 +1,15 @@
 //! The requests that a controller listener accepts: those of other nodes, and those of Kafka's tools with
 //! `--bootstrap-controller`. It works from the first moment of a start, when the node has no partitions yet.
 
-use super::controller::{Controller, ControllerHandle, Requester};
+use super::controller::{Controller, ControllerHandle};
 use super::handlers::support::metadata_access::MetadataAccess;
 use super::handlers::{api_versions, support::controller_apis};
 use super::metrics::PageSource;
 use super::net::request_memory::Reservation;
-use super::net::timeline::{CurrentRequest, RequestClient, RequestTimeline};
+use super::net::timeline::{CurrentRequest, RequestTimeline};
 use super::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_audit::Recorder;
 use coreline_cluster::controller::node_messages::{self, NodeResponse};
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
@@ -47,16 +48,23 @@ pub(super) struct ControllerService<R: Runtime> {
     current_request: CurrentRequest,
     names_clients: Cell<bool>,
     metrics_page: PageSource,
+    audit: Option<Recorder>,
 }
 
 impl<R: Runtime> ControllerService<R> {
-    pub(super) fn new(runtime: R, controller: Rc<Controller<R>>, metrics_page: PageSource) -> Rc<Self> {
+    pub(super) fn new(
+        runtime: R,
+        controller: Rc<Controller<R>>,
+        metrics_page: PageSource,
+        audit: Option<Recorder>,
+    ) -> Rc<Self> {
         Rc::new(Self {
             runtime,
             controller,
             current_request: CurrentRequest::default(),
             names_clients: Cell::default(),
             metrics_page,
+            audit,
         })
     }
 
@@ -91,10 +99,8 @@ impl<R: Runtime> ControllerService<R> {
             return;
         }
         let current = self.current_request.clone();
-        handle.name_requesters(Box::new(move || {
-            let RequestClient { address, id, principal } = current.timeline()?.client.clone();
-            Some(Requester { address, client_id: id, principal })
-        }));
+        handle.name_requesters(Box::new(move || Some(current.timeline()?.client.clone().into())));
+        handle.audit_to(self.audit.as_ref());
     }
 
     /// Returns the access to the metadata. Waits a little if the controller is still starting.
@@ -126,6 +132,10 @@ impl<R: Runtime> Service for ControllerService<R> {
 
     fn look<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
         self.controller.look_at_users(read)
+    }
+
+    fn audit(&self) -> Option<&Recorder> {
+        self.audit.as_ref()
     }
 
     async fn handle(

@@ -9,6 +9,7 @@ use super::net::listener::{self, ListenerOptions, OpenListener};
 use super::net::request_memory::{OverLimit, RequestMemory};
 use super::open_listeners::{Refused, open_controller_listener};
 use super::security::ServerSecurity;
+use coreline_audit::Recorder;
 use coreline_cluster::controller::NamedAddress;
 use coreline_config::{BrokerConfig, ConnectionRules, ListenerId, ListenerRules};
 use coreline_io::{Listener as _, Runtime, TaskGroup};
@@ -32,6 +33,7 @@ pub(super) async fn serve_nodes<R: Runtime>(
     config: &BrokerConfig,
     controller: &Rc<Controller<R>>,
     security: Arc<ServerSecurity>,
+    audit: Option<Recorder>,
 ) -> Result<PageSource, Refused> {
     let metrics_page = PageSource::default();
     let opened = open_controller_listener(runtime, config).await?;
@@ -53,7 +55,7 @@ pub(super) async fn serve_nodes<R: Runtime>(
     let windows = config.quota_windows().clients;
     let rules = ConnectionRules { listeners, windows, ..ConnectionRules::up_to(connections) };
     let options = ListenerOptions { limits, idle: None, slots: ConnectionSlots::limited(rules), mover: None };
-    let service = ControllerService::new(runtime.clone(), Rc::clone(controller), metrics_page.clone());
+    let service = ControllerService::new(runtime.clone(), Rc::clone(controller), metrics_page.clone(), audit);
     let listener = OpenListener { socket, id: ListenerId(0), core: None };
     // Others still need this node while it stops: its vote, and the answers to their commands.
     let stop = Rc::clone(controller).has_stopped();

@@ -43,6 +43,7 @@ use super::cores::connection_steering::SteeringRules;
 use super::cores::messages::{BrokerMesh, Event, Reply, Request};
 use super::disks;
 use super::fatal::ExitReason;
+use super::features::audit;
 use super::handlers::Handlers;
 use super::metrics::endpoint::{Endpoint as MetricsEndpoint, GatherReport, ReadQuorum};
 use super::metrics::{RoutingCounts, has_full_disk};
@@ -51,6 +52,8 @@ use super::net::listener::{self, ListenerOptions, OpenListener};
 use super::net::request_memory::RequestMemory;
 use super::open_controller::serve_nodes;
 use super::open_listeners::{open_listeners, probe_ports};
+use super::peers::Peers;
+use super::security::outgoing::Outgoing;
 use super::self_test;
 use super::shard::Shard;
 use coreline_cluster::controller::{ClusterImage, NamedAddress};
@@ -109,7 +112,9 @@ async fn open_metadata<R: Runtime>(
     let controller = Controller::open(rt.clone(), config.clone(), node.fatal.clone(), helpers)
         .await
         .map_err(|e| controller_error(config, &e))?;
-    let metrics_page = serve_nodes(rt, ctx.shard, config, &controller, Arc::clone(&node.controller_security)).await?;
+    let metrics_page =
+        serve_nodes(rt, ctx.shard, config, &controller, Arc::clone(&node.controller_security), node.recorder(rt))
+            .await?;
     observed.endpoint.share_page(&metrics_page);
     Ok((controller, observed))
 }
@@ -151,6 +156,7 @@ async fn run_first<R: Runtime>(
             return Ok(());
         }
     }
+    connect_http_side(&node);
     observed.endpoint.begins("replaying the journals");
     if let Some(disks) = disks {
         open_disks::locate(&ctx, &node, (&controller, &handle.image()), disks).await?;
@@ -268,9 +274,11 @@ async fn run_controller<R: Runtime>(
     (controller, handle): (&Rc<Controller<R>>, ControllerHandle),
     observed: &Observed<R>,
 ) -> Result<(), ServerError> {
+    connect_http_side(node);
+    handle.audit_to(node.recorder(&ctx.runtime).as_ref());
     observed.endpoint.serves_as_controller(
         node.config.clone(),
-        handle,
+        handle.clone(),
         read_quorum(controller),
         Arc::clone(&node.controller_security),
     );
@@ -279,9 +287,23 @@ async fn run_controller<R: Runtime>(
     let ready = Ready { listeners: Vec::new(), shards: ctx.shards, cluster_id, metrics };
     let on_ready = node.on_ready.clone();
     ctx.runtime.spawn(TaskGroup::Requests, "ready", async move { on_ready(&ready) });
+    if let Some(log) = node.audit_log() {
+        let (rt, config) = (&ctx.runtime, &*node.config);
+        let outgoing = Outgoing::new(config.to_brokers.clone(), node.helpers.clone());
+        let name = format!("controller-{}", config.node_id);
+        let peers = Peers::secure(rt.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Background);
+        Box::pin(audit::run_on_controller((rt, config), log, (handle, peers), ctx.shutdown.requested())).await;
+    }
     ctx.shutdown.requested().await;
     controller.shutdown().await;
     Ok(())
+}
+
+/// Lets the HTTP side log and audit. Until the node has its metadata, that serves only health checks.
+fn connect_http_side(node: &Node) {
+    if node.http.is_some() {
+        crate::security::audit::http::connect(node.audit_log());
+    }
 }
 
 /// Runs a shard other than shard 0.
@@ -357,7 +379,8 @@ async fn accept<R: Runtime>(
             futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;
         });
     }
-    listener::serve(ctx.runtime.clone(), listeners, handlers, options, shard.has_left()).await;
+    let serving = listener::serve(ctx.runtime.clone(), listeners, handlers, options, shard.has_left());
+    audit::around(&shard, Box::pin(serving)).await;
     if let Some(mover) = mover.filter(|_| node.steering.is_some()) {
         let RoutingCounts { local, remote, moved_out, moved_in } = mover.counts().get();
         tracing::info!(

@@ -13,6 +13,7 @@ use super::objective::ShardObjective;
 use super::peers::Peers;
 use super::security::ServerSecurity;
 use super::write_refusals::WriteRefusals;
+use coreline_audit::{Recorder, ResetFilter};
 use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_cluster::stalls::self_check::Symptom;
@@ -84,6 +85,10 @@ pub struct Shard<R: Runtime> {
     pub(crate) write_refusals: WriteRefusals,
     /// Held while a partition moves. Only the controller's shard uses it.
     pub move_lock: Rc<Semaphore>,
+    /// Present if `coreline.audit.enable` is set.
+    pub(crate) audit: Option<Recorder>,
+    /// Tells resets of offsets from the commits of consumers.
+    pub(crate) offset_resets: RefCell<ResetFilter>,
     /// Tells whether this broker may have been replaced as the leader of a partition.
     pub lease: Lease,
     /// What the node has found in its last check for stalls. A single node makes no such checks.

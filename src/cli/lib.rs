@@ -9,6 +9,7 @@
 //! | tables; escaped output | `table`; `terminal` |
 
 pub mod acl;
+mod audit;
 mod backup;
 pub mod balance;
 mod base64;
@@ -161,6 +162,7 @@ enum Command {
     User(user::UserArgs),
     Acl(Box<acl::AclArgs>),
     Quota(quota::QuotaArgs),
+    Audit(audit::AuditArgs),
     Produce(produce::ProduceArgs),
     /// Print the records of a topic.
     Consume(consume::ConsumeArgs),
@@ -264,6 +266,7 @@ fn run(command: Command) -> ExitCode {
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),
         Command::Quota(args) => quota::run(&args),
+        Command::Audit(args) => terminal::with_clock(None, || audit::run(&args)),
         Command::Top(args) => top::run(&args),
         Command::Latency(args) => latency::run(&args),
         Command::Produce(args) => produce::run(&args),

@@ -13,6 +13,7 @@
 //! | `topic_volumes` | the bytes and records that topics hold |
 //! | `settings` | change settings of topics and brokers |
 //! | `users`, `acls`, `quotas` | SCRAM credentials, ACLs and client quotas |
+//! | `audit` | search the audit log |
 //! | `elections` | elect the leaders of partitions |
 //! | `reassignments` | list the partitions that get other replicas, and change them |
 //! | `balance` | give the balancer tasks, and ask what it is doing |
@@ -39,6 +40,7 @@
 
 pub mod acls;
 pub mod advice;
+pub mod audit;
 pub mod balance;
 mod broker_threads;
 pub mod coordinators;

@@ -23,6 +23,7 @@ const TABLES: &[&[Definition]] = &[
     super::dynamic_stores::KEYS,
     QUOTA_KEYS,
     ACL_KEYS,
+    super::audit::KEYS,
     super::racks::KEYS,
     super::deletion::KEYS,
     super::tiering::KEYS,

@@ -7,6 +7,7 @@
 mod acl_keys;
 mod all_broker_keys;
 mod alter;
+pub mod audit;
 pub mod backup;
 mod balance_keys;
 mod broker;

@@ -48,7 +48,7 @@ enum Safer {
 #[derive(Clone, Copy, Debug)]
 struct Setting(&'static str, Safer);
 
-const SETTINGS: [Setting; 16] = [
+const SETTINGS: [Setting; 17] = [
     Setting("log.retention.ms", Safer::Higher),
     Setting("log.retention.bytes", Safer::Higher),
     Setting("log.cleanup.policy", Safer::Subset),
@@ -65,6 +65,7 @@ const SETTINGS: [Setting; 16] = [
     Setting("offsets.topic.replication.factor", Safer::Higher),
     Setting("transaction.state.log.replication.factor", Safer::Higher),
     Setting("transaction.state.log.min.isr", Safer::Higher),
+    Setting(super::audit::ENABLE, Safer::Word("true")),
 ];
 
 impl Setting {

@@ -21,6 +21,7 @@ macro_rules! pages {
 pages! {
     index: "README.md",
     architecture: "architecture.md",
+    audit: "audit.md",
     balancing: "balancing.md",
     client_metrics: "client-metrics.md",
     cluster: "cluster.md",

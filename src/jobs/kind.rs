@@ -27,11 +27,13 @@ pub enum Kind {
     Coordinator,
     /// The schema registry reads its topics.
     Schemas,
+    /// Events are written to the audit log.
+    Audit,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Replication,
         Self::Compaction,
         Self::Retention,
@@ -44,6 +46,7 @@ impl Kind {
         Self::DeadLetters,
         Self::Coordinator,
         Self::Schemas,
+        Self::Audit,
     ];
 
     /// Returns the name in metrics and in JSON.
@@ -62,6 +65,7 @@ impl Kind {
             Self::DeadLetters => "dead_letters",
             Self::Coordinator => "coordinator",
             Self::Schemas => "schemas",
+            Self::Audit => "audit",
         }
     }
 
@@ -79,7 +83,7 @@ impl Kind {
     pub const fn next_step(self) -> &'static str {
         match self {
             Self::Compaction | Self::Retention => "check the disk and the log of this broker",
-            Self::Replication | Self::Move | Self::Repair | Self::DeadLetters | Self::Schemas => {
+            Self::Replication | Self::Move | Self::Repair | Self::DeadLetters | Self::Schemas | Self::Audit => {
                 "check the disks of the brokers involved, and the network between them"
             }
             Self::Tiering | Self::Backup => "check that this broker can reach the object store",

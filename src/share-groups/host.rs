@@ -2,6 +2,7 @@
 
 use crate::session::ShareSession;
 use bytes::Bytes;
+use coreline_cluster::controller::TopicImage;
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
@@ -90,6 +91,9 @@ pub trait Consumer {
 
     /// Returns what the client may do.
     fn rights(&self) -> &Rights;
+
+    /// Notes for the audit log that the client reads a topic.
+    fn note_read(&self, topic: &TopicImage);
 
     /// Returns the sessions of the connection. Do not hold them across an await.
     fn sessions(&self) -> RefMut<'_, Vec<ShareSession>>;

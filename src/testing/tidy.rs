@@ -29,7 +29,7 @@ const WITHOUT_IO: &[&str] =
     &["cluster", "config", "coordinators", "formats", "monitoring", "pacing", "registry", "rest", "security"];
 
 /// The crates below `src` that run in the simulation, and so have I/O, clock and randomness only through their runtime.
-const FEATURES: &[&str] = &["backup", "balancer", "host", "mirror", "share-groups", "tiering"];
+const FEATURES: &[&str] = &["audit", "backup", "balancer", "host", "mirror", "share-groups", "tiering"];
 
 /// Which modules of a crate each module there may import, besides itself.
 type Edges = &'static [(&'static str, &'static [&'static str])];

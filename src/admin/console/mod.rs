@@ -21,6 +21,7 @@
 
 mod actions;
 mod assets;
+mod audit;
 mod balancing;
 mod client_metrics;
 mod clients;
@@ -146,6 +147,7 @@ async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal> {
         ["clients"] => clients::page(app, asked).await,
         ["client-metrics"] => client_metrics::list(app, asked).await,
         ["client-metrics", "one"] => client_metrics::one(app, asked).await,
+        ["audit"] => audit::page(app, asked).await,
         ["balancing"] => balancing::page(app, asked).await,
         ["mirrors"] => mirrors::page(app, asked).await,
         ["security", rest @ ..] => security::page(app, asked, rest).await,

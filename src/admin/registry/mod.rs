@@ -6,11 +6,13 @@
 //! | `replica` | reads the topic, and has all schemas in memory |
 //! | `progress` | how far the topic is read |
 //! | `change` | the steps by which a node changes schemas, safely beside others |
+//! | `change_log` | logs and audits them |
 //! | `schemas_topic` | makes the topic, or the local log beside a mirrored one, and takes those steps |
 //! | `parse_memory_limit` | the memory for schemas that requests parse |
 //! | `old_clients` | removes fields from responses for clients that would fail on them |
 
 mod change;
+mod change_log;
 mod old_clients;
 mod parse_memory_limit;
 mod progress;
@@ -223,7 +225,10 @@ impl SharedRegistry {
         };
         // The change decides again, on the newest schemas.
         let _memory = self.memory.reserve(request.request.body.len()).await?;
-        Brokers::change(&self.replica, &Wanted::Request(request)).await
+        let answer = Brokers::change(&self.replica, &Wanted::Request(Arc::clone(&request))).await;
+        let answer = answer.unwrap_or_else(RestAnswer::from);
+        change_log::record(&request.user, &request.request, &answer);
+        Ok(answer)
     }
 
     /// Reads everything that is in the topic now. It waits for brokers: call it on a thread that may block.

@@ -7,8 +7,6 @@ use coreline_cluster::controller::{Command, Outcome, TopicOutcome};
 use coreline_config::AlterOperation;
 use coreline_security::Principal;
 use std::borrow::Cow;
-use std::net::SocketAddr;
-use std::sync::Arc;
 
 /// The most lines for one command. A request may create thousands of topics, and each line takes the core some
 /// microseconds.
@@ -18,21 +16,11 @@ const LINES_MAX: usize = 100;
 const SECRET: [&str; 6] = ["password", "secret", "credential", "jaas", "keystore.key", "certificate"];
 
 /// The client whose request changes something.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Requester {
-    /// Its address.
-    pub address: SocketAddr,
-    /// The `client.id` of the request.
-    pub client_id: Option<Arc<str>>,
-    /// Who the client is.
-    pub principal: Arc<Principal>,
-}
+pub type Requester = coreline_audit::Actor;
 
-impl Requester {
-    /// Returns who the client is; `None` if it has not authenticated.
-    fn known(&self) -> Option<&Principal> {
-        Some(&*self.principal).filter(|principal| **principal != Principal::anonymous())
-    }
+/// Returns who the client is; `None` if it has not authenticated.
+fn known(requester: &Requester) -> Option<&Principal> {
+    Some(&*requester.principal).filter(|principal| **principal != Principal::anonymous())
 }
 
 /// A command whose effects are logged.
@@ -54,6 +42,8 @@ pub(super) enum Change {
     Balance,
     /// A mirror or one of its topics changes.
     Mirror,
+    /// The topic of the audit log is created, or gets another retention.
+    AuditLog,
 }
 
 impl Change {
@@ -72,6 +62,7 @@ impl Change {
             }
             Command::Balance { validate_only: false, .. } => Some(Self::Balance),
             Command::Mirror(..) => Some(Self::Mirror),
+            Command::PrepareAuditLog(_) => Some(Self::AuditLog),
             _ => None,
         }
     }
@@ -86,6 +77,7 @@ impl Change {
             Self::Secure(name, _) => name,
             Self::Balance => "balancer",
             Self::Mirror => "mirror",
+            Self::AuditLog => "audit log",
         }
     }
 
@@ -93,7 +85,7 @@ impl Change {
     pub(super) fn log(&self, outcome: &Outcome, requester: Option<&Requester>) {
         let client = requester.map(|requester| tracing::field::display(requester.address));
         let client_id = requester.and_then(|requester| requester.client_id.as_deref());
-        let principal = requester.and_then(Requester::known).map(tracing::field::display);
+        let principal = requester.and_then(known).map(tracing::field::display);
         if let Outcome::Decisions(Ok(decisions)) = outcome {
             let (shown, more) = decisions.split_at(match self {
                 Self::Trash => decisions.len().min(LINES_MAX),

@@ -153,7 +153,7 @@ fn batch_len<'a>(all: impl Iterator<Item = &'a Work>) -> usize {
         deletes |=
             matches!(command, Command::DeleteTopics { .. } | Command::TrashTopics { .. } | Command::PurgeTopics { .. });
         match command {
-            Command::CreateTopics { .. } | Command::Mirror(..) => !deletes,
+            Command::CreateTopics { .. } | Command::Mirror(..) | Command::PrepareAuditLog(_) => !deletes,
             Command::AlterReassignments { .. } | Command::AddInternalReplicas { .. } | Command::Balance { .. } => {
                 *at == 0
             }

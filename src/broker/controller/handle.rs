@@ -1,7 +1,9 @@
 //! A shard's access to the cluster's metadata: the newest image, and commands that change it.
 
+use super::audited_commands::Submitted;
 use super::change_log::{Change, Requester};
 use crate::cores::messages::{BrokerMesh, Reply, Request};
+use coreline_audit::{Changes, Recorder};
 use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
@@ -9,7 +11,7 @@ use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use coreline_shards::{Mesh, ShardId};
 use futures_util::future::{Either, LocalBoxFuture, select};
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -36,6 +38,7 @@ struct Inner {
     call_quorum: CallQuorum,
     /// One for each service that clients of this node use.
     requesters: RefCell<Vec<FindRequester>>,
+    audit: OnceCell<Recorder>,
 }
 
 impl std::fmt::Debug for ControllerHandle {
@@ -55,12 +58,26 @@ impl ControllerHandle {
     ) -> Self {
         let (image, changed, requesters) = (RefCell::new(image), Notify::default(), RefCell::default());
         let (submit, call_quorum) = (Rc::new(submit), Rc::new(call_quorum));
-        Self(Rc::new(Inner { image, changed, submit, call_quorum, requesters }))
+        Self(Rc::new(Inner { image, changed, submit, call_quorum, requesters, audit: OnceCell::new() }))
     }
 
     /// Lets the log name the clients that ask for changes. Call this once for each service that handles requests.
     pub fn name_requesters(&self, find: FindRequester) {
         self.0.requesters.borrow_mut().push(find);
+    }
+
+    /// Has all changes recorded in the audit log, if that is on.
+    pub(crate) fn audit_to(&self, audit: Option<&Recorder>) {
+        if let Some(audit) = audit {
+            self.0.audit.get_or_init(|| audit.clone());
+        }
+    }
+
+    /// Audits changes that the current request has made to this process only.
+    pub(crate) fn audit(&self, changes: Changes) {
+        if let Some(audit) = self.0.audit.get() {
+            audit.changed(self.requester().as_ref(), changes);
+        }
     }
 
     fn requester(&self) -> Option<Requester> {
@@ -106,6 +123,15 @@ impl ControllerHandle {
     /// # Errors
     /// `NOT_CONTROLLER` when the node stops, `REQUEST_TIMED_OUT` when there is no leader, and the error of a refused change.
     pub async fn call_quorum(&self, call: QuorumCall) -> QuorumAnswer {
+        let audited =
+            self.0.audit.get().and_then(|audit| Submitted::of_call(audit, self.requester(), &call, &self.image()));
+        let answer = self.pass_on_call(call).await;
+        audited.into_iter().for_each(|audited| audited.end(answer.as_ref().map(|_| &Outcome::Done)));
+        answer
+    }
+
+    /// Makes the call of another shard, which audits it. Otherwise as [`call_quorum`](Self::call_quorum).
+    pub(crate) async fn pass_on_call(&self, call: QuorumCall) -> QuorumAnswer {
         let called = (self.0.call_quorum)(call);
         called.await
     }
@@ -154,7 +180,12 @@ impl ControllerHandle {
     /// outcome.
     pub async fn submit(&self, command: Command) -> Result<Outcome, CommandError> {
         let (change, requester) = (Change::of(&command), self.requester());
-        let outcome = self.carry_out(command).await?;
+        let audited = self.0.audit.get().and_then(|audit| {
+            self.look(|image| Submitted::of(audit, requester.as_ref(), (&command, change.as_ref()), image))
+        });
+        let outcome = self.carry_out(command).await;
+        audited.into_iter().for_each(|audited| audited.end(outcome.as_ref()));
+        let outcome = outcome?;
         if let Some(change) = change {
             change.log(&outcome, requester.as_ref());
         }

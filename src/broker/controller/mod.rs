@@ -36,6 +36,7 @@
 //! `apply_image` and `settings` say what an image means for the logs of a shard.
 
 mod apply_image;
+mod audited_commands;
 mod brokers;
 mod change_log;
 mod command_queue;

@@ -2,7 +2,10 @@
 
 use crate::Shard;
 use crate::coordinator::groups::Groups;
-use crate::cores::messages::{Event, FeatureMessage};
+use crate::cores::messages::{AppendRequest, Event, FeatureMessage, PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::scatter;
+use crate::cores::resolve::led_partition;
+use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_config::BrokerConfig;
 use coreline_coordinators::groups::{Client, Request, Response};
@@ -12,7 +15,7 @@ use coreline_host::{Host, LogHost, NoResponse, ShardCall};
 use coreline_io::Runtime;
 use coreline_jobs::Jobs;
 use coreline_shards::{Blocking, ShardId, Shutdown};
-use coreline_store::{EndOffsets, ReadError, ReadRequest, ReadResult};
+use coreline_store::{Acks, AppendError, EndOffsets, ReadError, ReadRequest, ReadResult};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,6 +111,37 @@ impl<R: Runtime> Host for ShardHost<R> {
             self.shard.address_of(broker).ok_or_else(|| NoResponse(format!("broker {broker} is not registered")))?;
         Ok(self.shard.peers.call_alone(&to, version, request, timeout).await?)
     }
+}
+
+/// Appends a batch to a partition that this broker leads, on any shard, and waits for the in-sync replicas. `check` gets the
+/// metadata by which the batch is routed.
+pub(super) async fn append_as_leader<R: Runtime>(
+    shard: &Shard<R>,
+    id: PartitionId,
+    batch: Bytes,
+    within: Duration,
+    check: impl FnOnce(&ClusterImage) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let permit = shard.gate.enter_unless_closed(|moving| moving == id).await;
+    let image = shard.image();
+    check(&image)?;
+    let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId);
+    let found = topic.and_then(|topic| led_partition(shard, topic, id.index.0));
+    let owner = found.map_err(|code| CommandError::new(code, code.text()))?.0.shard;
+    if let Some(shortfall) = shard.write_refusals.of_id(&shard.config, &image, id) {
+        return Err(CommandError::new(ErrorCode::NotEnoughReplicas, shortfall.to_string()));
+    }
+    let (now_ms, within) = (shard.runtime.wall_ms(), Some(within));
+    let wrap =
+        |batches| PartitionRequest::Append(AppendRequest { acks: Acks::All, now_ms, batches, within, is_light: false });
+    let unwrap = |reply| match reply {
+        PartitionReply::Appended(reply) => reply.results,
+        other => unreachable!("expected the result of an append, got {other:?}"),
+    };
+    let stopping = || Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the node is shutting down"));
+    let mut results = scatter(shard, vec![(owner, (id, BytesMut::from(batch), None))], wrap, unwrap, stopping).await;
+    drop(permit);
+    results.remove(0).map(drop).map_err(|error| CommandError::new(error.code, error.message))
 }
 
 impl From<crate::peers::PeerError> for NoResponse {

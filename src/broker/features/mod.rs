@@ -4,6 +4,7 @@
 //! and a trait of its own. Its file here implements that trait, and [`Feature`], through which the broker starts it, and passes
 //! it requests, messages of other shards and scrapes. To add one, write such a file and add it to [`Features::start`].
 
+pub(crate) mod audit;
 mod backups;
 mod balancer;
 mod credentials;

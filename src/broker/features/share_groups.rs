@@ -1,19 +1,19 @@
 //! Plugs in [share groups](coreline_share_groups).
 
 use super::feature_trait::{Call, Feature, Waits};
-use super::host::ShardHost;
+use super::host::{ShardHost, append_as_leader};
 use crate::Shard;
 use crate::cores::messages::FeatureMessage;
-use crate::cores::messages::{AppendRequest, OffsetLookup, PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
+use crate::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
 use crate::cores::resolve::led_partition;
 use crate::handlers::support::current_leaders::tell_share_consumer;
 use crate::handlers::support::request_codec::Response;
 use crate::lease::IN_DOUBT;
 use crate::metrics::{FeatureReport, ShardReport, Steps, TopicFetches};
 use crate::net::{Close, RequestContext, Responded, Session};
-use bytes::{Bytes, BytesMut};
-use coreline_cluster::controller::{ClusterImage, CommandError};
+use bytes::Bytes;
+use coreline_cluster::controller::{ClusterImage, CommandError, TopicImage};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::protocol::ApiKey;
@@ -30,9 +30,7 @@ use coreline_share_groups::handlers::{
 };
 use coreline_share_groups::host::{Consumer, ShareHost};
 use coreline_share_groups::session::ShareSession;
-use coreline_store::{
-    Acks, AppendError, EpochEnd, HighWatermarkHook, Isolation, OffsetQuery, ReadError, ReadRequest, ReadResult,
-};
+use coreline_store::{EpochEnd, HighWatermarkHook, Isolation, OffsetQuery, ReadError, ReadRequest, ReadResult};
 use futures_util::future::LocalBoxFuture;
 use std::cell::RefMut;
 use std::rc::Rc;
@@ -74,20 +72,23 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
             });
         }
         Box::pin(async move {
-            let shares = &self.shares;
+            let (shares, audit) = (&self.shares, self.shard.audit.as_ref());
             match request.api.key {
                 ApiKey::DescribeShareGroupOffsets => {
                     let groups = codec.parse(share::offsets::parse)?;
                     Ok(codec.handled(describe_share_group_offsets::handle(shares, rights, request, groups).await))
                 }
                 ApiKey::AlterShareGroupOffsets => {
-                    codec.respond(alter_share_group_offsets::handle(shares, rights, codec.decode().await?).await)
+                    let handle = |asked| alter_share_group_offsets::handle(shares, rights, asked);
+                    codec.respond(context.audited(audit, codec.decode().await?, handle).await)
                 }
                 ApiKey::DeleteShareGroupOffsets => {
-                    codec.respond(delete_share_group_offsets::handle(shares, rights, codec.decode().await?).await)
+                    let handle = |asked| delete_share_group_offsets::handle(shares, rights, asked);
+                    codec.respond(context.audited(audit, codec.decode().await?, handle).await)
                 }
                 ApiKey::RedriveRecords => {
-                    codec.respond(redrive_records::handle(shares, rights, codec.decode().await?).await)
+                    let handle = |asked| redrive_records::handle(shares, rights, asked);
+                    codec.respond(context.audited(audit, codec.decode().await?, handle).await)
                 }
                 _ => codec.respond(share_call::handle(shares, rights, codec.decode().await?).await),
             }
@@ -218,26 +219,11 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
         within: Duration,
         check: impl FnOnce(&ClusterImage) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
-        let permit = self.shard.gate.enter_unless_closed(|moving| moving == id).await;
-        let image = self.shard.image();
-        let (shard, _) = self.locate(&image, id).map_err(|code| CommandError::new(code, code.text()))?;
-        check(&image)?;
-        if let Some(shortfall) = self.shard.write_refusals.of_id(&self.shard.config, &image, id) {
-            return Err(CommandError::new(ErrorCode::NotEnoughReplicas, shortfall.to_string()));
-        }
-        let (now_ms, within) = (self.shard.runtime.wall_ms(), Some(within));
-        let wrap = |batches| {
-            PartitionRequest::Append(AppendRequest { acks: Acks::All, now_ms, batches, within, is_light: false })
+        let check = |image: &ClusterImage| {
+            self.locate(image, id).map_err(|code| CommandError::new(code, code.text()))?;
+            check(image)
         };
-        let unwrap = |reply| match reply {
-            PartitionReply::Appended(reply) => reply.results,
-            other => unreachable!("expected the result of an append, got {other:?}"),
-        };
-        let stopping = || Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the node is shutting down"));
-        let mut results =
-            scatter(&self.shard, vec![(shard, (id, BytesMut::from(batch), None))], wrap, unwrap, stopping).await;
-        drop(permit);
-        results.remove(0).map(drop).map_err(|error| CommandError::new(error.code, error.message))
+        append_as_leader(&self.shard, id, batch, within, check).await
     }
 }
 
@@ -254,6 +240,12 @@ impl<R: Runtime> Consumer for Client<'_, R> {
 
     fn rights(&self) -> &Rights {
         &self.context.rights
+    }
+
+    fn note_read(&self, topic: &TopicImage) {
+        if let Some(audit) = &self.shard.audit {
+            self.context.session.borrow_mut().note_access(audit, &self.context.request, topic, false);
+        }
     }
 
     fn sessions(&self) -> RefMut<'_, Vec<ShareSession>> {

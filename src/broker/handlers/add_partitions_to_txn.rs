@@ -10,6 +10,7 @@ use crate::coordinator::transactions::Transactions;
 use crate::coordinator::transactions::state_topic::STATE_TOPIC;
 use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
+use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
@@ -75,7 +76,7 @@ async fn add<R: Runtime>(
     // Either all partitions are added or none: if one is refused, all are.
     let checked = partitions.iter().map(|partition| {
         if by_client {
-            may_write(context, &partition.0)?;
+            may_write(transactions.shard(), context, &partition.0)?;
         }
         exists(transactions.shard(), partition)
     });
@@ -97,9 +98,10 @@ async fn add<R: Runtime>(
     codes.into_iter().map(by_version).collect()
 }
 
-/// Checks that the client may write to a topic. As in Kafka, no client may add partitions of coordinators.
-fn may_write(context: &RequestContext, topic: &str) -> Result<(), ErrorCode> {
-    if [OFFSETS_TOPIC, STATE_TOPIC].contains(&topic) {
+/// Checks that the client may write to a topic. As in Kafka, no client may add partitions of coordinators, nor of the audit log.
+fn may_write<R: Runtime>(shard: &Shard<R>, context: &RequestContext, topic: &str) -> Result<(), ErrorCode> {
+    let is_audit_log = |image: &ClusterImage| image.topic(topic).is_some_and(|found| found.is_audit_log());
+    if [OFFSETS_TOPIC, STATE_TOPIC].contains(&topic) || shard.controller.look(is_audit_log) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     context.rights.check(Operation::Write, Resource::Topic(topic))

@@ -28,8 +28,8 @@ use coreline_formats::protocol::{ApiKey, ResponseFrame};
 use coreline_io::Runtime;
 use coreline_io::sync::{Permit, Semaphore};
 use coreline_monitoring::latency::{Stage, Timeline};
+use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use coreline_security::{Resource, Rights};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::{CALL_CREDITS, LONG_CALLS_MAX};
 use coreline_store::{Isolation, ReadError, ReadRequest, ReadResult};
@@ -143,19 +143,21 @@ impl Item {
 
 /// What the client may read. The partitions of a topic often follow each other, so the last answer is remembered.
 struct AllowedTopics<'a> {
-    rights: &'a Rights,
+    context: &'a RequestContext,
     last: Option<(Arc<str>, Result<(), ErrorCode>)>,
+    /// The last topic whose access was noted for the audit log.
+    noted: Option<TopicId>,
 }
 
 impl AllowedTopics<'_> {
     fn check(&mut self, topic: &Arc<str>) -> Result<(), ErrorCode> {
-        if !self.rights.are_limited() {
+        if !self.context.rights.are_limited() {
             return Ok(());
         }
         match &self.last {
             Some((last, answer)) if last == topic => *answer,
             _ => {
-                let answer = self.rights.check(Operation::Read, Resource::Topic(topic));
+                let answer = self.context.rights.check(Operation::Read, Resource::Topic(topic));
                 self.last = Some((Arc::clone(topic), answer));
                 answer
             }
@@ -257,7 +259,7 @@ impl<R: Runtime> FetchHandler<R> {
             Err(error) => return Ok(fetch::encode(request, error, 0, Vec::new(), &[])),
         };
         let place = ConsumerPlace::elsewhere(&self.shard.config, &rack, context.listener());
-        let (mut items, image_index) = self.resolve_all(&plan, limits, place, &context.rights).await;
+        let (mut items, image_index) = self.resolve_all(&plan, limits, place, context).await;
         for (shard, _) in items.iter().filter_map(|item| item.target) {
             context.session.borrow_mut().touched.add(shard, 1);
         }
@@ -364,10 +366,10 @@ impl<R: Runtime> FetchHandler<R> {
         plan: &FetchPlan,
         limits: Limits,
         place: Option<ConsumerPlace<'_>>,
-        rights: &Rights,
+        context: &RequestContext,
     ) -> (Vec<Item>, u64) {
         let image = self.shard.image();
-        let mut allowed = AllowedTopics { rights, last: None };
+        let mut allowed = AllowedTopics { context, last: None, noted: None };
         let item = |(partition, wanted): &(PartitionRef, Wanted)| {
             let (resolved, partition) = match self.resolve(&image, partition, limits, &mut allowed) {
                 Ok(found) => found,
@@ -412,6 +414,11 @@ impl<R: Runtime> FetchHandler<R> {
                 topic
             }
         };
+        if let Some(audit) = &self.shard.audit
+            && allowed.noted.replace(topic.id) != Some(topic.id)
+        {
+            allowed.context.session.borrow_mut().note_access(audit, &allowed.context.request, topic, false);
+        }
         if is_restoring(image, topic) {
             // Consumers try again after this error, and do not take a part of the topic for all of it.
             return Err(ErrorCode::ReplicaNotAvailable);

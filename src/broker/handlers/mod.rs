@@ -15,7 +15,7 @@
 //!
 //! To add an API: a row in that table, a file here, an arm in `Handlers::handle_decoded`, its key, name and versions in
 //! `protocol/api_versions.rs`, the shape of its requests in `protocol/schema.rs` or a file of `protocol/schema`, and an
-//! arm in `protocol/fuzz.rs`.
+//! arm in `protocol/fuzz.rs`. If it changes something without a command of the controller, wrap it in `context.audited`.
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -113,6 +113,7 @@ use crate::net::{Close, Handled, RequestContext, Responded, Service, Session, Ti
 use crate::replication::Replication;
 use crate::self_test::SelfTests;
 use bytes::{Bytes, BytesMut};
+use coreline_audit::Recorder;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
@@ -257,6 +258,7 @@ impl<R: Runtime> Handlers<R> {
         let (shard, request) = (&self.shard, &context.request);
         let (ids, transactions, version) = (&self.producer_ids, &self.transactions, request.header.api_version);
         let node = &MetadataAccess::of(shard, context);
+        let audit = shard.audit.as_ref();
         let call = Codec::new(shard, request, body, timeline);
         let response = match request.api.key {
             ApiKey::ApiVersions => {
@@ -298,12 +300,20 @@ impl<R: Runtime> Handlers<R> {
                 Ok(call.handled(list_groups::handle(&self.groups, context, call.decode().await?).await))
             }
             ApiKey::DeleteGroups => {
-                let response = delete_groups::handle(&self.groups, context, call.decode().await?).await;
+                let response = context
+                    .audited(audit, call.decode().await?, |asked| delete_groups::handle(&self.groups, context, asked))
+                    .await;
                 Ok(call.handled(newest_versions::encode_deleted_groups(request, response)))
             }
             ApiKey::OffsetDelete => {
                 let image = shard.image();
-                call.respond(offset_delete::handle(&self.groups, context, &image, call.decode().await?).await)
+                call.respond(
+                    context
+                        .audited(audit, call.decode().await?, |asked| {
+                            offset_delete::handle(&self.groups, context, &image, asked)
+                        })
+                        .await,
+                )
             }
             ApiKey::InitProducerId => {
                 call.respond(init_producer_id::handle(ids, transactions, context, call.decode().await?).await)
@@ -337,7 +347,11 @@ impl<R: Runtime> Handlers<R> {
             }
             ApiKey::Fetch => return self.fetch.handle(context, call.decode_untimed().await?, memory, timeline).await,
             ApiKey::CreateTopics => call.respond(create_topics::handle(node, call.decode().await?).await),
-            ApiKey::DeleteRecords => call.respond(delete_records::handle(shard, context, call.decode().await?).await),
+            ApiKey::DeleteRecords => call.respond(
+                context
+                    .audited(audit, call.decode().await?, |asked| delete_records::handle(shard, context, asked))
+                    .await,
+            ),
             ApiKey::DeleteTopics => call.respond(delete_topics::handle(node, version, call.decode().await?).await),
             ApiKey::CreatePartitions => call.respond(create_partitions::handle(node, call.decode().await?).await),
             ApiKey::DescribeConfigs => {
@@ -383,7 +397,8 @@ impl<R: Runtime> Handlers<R> {
                 call.respond(alter_user_scram_credentials::handle(node, call.decode().await?).await)
             }
             ApiKey::AlterReplicaLogDirs => {
-                call.respond(alter_replica_log_dirs::handle(shard, context, call.decode().await?))
+                let handle = |asked| std::future::ready(alter_replica_log_dirs::handle(shard, context, asked));
+                call.respond(context.audited(audit, call.decode().await?, handle).await)
             }
             ApiKey::ElectLeaders => call.respond(elect_leaders::handle(node, version, call.decode().await?).await),
             ApiKey::AlterPartitionReassignments => {
@@ -425,8 +440,16 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::ManageTrash => {
                 call.respond(manage_trash::handle(&MetadataAccess::of(shard, context), call.decode().await?).await)
             }
-            ApiKey::CompactTopic => call.respond(compact_topic::handle(shard, context, call.decode().await?).await),
-            ApiKey::MovePartition => call.respond(move_partition::handle(shard, context, call.decode().await?).await),
+            ApiKey::CompactTopic => call.respond(
+                context
+                    .audited(audit, call.decode().await?, |asked| compact_topic::handle(shard, context, asked))
+                    .await,
+            ),
+            ApiKey::MovePartition => call.respond(
+                context
+                    .audited(audit, call.decode().await?, |asked| move_partition::handle(shard, context, asked))
+                    .await,
+            ),
             ApiKey::NodeCall => Err(Close::because("NodeCall is for controller listeners only")),
             ApiKey::DescribeNode => {
                 call.respond(describe_node::handle(&shard.image(), shard.runtime.backend(), call.decode().await?))
@@ -497,6 +520,10 @@ impl<R: Runtime> Service for Handlers<R> {
 
     fn look<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
         self.shard.controller.look(read)
+    }
+
+    fn audit(&self) -> Option<&Recorder> {
+        self.shard.audit.as_ref()
     }
 
     fn end_waits(&self) {

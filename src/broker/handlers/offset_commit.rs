@@ -7,7 +7,9 @@ use super::support::response_of::response_of;
 use crate::coordinator::PendingCall;
 use crate::coordinator::groups::{GroupKind, Groups};
 use crate::net::{Close, Handled, RequestContext, TimedResponse};
+use crate::security::audit;
 use bytes::BytesMut;
+use coreline_audit::OffsetReset;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
@@ -33,11 +35,15 @@ pub(super) async fn handle<R: Runtime>(
     let ByTopicId(request) = codec::decode(&context.request, body.freeze()).map_err(Close::because)?;
     context.timeline.mark_now(Stage::Parse, || shard.runtime.now().nanos);
     let image = shard.image();
-    let commit = Box::pin(begin(groups, &context, &image, request)).await;
+    let mut commit = Box::pin(begin(groups, &context, &image, request)).await;
+    let reset = commit.reset.take().map(|reset| Box::new((reset, context.actor(), shard.audit.clone())));
     let RequestContext { request, mut timeline, .. } = context;
     let clock = shard.runtime.clone();
     Ok(Handled::Pending(Box::pin(async move {
         let response = commit.response(&mut timeline).await;
+        if let Some((reset, actor, recorder)) = reset.as_deref() {
+            audit::changed(recorder.as_ref(), actor, reset.changes(&response));
+        }
         timeline.mark_now(Stage::Handle, || clock.now().nanos);
         Ok(TimedResponse { frame: codec::encode(&request, &response), timeline })
     })))
@@ -49,6 +55,8 @@ struct PendingCommit<R: Runtime> {
     topics: Vec<Topic>,
     /// The call to the coordinator; `None` without partitions for it.
     call: Option<Result<PendingCall<R, GroupKind>, ErrorCode>>,
+    /// Present if the commit counts as a reset by a tool.
+    reset: Option<OffsetReset>,
 }
 
 struct Topic {
@@ -89,14 +97,17 @@ async fn begin<R: Runtime>(
         topic.topic_id = known.map_or(topic.topic_id, |known| known.id.0);
         !topic.partitions.is_empty()
     });
+    let mut reset = None;
     let call = if request.topics.is_empty() {
         None
     } else {
+        let (shard, peer) = (groups.shard(), context.session.borrow().peer);
+        reset = shard.offset_resets.borrow_mut().reset_of(|| shard.runtime.now().since_start(), peer, &request);
         let group = request.group_id.clone();
         record_shard(groups, context, &group);
         Some(groups.start_call(&group, &client(context), Request::OffsetCommit(request)).await)
     };
-    PendingCommit { topics, call }
+    PendingCommit { topics, call, reset }
 }
 
 impl<R: Runtime> PendingCommit<R> {

@@ -8,6 +8,7 @@ use super::support::batch_memory::separate_batches;
 use super::support::current_leaders::tell_producer;
 use super::support::out_of_order_sequence::GapCheck;
 use super::support::producer_weight::Weight;
+use super::support::schema_writes::{SchemaBatches, record_after};
 use crate::Shard;
 use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::{
@@ -20,12 +21,14 @@ use crate::cores::resolve::{Resolved, led_partition};
 use crate::net::request_memory::Reservation;
 use crate::net::{Close, Handled, RequestContext, TimedResponse};
 use bytes::BytesMut;
+use coreline_audit::Actor;
 use coreline_cluster::controller::mirrors::{TopicState, read_only_message};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::is_restoring;
 use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
 use coreline_formats::protocol::{self, ApiKey, ResponseFrame};
 use coreline_io::{Monotonic, Runtime};
@@ -100,6 +103,8 @@ pub(super) struct RoutedBatches {
     pub(super) by_target: BTreeMap<Target, TargetBatches>,
     /// The memory of the batches that wait for other replicas. It is free again once they are committed on this broker.
     memory: Option<Rc<Reservation>>,
+    /// What a client writes to the topics of the schema registry.
+    schemas: SchemaBatches,
 }
 
 /// The records for one target. Both lists have the same order and length.
@@ -144,7 +149,7 @@ impl RoutedBatches {
 
 /// The outcome of the appends to one target, and when it arrived if it came from another shard. `None` if the node
 /// stops.
-type TargetOutcome = Option<(AppendReply, Option<Monotonic>)>;
+pub(super) type TargetOutcome = Option<(AppendReply, Option<Monotonic>)>;
 
 /// The places of a target's batches in the response, and the future of their outcome.
 pub(super) type PendingAppend = (Vec<(usize, usize)>, LocalBoxFuture<'static, TargetOutcome>);
@@ -189,10 +194,18 @@ impl<R: Runtime> ProduceHandler<R> {
             acks,
             transaction: check_transaction(&rights, transactional_id.as_deref(), &produce),
             admin: request.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
+            is_of_node: session.borrow().is_of_node(),
+        };
+        let note_write = |topic: &TopicImage| {
+            if let Some(audit) = &self.shard.audit {
+                session.borrow_mut().note_access(audit, &request, topic, true);
+            }
         };
         // Without a clone of the image: all shards would write to its counter with each request.
-        let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks), image.index);
-        let ((mut outcomes, routed), index) = self.shard.controller.look(route);
+        let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks, note_write), image.index);
+        let ((mut outcomes, mut routed), index) = self.shard.controller.look(route);
+        let schemas = (!routed.schemas.is_empty())
+            .then(|| Box::new((Actor::from(session.borrow().client(&request)), std::mem::take(&mut routed.schemas))));
         // Held until all shards have their batches.
         let (mut routed, _permit) = self.enter_gate(routed).await;
         routed.take_memory(memory);
@@ -207,6 +220,10 @@ impl<R: Runtime> ProduceHandler<R> {
                 self.append_in_transaction(&id, version_and_rule, routed, &mut outcomes, &mut timeline).await
             }
             None => self.append(rule, routed, &mut timeline).await,
+        };
+        let appends = match schemas.map(|found| *found) {
+            Some((actor, batches)) => record_after(&self.shard, &actor, batches, appends),
+            None => appends,
         };
         let client = (Rc::clone(&self.shard), listener, gaps, weight);
         Ok(Handled::Pending(Box::pin(respond(client, request, acks, outcomes, appends, timeline))))
@@ -231,6 +248,7 @@ impl<R: Runtime> ProduceHandler<R> {
         produce: ProduceRequest,
         rights: &Rights,
         checks: Checks,
+        note_write: impl Fn(&TopicImage),
     ) -> (Vec<TopicOutcome>, RoutedBatches) {
         let mut routed = RoutedBatches::default();
         let mut outcomes = Vec::with_capacity(produce.topics.len());
@@ -248,6 +266,8 @@ impl<R: Runtime> ProduceHandler<R> {
                 "" => Err(missing),
                 name => rights.check(Operation::Write, Resource::Topic(name)).and_then(|()| found.ok_or(missing)),
             };
+            let has_schemas = !checks.is_of_node && found.is_ok_and(|topic| is_registry_topic(&topic.name));
+            let mut is_written = false;
             let mut outcome = TopicOutcome { name, id, partitions: Vec::with_capacity(partitions.len()) };
             for (p, partition) in partitions.into_iter().enumerate() {
                 let known = found.and_then(|topic| match topic.partition(partition.index) {
@@ -261,6 +281,10 @@ impl<R: Runtime> ProduceHandler<R> {
                 });
                 let (error, message) = match checked {
                     Ok(((id, target), records)) => {
+                        is_written = true;
+                        if has_schemas {
+                            routed.schemas.insert((t, p), records.to_vec());
+                        }
                         let target = routed.by_target.entry(target).or_default();
                         target.places.push((t, p));
                         target.batches.push((id, records, None));
@@ -269,6 +293,9 @@ impl<R: Runtime> ProduceHandler<R> {
                     Err(refusal) => refusal,
                 };
                 outcome.partitions.push(PartitionOutcome::error(partition.index, error, message));
+            }
+            if is_written && let Ok(topic) = found {
+                note_write(topic);
             }
             outcomes.push(outcome);
         }
@@ -285,7 +312,14 @@ impl<R: Runtime> ProduceHandler<R> {
     ) -> Result<(PartitionId, Target), Refusal> {
         let (Resolved { id, shard }, partition) =
             led_partition(&self.shard, topic, index).map_err(|code| (code, None))?;
-        if topic.internal && !checks.admin {
+        if topic.is_audit_log() {
+            if !checks.is_of_node {
+                return Err((
+                    ErrorCode::InvalidTopicException,
+                    Some(format!("Only the cluster writes to {}.", topic.name)),
+                ));
+            }
+        } else if topic.internal && !checks.admin {
             return Err((ErrorCode::InvalidTopicException, Some(format!("{} is an internal topic.", topic.name))));
         }
         if let Some(mirrored) = image.mirrors.read_only(topic.id) {
@@ -407,6 +441,8 @@ struct Checks {
     transaction: Result<(), Refusal>,
     /// The client may write to internal topics.
     admin: bool,
+    /// A node writes in its own name.
+    is_of_node: bool,
 }
 
 impl Checks {

@@ -6,9 +6,11 @@ use crate::coordinator::transactions::trashed_topics::deleted_since;
 use crate::cores::resolve::led_partition;
 use crate::cores::txn_markers::write_markers;
 use crate::net::RequestContext;
+use crate::security::audit;
+use coreline_audit::{Changes, record_markers};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
-use coreline_formats::protocol::txn_markers::Marker;
+use coreline_formats::protocol::txn_markers::{Marker, TRANSACTION_VERSION};
 use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -68,5 +70,14 @@ pub(super) async fn handle<R: Runtime>(
         });
         WritableTxnMarkerResult::default().with_producer_id(asked.producer_id.into()).with_topics(topics.collect())
     });
-    WriteTxnMarkersResponse::default().with_markers(markers.collect())
+    let response = WriteTxnMarkersResponse::default().with_markers(markers.collect());
+    let header = &context.request.header;
+    let is_coordinator = header.api_version >= TRANSACTION_VERSION
+        && header.client_id.as_deref().is_some_and(|id| id.starts_with("broker-"));
+    if !is_coordinator {
+        let mut changes = Changes::default();
+        record_markers(&response, &mut changes);
+        audit::changed(shard.audit.as_ref(), &context.actor(), changes);
+    }
+    response
 }

@@ -34,6 +34,7 @@ use crate::security::quota_usage::{KnownQuotas, Received, Usage};
 use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, Message};
 use crate::security::{ServerSecurity, audit};
 use bytes::{Bytes, BytesMut};
+use coreline_audit::{Actor, Login};
 use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_formats::protocol::frame::SIZE_LEN;
@@ -475,9 +476,12 @@ impl<S: Stream> Connection<S> {
             self.run_handler(frames, pin!(usage.measure(runtime, handling))).await
         };
         usage.count_time(runtime);
-        if rights.are_limited() {
-            let principal = &self.session.borrow().identity.principal;
-            audit::log_refused(principal, self.peer(), key.name(), rights.take_refused());
+        let refused = rights.take_refused();
+        if !refused.is_empty() {
+            let (principal, client_id) =
+                (Arc::clone(&self.session.borrow().identity.principal), info.client_id.clone());
+            let actor = Actor { address: self.peer(), client_id, principal, api: key.name(), is_http: false };
+            audit::denied(shard.service.audit(), &actor, refused);
         }
         match settled(handled.map_err(|close| close.of_request(&info))?, &usage) {
             // All earlier responses are written, so this task may write the response itself.
@@ -575,7 +579,15 @@ impl<S: Stream> Connection<S> {
     {
         let image = shard.service.look(|image| image.security.clone());
         let identity = self.session.borrow().identity.clone();
-        let Answer { frame, client, refusal } = gate.answer(&shard.runtime, message, &identity, image).await;
+        let Answer { frame, client, refusal, user } = gate.answer(&shard.runtime, message, &identity, image).await;
+        if let Some(audit) = shard.service.audit() {
+            let proved = client.as_ref().map(|(identity, login)| (login.mechanism.name(), Ok(&*identity.principal)));
+            if let Some((mechanism, result)) =
+                refusal.as_deref().map(|why| ("SASL", Err((user.as_deref(), why)))).or(proved)
+            {
+                audit.login(Login { address: self.peer(), mechanism, is_http: false, result });
+            }
+        }
         if let Some((identity, login)) = client {
             let mut session = self.session.borrow_mut();
             Meters::increment(&shard.meters.authenticated[usize::from(session.login.is_some())]);

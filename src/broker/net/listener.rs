@@ -12,11 +12,12 @@ use crate::metrics::{Meters, OpenConnections};
 use crate::security::tls::TlsSession;
 use crate::security::transport::Transport;
 use bytes::BytesMut;
+use coreline_audit::Login;
 use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_io::sync::Notify;
 use coreline_io::{IoErrorKind, Listener, Monotonic, Runtime, Stream};
-use coreline_security::SecurityProtocol;
+use coreline_security::{Principal, SecurityProtocol};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::cell::{Cell, RefCell};
@@ -348,11 +349,19 @@ impl<R: Runtime, V: Service> Server<R, V> {
         let server = Rc::clone(self);
         drop(self.runtime.spawn(V::GROUP, "TLS handshake", async move {
             let ConnectionLimits { security, meters, .. } = &server.options.limits;
+            let address = session.peer;
+            let audit = |result: Result<&Principal, (Option<&str>, &str)>| {
+                let login = Login { address, mechanism: "TLS", is_http: false, result };
+                server.service.audit().into_iter().for_each(|audit| audit.login(login));
+            };
             match security.accept(&server.runtime, stream, session.listener).await {
                 Ok((stream, identity)) => {
                     // With SASL, the client still has to authenticate.
                     if identity.protocol == SecurityProtocol::Ssl {
                         Meters::increment(&meters.authenticated[0]);
+                        if *identity.principal != Principal::anonymous() {
+                            audit(Ok(&identity.principal));
+                        }
                     }
                     if !server.has_stopped.get() {
                         session.identity = identity;
@@ -362,6 +371,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
                 // The reason is in the log already.
                 Err(error) if error.kind == IoErrorKind::PermissionDenied => {
                     Meters::increment(&meters.unauthenticated[0]);
+                    audit(Err((None, &error.to_string())));
                 }
                 // The client has hung up.
                 Err(_) => {}

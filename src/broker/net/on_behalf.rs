@@ -3,7 +3,7 @@
 use super::disconnect_detection::Presence;
 use super::request_memory::Reservation;
 use super::service::{Close, Handled, Service};
-use super::session::{RequestContext, Session};
+use super::session::{NODE, RequestContext, Session};
 use crate::security::audit;
 use crate::security::quota_usage::Usage;
 use bytes::{Buf, Bytes, BytesMut};
@@ -36,7 +36,7 @@ impl Asker {
     pub(crate) fn session(&self, listener: ListenerId) -> Session {
         let (principal, address) = match self {
             Self::Node => {
-                let own = Principal { kind: "Node".to_owned(), name: "http".to_owned() };
+                let own = Principal { kind: NODE.to_owned(), name: "http".to_owned() };
                 (Arc::new(own), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
             }
             Self::User { principal, address } => (Arc::clone(principal), *address),
@@ -77,8 +77,7 @@ pub(crate) fn answer_counted<'a, V: Service>(
     usage: Usage,
 ) -> LocalBoxFuture<'a, Result<ResponseFrame, Close>> {
     let session = asker.session(listener);
-    let (identity, peer) = (session.identity.clone(), session.peer);
-    let rights = if *asker == Asker::Node { Rights::unlimited() } else { limited(&identity, &session.host) };
+    let rights = if *asker == Asker::Node { Rights::unlimited() } else { limited(&session.identity, &session.host) };
     // Boxed, because a broker handles a forwarded request while it handles another one: the one that it came in.
     Box::pin(async move {
         let mut bytes = frame.try_into_mut().unwrap_or_else(|frame| BytesMut::from(&frame[..]));
@@ -91,12 +90,13 @@ pub(crate) fn answer_counted<'a, V: Service>(
         if matches!(key, ApiKey::Forward | ApiKey::NodeCall | ApiKey::ReplicaFetch) {
             return Err(Close::because(format!("{} requires a dedicated connection", key.name())));
         }
+        let client = session.client(&request);
         let (session, timeline) = (Rc::new(RefCell::new(session)), Timeline::unstamped());
         let context =
             RequestContext { request, session, timeline, rights: rights.clone(), usage, presence: Presence::default() };
         let handled = service.handle(context, bytes, memory).await?;
         if rights.are_limited() {
-            audit::log_refused(&identity.principal, peer, key.name(), rights.take_refused());
+            audit::denied(service.audit(), &client.into(), rights.take_refused());
         }
         let response = match handled {
             Handled::Ready(response) => response,

@@ -4,6 +4,7 @@ use super::request_memory::Reservation;
 use super::session::{RequestContext, Session};
 use crate::metrics::RequestInfo;
 use bytes::BytesMut;
+use coreline_audit::Recorder;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_io::TaskGroup;
@@ -96,6 +97,11 @@ pub trait Service: 'static {
 
     /// Reads the newest metadata: credentials, ACLs and quotas of clients are there.
     fn look<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T;
+
+    /// Returns the audit log, if that is on.
+    fn audit(&self) -> Option<&Recorder> {
+        None
+    }
 
     /// Has requests answered that wait for news. The node stops, and has told its connections to close.
     fn end_waits(&self) {}

@@ -5,8 +5,11 @@ use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
 use crate::cores::connection_steering::Touched;
 use crate::objective::HeavyUse;
+use crate::security::audit;
 use crate::security::quota_usage::Usage;
 use crate::security::sasl_gate::LoggedIn;
+use coreline_audit::{Actor, Audited, Changes, Recorder, UsedTopics};
+use coreline_cluster::controller::TopicImage;
 use coreline_config::ListenerId;
 use coreline_formats::protocol::Request;
 use coreline_io::Monotonic;
@@ -23,6 +26,9 @@ use std::time::Duration;
 
 /// Fetch sessions that a connection remembers.
 const FETCH_SESSIONS_MAX: usize = 8;
+
+/// The type of the principal of a node's own requests. No client can authenticate as one.
+pub(super) const NODE: &str = "Node";
 
 /// What a connection remembers between requests. It moves with the connection to another shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +69,8 @@ pub struct Session {
     pub heavy_use: HeavyUse,
     /// How long the connection must wait after the current request, for the latency objective.
     pub throttled_for: Option<Duration>,
+    /// The topics whose first access is in the audit log.
+    pub used_topics: UsedTopics,
 }
 
 impl Session {
@@ -91,6 +99,27 @@ impl Session {
             load: LoadMeter::default(),
             heavy_use: HeavyUse::default(),
             throttled_for: None,
+            used_topics: UsedTopics::default(),
+        }
+    }
+
+    /// Returns true for the requests that a node makes in its own name, here or through Forward.
+    #[must_use]
+    pub fn is_of_node(&self) -> bool {
+        self.identity.principal.kind == NODE
+    }
+
+    /// Returns the client of a request.
+    #[must_use]
+    pub fn client(&self, request: &Request) -> RequestClient {
+        let (id, principal) = (request.header.client_id.clone(), Arc::clone(&self.identity.principal));
+        RequestClient { address: self.peer, id, principal, api: request.api.key, is_http: self.gives_way }
+    }
+
+    /// Audits the first read and the first write of a topic. Those of nodes are left out: each write of events would cause another.
+    pub fn note_access(&mut self, audit: &Recorder, request: &Request, topic: &TopicImage, writes: bool) {
+        if self.used_topics.is_first(topic.id, writes) && !self.is_of_node() {
+            audit.accessed(&self.client(request).into(), &topic.name, writes);
         }
     }
 
@@ -152,9 +181,30 @@ impl RequestContext {
     /// Returns the client that sent the request.
     #[must_use]
     pub fn client(&self) -> RequestClient {
-        let session = self.session.borrow();
-        let (id, principal) = (self.request.header.client_id.clone(), Arc::clone(&session.identity.principal));
-        RequestClient { address: session.peer, id, principal }
+        self.session.borrow().client(&self.request)
+    }
+
+    /// Returns the same for the audit log.
+    #[must_use]
+    pub fn actor(&self) -> Actor {
+        self.client().into()
+    }
+
+    /// Runs the handler of an API that changes something outside the metadata, and logs and audits what it has changed.
+    pub(crate) async fn audited<Q: Audited, F: Future<Output = Q::Response>>(
+        &self,
+        audit: Option<&Recorder>,
+        request: Q,
+        handle: impl FnOnce(Q) -> F,
+    ) -> Q::Response {
+        let asked = request.asked();
+        let response = handle(request).await;
+        if let Some(asked) = asked {
+            let mut changes = Changes::default();
+            Q::add_changes(asked, &response, &mut changes);
+            audit::changed(audit, &self.actor(), changes);
+        }
+        response
     }
 
     /// Returns the listener through which the client came.

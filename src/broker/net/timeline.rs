@@ -1,6 +1,7 @@
 //! The timeline of a request while its handler runs. Code below the handler finds the timeline through
 //! [`CurrentRequest`] and adds its own stages, for example the hop to another shard.
 
+use coreline_audit::Actor;
 use coreline_formats::protocol::ApiKey;
 use coreline_io::{Monotonic, Runtime};
 use coreline_monitoring::latency::{Stage, Timeline};
@@ -23,6 +24,16 @@ pub struct RequestClient {
     pub id: Option<Arc<str>>,
     /// Who the client is.
     pub principal: Arc<Principal>,
+    /// The API of the request.
+    pub api: ApiKey,
+    /// True if the client uses the HTTP side of any node.
+    pub is_http: bool,
+}
+
+impl From<RequestClient> for Actor {
+    fn from(RequestClient { address, id, principal, api, is_http }: RequestClient) -> Self {
+        Self { address, client_id: id, principal, api: api.name(), is_http }
+    }
 }
 
 /// The timeline of one request whose handler runs.
@@ -46,7 +57,7 @@ impl RequestTimeline {
     /// its work is divided into short steps.
     pub async fn named<F: Future>(&self, runtime: &impl Runtime, api: ApiKey, handler: F) -> F::Output {
         let work = (api != ApiKey::Fetch).then(|| -> Work {
-            let RequestClient { address, id, principal } = self.client.clone();
+            let RequestClient { address, id, principal, .. } = self.client.clone();
             Arc::new(fmt::from_fn(move |f| {
                 let id = id.as_deref().unwrap_or_default();
                 write!(f, "a request {} of client {id:?} ({principal}) at {address}", api.name())

@@ -67,11 +67,13 @@ pub struct Answer {
     pub client: Option<(Identity, LoggedIn)>,
     /// Why the connection must be closed after the response, for the log; `None` if it goes on.
     pub refusal: Option<String>,
+    /// The user that a refused client has named.
+    pub user: Option<String>,
 }
 
 impl Answer {
     fn of(frame: ResponseFrame) -> Self {
-        Self { frame, client: None, refusal: None }
+        Self { frame, client: None, refusal: None, user: None }
     }
 
     /// Ends the connection without an answer.
@@ -344,11 +346,17 @@ impl Gate {
                 let response = if has_lifetime { response.with_session_lifetime_ms(lifetime_ms) } else { response };
                 Answer { client, ..Answer::of(codec::encode(request, &response)) }
             }
-            Err(refusal) if refusal.is_transient => Answer::none(refusal.to_string()),
+            Err(refusal) if refusal.is_transient => {
+                Answer { user: refusal.user.clone(), ..Answer::none(refusal.to_string()) }
+            }
             Err(refusal) => {
                 let response = response.with_error_code(ErrorCode::SaslAuthenticationFailed.code());
                 let response = response.with_error_message(Some(text(&refusal.told)));
-                Answer { refusal: Some(refusal.to_string()), ..Answer::of(codec::encode(request, &response)) }
+                Answer {
+                    refusal: Some(refusal.to_string()),
+                    user: refusal.user,
+                    ..Answer::of(codec::encode(request, &response))
+                }
             }
         })
     }
@@ -390,7 +398,7 @@ impl Gate {
                 frame.put_slice(&token);
                 Answer { client, ..Answer::of(ResponseFrame::single(frame.freeze())) }
             }
-            Err(refusal) => Answer::none(refusal.to_string()),
+            Err(refusal) => Answer { user: refusal.user.clone(), ..Answer::none(refusal.to_string()) },
         }
     }
 

@@ -89,7 +89,7 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
             (Request::CallQuorum(call), Some(handlers)) => {
                 let controller = handlers.shard().controller.clone();
                 self.runtime.spawn(TaskGroup::Requests, "quorum", async move {
-                    reply.send(Reply::Quorum(Box::new(controller.call_quorum(*call).await)));
+                    reply.send(Reply::Quorum(Box::new(controller.pass_on_call(*call).await)));
                 });
             }
             (Request::MovePartition { partition, to }, Some(handlers)) => {

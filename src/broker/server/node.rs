@@ -10,10 +10,12 @@ use crate::net::request_memory::OverLimit;
 use crate::objective::NodeObjective;
 use crate::peers::NameLookups;
 use crate::security::ServerSecurity;
+use coreline_audit::{AuditLog, Recorder};
 use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::core_balancing::BalanceRules;
 use coreline_config::{BrokerConfig, Listener};
+use coreline_io::Runtime;
 use coreline_io::objects::SharedObjectStore;
 use coreline_shards::Blocking;
 use coreline_store::{CheckpointNumbers, LateDeletions, SharedCleaner, SharedDisk, StartupReads, StoreOptions};
@@ -72,6 +74,7 @@ pub struct Node {
     pub numa_nodes: Vec<Option<u32>>,
     /// The same for the disk of each log directory.
     pub numa_nodes_of_disks: Vec<Option<u32>>,
+    audit: AuditLog,
     pub(super) slots: ConnectionSlots,
     pub(super) over_limit: OverLimit,
     pub(super) late_deletions: LateDeletions,
@@ -110,6 +113,7 @@ impl Node {
         Self {
             controller_security: guard(&config, config.quorum.listener.iter()).counting_with(&security),
             security,
+            audit: AuditLog::default(),
             over_limit: OverLimit::default(),
             late_deletions: LateDeletions::default(),
             checkpoint_numbers: CheckpointNumbers::default(),
@@ -139,6 +143,17 @@ impl Node {
             numa_nodes_of_disks: Vec::new(),
             slots,
         }
+    }
+
+    /// Returns the audit log, if that is on. A new broker may take the setting over from its cluster during its startup.
+    pub(super) fn audit_log(&self) -> Option<AuditLog> {
+        self.config.has_audit_log().then(|| self.audit.clone())
+    }
+
+    /// Returns the same with the clock of a shard.
+    pub(super) fn recorder<R: Runtime>(&self, runtime: &R) -> Option<Recorder> {
+        let clock = runtime.clone();
+        self.audit_log().map(|log| Recorder::new(log, move || clock.wall_ms()))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::error::{ServerError, store_error};
 use super::node::Node;
-use crate::controller::{ControllerHandle, Requester, apply_image};
+use crate::controller::{ControllerHandle, apply_image};
 use crate::cores::core_brokers::CoreBrokers;
 use crate::cores::messages::BrokerMesh;
 use crate::cores::partition_gate::PartitionGate;
@@ -11,7 +11,7 @@ use crate::fatal::ExitReason;
 use crate::lease::Lease;
 use crate::long_work::LongWork;
 use crate::metrics::{Latencies, Meters};
-use crate::net::timeline::{CurrentRequest, RequestClient};
+use crate::net::timeline::CurrentRequest;
 use crate::objective::ShardObjective;
 use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
@@ -117,10 +117,9 @@ pub(super) async fn open<R: Runtime>(
     latencies.record_stages(node.config.latency);
     let current_request = CurrentRequest::default();
     let current = current_request.clone();
-    controller.name_requesters(Box::new(move || {
-        let RequestClient { address, id, principal } = current.timeline()?.client.clone();
-        Some(Requester { address, client_id: id, principal })
-    }));
+    controller.name_requesters(Box::new(move || Some(current.timeline()?.client.clone().into())));
+    let audit = node.recorder(&ctx.runtime);
+    controller.audit_to(audit.as_ref());
     let outgoing = Outgoing::new(node.config.to_brokers.clone(), node.helpers.clone());
     let name = format!("broker-{}", node.config.node_id);
     let peers = Peers::secure(ctx.runtime.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Replication);
@@ -150,6 +149,8 @@ pub(super) async fn open<R: Runtime>(
         long_work: LongWork::new(node.long_helpers.clone()),
         coordinator_work: LongWork::new(node.coordinator_helpers.clone()),
         move_lock: Semaphore::new(1),
+        audit,
+        offset_resets: std::cell::RefCell::default(),
         lease: Lease::default(),
         symptom: Cell::default(),
         security: vec![node.security.clone(), node.controller_security.clone()],

@@ -18,6 +18,7 @@
 //! | `moved_applications` | the applications that have moved here from the source of a mirror |
 //! | `alter_configs` | settings |
 //! | `policy_checks` | the policies that all changes of topics must meet |
+//! | `audit_log` | the topic of the audit log |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `broker_heartbeat_and_fencing` | registrations; heartbeats |
 //! | `broker_unregistration` | the removal of brokers |
@@ -30,6 +31,7 @@
 mod acls_scram_quotas_and_tokens;
 mod alter_configs;
 mod alter_partition;
+mod audit_log;
 mod balancer_runs_and_moves;
 mod broker_heartbeat_and_fencing;
 mod broker_registration;
@@ -63,6 +65,7 @@ mod undelete_and_purge;
 mod voter_updates;
 
 pub use acls_scram_quotas_and_tokens::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
+pub use audit_log::AuditLogSettings;
 pub use balancer_runs_and_moves::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
 pub use elect_leaders::check_election;
@@ -495,6 +498,8 @@ pub enum Command {
         /// The [location](super::object_store::ObjectStoreImage::location) that a broker has found in its object store.
         location: Option<u64>,
     },
+    /// Create the topic of the audit log, or set its retention. Only sent from level 1 of `coreline.format.version` on.
+    PrepareAuditLog(AuditLogSettings),
     /// A broker has no files of these [departed replicas](super::departed_replicas). Older versions have none.
     ForgetDepartures(BrokerId, Vec<super::departed_replicas::Departure>),
     /// Notes the keys of a node, and takes the next step of the [encryption](super::credential_encryption) that they allow. Only
@@ -737,6 +742,7 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::IdentifyObjectStore { location } => {
             (Vec::from_iter(super::object_store::identify(image, *location, &mut *context.random)), Outcome::Done)
         }
+        Command::PrepareAuditLog(settings) => audit_log::prepare(image, *settings, context),
         Command::ForgetDepartures(broker, departures) => {
             (Vec::from_iter(super::departed_replicas::forget(image, *broker, departures)), Outcome::Done)
         }

@@ -20,7 +20,7 @@ use super::voters::Voters;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::partition_metadata;
-use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 use renamed_topics::RenamedTopics;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -143,6 +143,12 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    /// Returns true for the topic of the audit log, which only the cluster can change.
+    #[must_use]
+    pub fn is_audit_log(&self) -> bool {
+        self.internal && &*self.name == AUDIT_TOPIC
+    }
+
     /// Returns the partition with this index.
     #[must_use]
     pub fn partition(&self, index: i32) -> Option<&PartitionImage> {
@@ -295,6 +301,12 @@ impl ClusterImage {
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(name).filter(|topic| !topic.is_trashed())
+    }
+
+    /// Returns the topic of the audit log.
+    #[must_use]
+    pub fn audit_log(&self) -> Option<&Arc<TopicImage>> {
+        self.topic(AUDIT_TOPIC).filter(|topic| topic.is_audit_log())
     }
 
     /// Returns the topic with this id, also from the trash.
@@ -521,7 +533,8 @@ impl ClusterImage {
         let name: Arc<str> = name.into();
         let topic = TopicImage {
             id,
-            internal: INTERNAL_TOPICS.contains(&&*name),
+            // A user's topic may have the name of the audit log, but not such an id.
+            internal: INTERNAL_TOPICS.contains(&&*name) || &*name == AUDIT_TOPIC && id.0.get_version_num() == 8,
             name: name.clone(),
             directory: name,
             trashed: None,

@@ -347,6 +347,13 @@ impl Reader<'_> {
 
     /// Returns how this node connects to other brokers: they have the same listener for that.
     fn to_brokers(&self, listeners: &Listeners, quorum: &QuorumConfig) -> Result<ClientSecurity, ConfigError> {
+        if !quorum.is_broker && self.boolean(crate::audit::ENABLE) {
+            // A dedicated controller has no such listener, and connects to brokers only to write its audit events.
+            return match self.text("inter.broker.listener.name") {
+                Some(name) => self.to_listener(&name, "sasl.mechanism.inter.broker.protocol"),
+                None => self.to_controllers(quorum),
+            };
+        }
         let registered = listeners.open.get(listeners.registered.0).filter(|_| !quorum.is_alone());
         let Some(listener) = registered else { return Ok(ClientSecurity::default()) };
         let find: Find<'_> = &|key| self.of_listener(&listener.name, key);
@@ -358,12 +365,16 @@ impl Reader<'_> {
     fn to_controllers(&self, quorum: &QuorumConfig) -> Result<ClientSecurity, ConfigError> {
         let names = self.list("controller.listener.names").unwrap_or_default();
         let Some(name) = names.first().filter(|_| !quorum.is_alone()) else { return Ok(ClientSecurity::default()) };
+        self.to_listener(name, "sasl.mechanism.controller.protocol")
+    }
+
+    /// Returns how this node connects to the listener of other nodes with this name. `mechanism` is the key of its SASL mechanism.
+    fn to_listener(&self, name: &str, mechanism: &'static str) -> Result<ClientSecurity, ConfigError> {
         let protocols = self.text("listener.security.protocol.map").unwrap_or_default();
         let mut protocols = items(&protocols).filter_map(|item| item.split_once(':'));
         let protocol = protocols.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
         let protocol = protocol.and_then(|(_, protocol)| SecurityProtocol::parse(protocol)).unwrap_or_default();
         let find: Find<'_> = &|key| self.of_listener(name, key);
-        let mechanism = "sasl.mechanism.controller.protocol";
         Ok(self.read_security(find, |find| ClientSecurity::read(protocol, mechanism, find))?)
     }
 

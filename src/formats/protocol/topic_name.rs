@@ -8,6 +8,9 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic that holds transactional ids.
 pub const STATE_TOPIC: &str = "__transaction_state";
 
+/// The topic that holds the audit log.
+pub const AUDIT_TOPIC: &str = "__coreline_audit";
+
 /// Largest length of a topic name.
 pub const TOPIC_NAME_LEN_MAX: usize = 249;
 

@@ -139,7 +139,7 @@ async fn serve<H: ShareHost>(
     let may_read = |id: &PartitionId| {
         host.look(|image| {
             let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
-            consumer.rights().check(Operation::Read, Resource::Topic(&topic.name))
+            consumer.rights().check(Operation::Read, Resource::Topic(&topic.name)).map(|()| consumer.note_read(topic))
         })
     };
     let mut acknowledgements = Vec::new();

@@ -11,6 +11,7 @@ use coreline_io::sim::SimRng;
 const OWN: u64 = 0x6665_6174;
 const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
 const OWN_OF_GOVERNANCE: u64 = 0x7275_6c65;
+const OWN_OF_AUDIT: u64 = 0x0061_7564_6974;
 
 /// The features that are on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,6 +44,8 @@ pub(crate) struct Features {
     pub(crate) trash: bool,
     /// The cluster has a policy, and encrypts its credentials.
     pub(crate) governed: bool,
+    /// The servers write an audit log.
+    pub(crate) audit: bool,
     /// The interval of uploads and of backups.
     interval_ms: u64,
 }
@@ -88,6 +91,7 @@ impl Features {
         }
         settings
             .extend(self.governed.then(|| ("coreline.credential.encryption.key", crate::governance::KEY.to_owned())));
+        settings.extend(self.audit.then(|| ("coreline.audit.enable", "true".to_owned())));
         settings.extend(self.rack(server).map(|rack| ("broker.rack", rack)));
         settings.extend(self.prefers_latency.then(|| ("coreline.stall.keep.racks", "false".to_owned())));
         settings.extend(self.leader_racks.map(|racks| ("coreline.leader.racks", racks.to_owned())));
@@ -142,6 +146,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
     scenario.features.trash = has_trash && scenario.features.upgrades_format;
     let is_governed = SimRng::new(seed ^ OWN_OF_GOVERNANCE).one_in(if is_cluster { 4 } else { 10 });
     scenario.features.governed = is_governed && scenario.features.upgrades_format;
+    scenario.features.audit = SimRng::new(seed ^ OWN_OF_AUDIT).one_in(4) && scenario.features.upgrades_format;
     if rng.one_in(4) && scenario.group_members > 0 || wanted.streams {
         (scenario.group_plan, scenario.group_members) = (GroupPlan::Streams, scenario.group_members.max(1));
     }

@@ -27,6 +27,7 @@
 //! | `share_groups`, `share_consumer` | share consumers that crash, stall and acknowledge late, while brokers fail and partitions move |
 //! | `mirror`, `mirror_source` | a mirror between two clusters with faults in both, and from a source that misbehaves |
 //! | `rights` | ACLs that change while clients work and servers fail |
+//! | `audit_log` | audit events through outages, shutdowns and upgrades |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
@@ -46,6 +47,7 @@ mod acls;
 mod admin;
 mod all_logs;
 mod archive;
+mod audit_log;
 mod auditor;
 mod balancer;
 mod broker;

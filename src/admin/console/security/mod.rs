@@ -44,6 +44,9 @@ pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page
             @for (path, title, _) in PAGES.iter().filter(|(.., needed)| asked.user.may(*needed, Resource::Cluster)) {
                 a href=(address(&[&["console", "security"][..], path].concat(), &[])) aria-current=[(*path == rest).then_some("page")] { (title) }
             }
+            @if image.audit_log().is_some_and(|topic| asked.user.may(Operation::Read, Resource::Topic(&topic.name))) {
+                a href=(address(&["console", "audit"], &[])) { "Audit log" }
+            }
         }
         @match rest {
             [] => (user_list(security, query, offer)),

@@ -3,6 +3,7 @@
 
 use super::metadata_access::MetadataAccess;
 use crate::diagnostics::{LOG_LEVELS, LevelChange, Process, ROOT_LOGGER, process};
+use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_config::AlterOperation;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
@@ -77,6 +78,9 @@ pub(in crate::handlers) fn alter<R: Runtime>(
     if !was_enabled {
         audit();
     }
+    let mut made = Changes::default();
+    made.add(Action::new(Verb::Update, "broker", "log levels changed"), name, Status::Done, &levels);
+    node.controller.audit(made);
     Ok(())
 }
 

@@ -25,6 +25,7 @@ pub(super) mod repeated_names;
 pub(super) mod report;
 pub(crate) mod request_codec;
 pub(super) mod response_of;
+pub(super) mod schema_writes;
 pub(super) mod slow_decoding;
 pub(super) mod store_changes;
 pub(super) mod transaction_client;

@@ -377,6 +377,8 @@ impl Node {
                     long_work: crate::long_work::LongWork::new(Blocking::inline()),
                     coordinator_work: crate::long_work::LongWork::new(Blocking::inline()),
                     move_lock: Semaphore::new(1),
+                    audit: None,
+                    offset_resets: RefCell::default(),
                     lease: crate::lease::Lease::default(),
                     symptom: std::cell::Cell::default(),
                     security: Vec::new(),

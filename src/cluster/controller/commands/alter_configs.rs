@@ -55,10 +55,9 @@ pub(super) fn add_default(image: &ClusterImage, name: &str, value: &str, racks: 
 /// Returns the records that change the settings of one resource.
 pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<MetadataRecord>, CommandError> {
     let found = match &change.resource {
-        ResourceRef::Topic(name) => image
-            .topic(name)
-            .map(|t| (ConfigResource::Topic(t.id), Some(&t.configs)))
-            .ok_or_else(|| unknown_topic(name)),
+        ResourceRef::Topic(name) => image.topic(name).ok_or_else(|| unknown_topic(name)).and_then(|t| {
+            super::audit_log::check_settings(t, change).map(|()| (ConfigResource::Topic(t.id), Some(&t.configs)))
+        }),
         ResourceRef::Broker(id) => Ok((ConfigResource::Broker(*id), image.broker_configs.get(id))),
         ResourceRef::Group(id) => Ok((ConfigResource::Group(id.clone()), image.group_configs.get(id.as_str()))),
         ResourceRef::ClientMetrics(name) => {

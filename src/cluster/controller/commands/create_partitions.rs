@@ -58,6 +58,8 @@ pub(super) fn create_partitions(
             Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
         } else if let Some(mirrored) = image.topic(&more.name).and_then(|topic| image.mirrors.read_only(topic.id)) {
             Err(CommandError::new(ErrorCode::PolicyViolation, read_only_message(&more.name, &mirrored.link)))
+        } else if image.topic(&more.name).is_some_and(|topic| topic.is_audit_log()) {
+            Err(super::audit_log::refusal())
         } else {
             add_partitions(image, more, &mut placer, context)
         };

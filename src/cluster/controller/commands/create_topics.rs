@@ -100,8 +100,18 @@ pub(super) fn create_topic(
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
     super::alter_configs::check_guards(image, &Default::default(), &topic.configs)?;
     rack_checks::check_settings(image, &ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
+    place_topic(image, topic, new_topic_id, context)
+}
+
+/// Places a topic whose name and settings are checked.
+pub(super) fn place_topic(
+    image: &ClusterImage,
+    topic: &NewTopic,
+    new_id: fn(&ClusterImage, &mut Context<'_>) -> TopicId,
+    context: &mut Context<'_>,
+) -> Result<NewPartitions, CommandError> {
     let replicas = replicas_of_new_topic(image, topic, context)?;
-    let id = new_topic_id(image, context);
+    let id = new_id(image, context);
     let partitions = place_partitions(image, &mut Placer::new(image), id, &[], replicas);
     let racks = context.elections.racks.of_topic(image, &topic.configs);
     rack_checks::check_new_partitions(image, racks, &partitions, !topic.assignments.is_empty())?;
@@ -124,6 +134,11 @@ pub(super) fn create_topic(
 
 /// Checks that a topic may get this name.
 pub(super) fn check_name(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
+    check_name_is_free(image, name).and_then(|()| super::audit_log::check_name(image, name))
+}
+
+/// Checks that a name is valid, and that no other topic has it.
+pub(super) fn check_name_is_free(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
     let refuse = |code, message: String| Err(CommandError::new(code, message));
     topic_name::check(name)
         .map_err(|e| CommandError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {e}")))?;

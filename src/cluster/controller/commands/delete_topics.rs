@@ -71,6 +71,7 @@ pub(super) fn delete_topics(
                 Err(CommandError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled."))
             }
             Err(e) => Err(e),
+            Ok(t) if t.is_audit_log() => Err(super::audit_log::refusal()),
             Ok(t) if is_protected(&t.configs) => {
                 Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&t.name)))
             }

@@ -25,7 +25,10 @@ const AT_ONCE: usize = 10;
 #[must_use]
 pub fn more_internal_replicas(image: &ClusterImage, config: &BrokerConfig) -> Option<Command> {
     let factor = |key| i16::try_from(config.integer(key)).unwrap_or(i16::MAX);
-    let factors = FACTORS.map(|(topic, key)| (topic.to_owned(), factor(key))).to_vec();
+    let audit =
+        image.audit_log().map(|topic| (topic.name.to_string(), factor(coreline_config::audit::REPLICATION_FACTOR)));
+    let factors: Vec<_> =
+        FACTORS.map(|(topic, key)| (topic.to_owned(), factor(key))).into_iter().chain(audit).collect();
     let is_due = !add(image, &factors).is_empty();
     is_due.then_some(Command::AddInternalReplicas { factors })
 }

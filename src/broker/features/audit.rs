@@ -1,0 +1,142 @@
+//! Runs the writer of the [audit log](coreline_audit), on the last shard of a broker or on a dedicated controller. It is no
+//! [`Feature`](super::Feature), because it outlasts the listeners, and because controllers have no features.
+
+use super::host::append_as_leader;
+use crate::Shard;
+use crate::controller::ControllerHandle;
+use crate::peers::Peers;
+use bytes::Bytes;
+use coreline_audit::{AuditLog, Destination, Writer};
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_config::{BrokerConfig, Endpoint};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::protocol::client_frame::{decode_answer, encode_request};
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::forward::ForwardRequest;
+use coreline_formats::protocol::frame::SIZE_LEN;
+use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
+use coreline_io::sync::oneshot;
+use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Jobs;
+use coreline_shards::ShardId;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the in-sync replicas, or the controller, may take.
+const WITHIN_MS: i32 = 10_000;
+const WITHIN: Duration = Duration::from_millis(WITHIN_MS as u64);
+const PRODUCE_VERSION: i16 = 9;
+/// How long a shard that stops waits for the others, and how often it looks.
+const OTHERS_WITHIN: Duration = Duration::from_secs(1);
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
+
+/// The way from this node to the topic.
+struct ToLeader<R: Runtime> {
+    runtime: R,
+    controller: ControllerHandle,
+    peers: Rc<Peers<R>>,
+    /// `None` on a dedicated controller.
+    shard: Option<Rc<Shard<R>>>,
+}
+
+/// Awaits `serving`, which serves the clients of a shard, and then the last events. Any shard may have the topic's partition,
+/// so none closes its log before they are written.
+pub(crate) async fn around<R: Runtime>(shard: &Rc<Shard<R>>, serving: impl Future<Output = ()>) {
+    let Some(log) = shard.audit.as_ref().map(|audit| audit.log().clone()) else { return serving.await };
+    let (stop, stopped) = oneshot::<()>();
+    if shard.id == ShardId::last(shard.shards) {
+        let (runtime, controller, peers) = (shard.runtime.clone(), shard.controller.clone(), Rc::clone(&shard.peers));
+        let destination = ToLeader { runtime, controller, peers, shard: Some(Rc::clone(shard)) };
+        let writer = Writer::new(log.clone(), destination, &shard.config, &shard.jobs);
+        let (runtime, log, shards) = (shard.runtime.clone(), log.clone(), shard.shards);
+        let all_have_stopped = async move {
+            stopped.await;
+            wait_until(&runtime, OTHERS_WITHIN, || log.stopped_shards() == shards).await;
+        };
+        drop(shard.runtime.spawn(TaskGroup::Background, "audit log", Box::pin(writer.run(all_have_stopped))));
+    }
+    serving.await;
+    log.note_stopped_shard();
+    drop(stop);
+    wait_until(&shard.runtime, 2 * OTHERS_WITHIN, || log.has_ended()).await;
+}
+
+/// Writes the events of a dedicated controller until `stopped` is ready. `peers` lead to the brokers.
+pub(crate) async fn run_on_controller<R: Runtime>(
+    (runtime, config): (&R, &BrokerConfig),
+    log: AuditLog,
+    (controller, peers): (ControllerHandle, Rc<Peers<R>>),
+    stopped: impl Future<Output = ()>,
+) {
+    let destination = ToLeader { runtime: runtime.clone(), controller, peers, shard: None };
+    Writer::new(log, destination, config, &Jobs::new(runtime.clone())).run(stopped).await;
+}
+
+async fn wait_until<R: Runtime>(runtime: &R, within: Duration, is_true: impl Fn() -> bool) {
+    let until = runtime.now().plus(within);
+    while !is_true() && runtime.now() < until {
+        runtime.sleep(LOOK_AGAIN).await;
+    }
+}
+
+impl<R: Runtime> Destination for ToLeader<R> {
+    type Runtime = R;
+
+    fn runtime(&self) -> &R {
+        &self.runtime
+    }
+
+    fn image(&self) -> Arc<ClusterImage> {
+        self.controller.image()
+    }
+
+    async fn submit(&self, command: Command) -> Result<Outcome, CommandError> {
+        self.controller.submit_within(&self.runtime, command, WITHIN_MS).await
+    }
+
+    async fn append(&self, id: PartitionId, leader: BrokerId, batch: Bytes) -> Result<(), String> {
+        let address = match &self.shard {
+            Some(shard) if shard.node_id() == leader => {
+                return append_as_leader(shard, id, batch, WITHIN, |_| Ok(())).await.map_err(|error| error.message);
+            }
+            Some(shard) => shard.address_of(leader),
+            None => self.image().brokers.get(&leader).map(|to| Endpoint { host: to.host.clone(), port: to.port }),
+        };
+        let address = address.ok_or("it is not registered")?;
+        let has_other_leader = |image: &ClusterImage| image.partition(id).is_none_or(|found| found.leader != leader);
+        let sent = self.controller.unless(has_other_leader, self.send(&address, batch)).await;
+        sent.unwrap_or_else(|| Err("it is no longer the leader".to_owned()))
+    }
+}
+
+impl<R: Runtime> ToLeader<R> {
+    /// Produces in the name of this node, which only a request inside Forward can do.
+    async fn send(&self, to: &Endpoint, batch: Bytes) -> Result<(), String> {
+        let partition = PartitionProduceData::default().with_records(Some(batch));
+        let topic =
+            TopicProduceData::default().with_name(text(AUDIT_TOPIC).into()).with_partition_data(vec![partition]);
+        let produce = ProduceRequest::default().with_acks(-1).with_timeout_ms(WITHIN_MS).with_topic_data(vec![topic]);
+        let request =
+            encode_request(&text("coreline audit"), 0, PRODUCE_VERSION, &produce).map_err(|e| e.to_string())?;
+        let forward = ForwardRequest { request, ..ForwardRequest::default() };
+        let forwarded = self.peers.call_alone(to, 0, &forward, 2 * WITHIN).await.map_err(|error| error.to_string())?;
+        check(forwarded.error_code, forwarded.error_message.as_deref())?;
+        let mut frame = forwarded.response.slice(SIZE_LEN.min(forwarded.response.len())..);
+        let response: ProduceResponse =
+            decode_answer(&mut frame, PRODUCE_VERSION).map_err(|error| error.to_string())?;
+        let found = response.responses.first().and_then(|topic| topic.partition_responses.first());
+        let found = found.ok_or("its response has no partition")?;
+        check(found.error_code, found.error_message.as_deref())
+    }
+}
+
+fn check(code: i16, message: Option<&str>) -> Result<(), String> {
+    match ErrorCode::from(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(message.unwrap_or(code.text()).trim_end_matches('.').to_owned()),
+    }
+}
