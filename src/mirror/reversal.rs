@@ -19,7 +19,7 @@ use super::source_response_parsing::Cluster;
 use super::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ReversedTopic;
-use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState};
+use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState, moved_from};
 use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};
@@ -39,7 +39,9 @@ pub fn origins(image: &ClusterImage, source_cluster_id: &str) -> Vec<Origin> {
         promoted_ms: topic.promoted_ms,
         ends: topic.ends.clone(),
     };
-    links.flat_map(|(name, _)| image.mirrors.topics_of(name)).map(origin).collect()
+    let of_deleted = moved_from(source_cluster_id);
+    let names = links.map(|(name, _)| name).chain([&of_deleted]);
+    names.flat_map(|name| image.mirrors.topics_of(name)).map(origin).collect()
 }
 
 /// Returns the topics that a link can take over, and why it cannot take over others. `origins` are those of the source.

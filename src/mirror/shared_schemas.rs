@@ -16,16 +16,28 @@ pub const IDS_DIFFER: &str = "schema ids do not mean the same here as at the sou
 
 /// Describes that both clusters have a `_schemas` of their own.
 #[must_use]
-pub fn two_registries(name: &str, link: &Link) -> String {
-    // The flag replaces the exclusion, so the remedy must repeat it.
-    let excluded = match link.filters.exclude_topics.as_str() {
-        "" => TOPIC.to_owned(),
-        others => format!("'{}|{TOPIC}'", others.replace('\'', r"'\''")),
-    };
+pub fn two_registries(name: &str) -> String {
     format!(
         "{IDS_DIFFER}: this cluster has another {TOPIC}, or one that a deleted mirror has copied; only if no records need \
-         its schemas, delete it here, and otherwise do without those of the source: `coreline mirror alter {name} --exclude-topics {excluded}`"
+         its schemas, delete it here, and otherwise do without those of the source: `coreline mirror alter {name} --no-schemas`"
     )
+}
+
+/// Describes that the source's copy of this cluster's local log is longer than the log, as after a restore.
+#[must_use]
+pub fn lost_changes(log: &str, here: i64, there: i64) -> String {
+    format!(
+        "{IDS_DIFFER}: {log} ends at offset {here} here, and its copy at the source at {there}; run `coreline topic delete {log}`, so \
+         that the mirror copies it, and repeat the changes of schemas that were made here since this cluster was restored or rebuilt"
+    )
+}
+
+/// Tells that an exclusion does not apply to the registry.
+#[must_use]
+pub fn note_on_exclusion(selection: &Selection) -> Option<String> {
+    selection
+        .overrules_exclusion()
+        .then(|| format!("{TOPIC} is copied although --exclude-topics matches it. Use --no-schemas to leave it out."))
 }
 
 /// Returns why the registry here cannot use the local logs of a source.
@@ -60,13 +72,22 @@ pub fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_move: b
         && topics.any(|(id, _)| image.topic_by_id(id).is_some_and(|topic| is_registry_topic(&topic.name)))
 }
 
+/// Returns true if a mirrored topic outlasts its mirror. Beside a local log, applications here use the ids of the registry, and only
+/// the subjects that are named after their topics were copied.
+#[must_use]
+pub fn outlasts_mirror(image: &ClusterImage, topic: &str) -> bool {
+    is_registry_topic(topic) && own_log(image).is_some()
+}
+
 /// Describes what the registry keeps when a mirror is deleted with its topics.
 #[must_use]
 pub fn left_after_deletion(image: &ClusterImage) -> Option<String> {
-    own_log(image).map(|log| {
-        format!(
-            "The schemas that were registered, deleted or moved here remain in {log}, and override those of a later mirror. \
-             After a rehearsal, run `coreline topic delete {log}`."
-        )
-    })
+    let own = own_log(image)?;
+    let names = local_logs(image).map(|log| log.to_string()).chain([TOPIC.to_owned()]);
+    let left = names.filter(|name| image.topic(name).is_some_and(|topic| image.mirrors.read_only(topic.id).is_none()));
+    Some(format!(
+        "The schemas remain, because records here may need them. Those that were registered, deleted or moved here are in {own}, and \
+         override those of a later mirror. After a rehearsal, run `coreline topic delete {}`.",
+        left.collect::<Vec<_>>().join(" ")
+    ))
 }

@@ -3,11 +3,11 @@
 use super::first_few;
 use super::source_response_parsing::{Cluster, Settings, Topic, allows};
 use coreline_cluster::controller::commands::SourceTopic;
-use coreline_cluster::controller::mirrors::schemas::{local_logs, may_continue};
+use coreline_cluster::controller::mirrors::schemas::{local_logs, may_continue, own_log};
 use coreline_cluster::controller::mirrors::{Link, TopicState};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::ids::TopicId;
-use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};
+use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{TopicRow, partition_state};
@@ -59,7 +59,7 @@ impl Selection {
             topics: Filter(Some(pattern), Filter::new("topics", "", &filters.exclude_topics)?.1),
             groups: Filter::new("groups", &filters.groups, &filters.exclude_groups)?,
             principals: Filter::new("principals of ACLs", &filters.acls, &filters.exclude_acls)?,
-            has_schemas: link.copies_schemas(),
+            has_schemas: link.extras.schemas,
             is_partial: link.is_partial(),
         })
     }
@@ -72,6 +72,12 @@ impl Selection {
         } else {
             !name.starts_with("__") && self.topics.has(name)
         }
+    }
+
+    /// Returns true if the exclusion matches `_schemas`, which is copied all the same: patterns such as `_.*` are meant for other topics.
+    #[must_use]
+    pub fn overrules_exclusion(&self) -> bool {
+        self.has_schemas && self.topics.1.as_ref().is_some_and(|not| not.is_match(schema_ids::TOPIC))
     }
 
     /// Returns true if a group is selected.
@@ -130,10 +136,11 @@ impl Surveyor {
         // The empty name stands for a link that does not exist yet.
         let cluster_id = image.mirrors.links.get(link).map_or(&source.id, |link| &link.source_cluster_id);
         let moved = image.mirrors.moved(cluster_id);
+        let own_log = own_log(image).map(|log| log.to_string());
         // A filter decides only about new topics: one that is mirrored must not fall behind its source in silence.
         let is_followed = |name: &str| match image.topic(name).and_then(|local| image.mirrors.read_only(local.id)) {
             Some(mirrored) if mirrored.link == link => true,
-            _ if LocalLog::parse(name).is_some_and(|log| log.is_of(&image.cluster_id)) => false,
+            _ if own_log.as_deref() == Some(name) => false,
             _ => selection.has_topic(name) && !moved.has(ResourceKind::Topic, name),
         };
         for (name, topic) in

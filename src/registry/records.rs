@@ -22,6 +22,9 @@ const HIGHEST_ID: &str = "highest-id";
 /// The type of [`Key::Release`].
 const RELEASE: &str = "RELEASE_SUBJECT";
 
+/// The type of [`Key::SharedFrom`].
+const SHARED_FROM: &str = "SHARED_FROM";
+
 /// A record of the topic `_schemas`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicRecord {
@@ -88,6 +91,8 @@ pub(super) enum Key {
     HighestId(Arc<str>),
     /// The [`Release`] of a subject. Only local logs have it.
     Release(Arc<str>),
+    /// A [`SharedFrom`]. Only local logs have it.
+    SharedFrom,
     /// Nothing that this registry needs.
     Other,
 }
@@ -135,6 +140,7 @@ impl Key {
                 Ok(Self::Context(subject::prefix_of(fields.context.as_deref().unwrap_or_default()).into()))
             }
             (RELEASE, ..) => Ok(Self::Release(subject)),
+            (SHARED_FROM, ..) => Ok(Self::SharedFrom),
             ("NOOP", ..) if name == HIGHEST_ID => Ok(Self::HighestId(context.into())),
             ("NOOP", ..) => Ok(Self::Other),
             _ => Err(format!("the key {} is not supported", shown(&String::from_utf8_lossy(bytes)))),
@@ -157,6 +163,7 @@ impl Key {
             Self::Context(_) => ("CONTEXT", Cow::default(), None, 0),
             Self::HighestId(context) => ("NOOP", Cow::from(format!("{context}{HIGHEST_ID}")), None, 0),
             Self::Release(subject) => (RELEASE, Cow::from(&**subject), None, 0),
+            Self::SharedFrom => (SHARED_FROM, Cow::default(), None, 0),
             Self::Other => ("NOOP", Cow::default(), None, 0),
         };
         let (tenant, context) = match self {
@@ -177,7 +184,7 @@ impl Key {
             | Self::DeleteSubject(subject)
             | Self::Release(subject)
             | Self::ClearSubject(subject) => Some(subject),
-            Self::Context(_) | Self::HighestId(_) | Self::Other => None,
+            Self::Context(_) | Self::HighestId(_) | Self::SharedFrom | Self::Other => None,
         }
     }
 }
@@ -347,6 +354,13 @@ pub(super) struct HighestId {
 pub(super) struct Release {
     /// What the log has about the subject in lower turns no longer counts.
     pub(super) turn: u32,
+}
+
+/// The value of [`Key::SharedFrom`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct SharedFrom {
+    /// The offset of the first record of `_schemas` whose writer may not know all users of an id.
+    pub(super) offset: i64,
 }
 
 /// The largest value of a record with a schema: it fits into a batch of a topic with default settings.

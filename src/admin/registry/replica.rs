@@ -14,7 +14,7 @@ use coreline_formats::log::batch::{RecordBatchHeader, check_crc, for_each_record
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
 use coreline_io::give_way;
-use coreline_registry::{Budget, Registry};
+use coreline_registry::{Budget, Log, Registry};
 use flume::{Receiver, Sender, bounded};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,7 +100,7 @@ impl Cursor {
                 if record.offset.0 < from {
                     return;
                 }
-                match registry.apply_from(log, record.key, record.value, Some(record.timestamp)) {
+                match registry.apply_from((log, record.offset.0), record.key, record.value, Some(record.timestamp)) {
                     Ok(None) => {}
                     Ok(Some(why)) => self.ignore_part(name, record.offset.0, &why),
                     Err(why) => self.refuse(name, record.offset.0, &why),
@@ -317,19 +317,20 @@ impl Replica {
         self.read_on(reader, cursor, if end.places.len() > 1 { POLL_OF_SEVERAL } else { POLL })
     }
 
-    fn note_clash(&self, registry: &Registry) {
-        let next_step = "delete one of the two versions permanently, in the cluster where it was registered";
-        let trouble = |cause: &str| RegistryTrouble { cause: cause.to_owned(), next_step, needs_operator: true };
-        self.known.set_trouble(registry.clash().map(trouble));
+    /// Tells those who wait how far the topics are applied.
+    fn advance(&self, cursor: &Cursor) {
+        let own = cursor.at.places.iter().find(|place| place.log == Log::Local);
+        self.known.set_own_log_end(own.map_or(0, |place| place.next));
+        self.progress.advance(cursor.at.clone(), cursor.writers.clone());
     }
 
     fn replace(&self, mut registry: Registry, cursor: &mut Cursor) {
-        self.note_clash(&registry);
+        self.known.set_trouble(registry.conflict());
         cursor.summarize();
         registry.update_ids(&mut cursor.ids);
         *self.state_mut() = registry;
         self.known.publish(cursor.ids.clone());
-        self.progress.advance(cursor.at.clone(), cursor.writers.clone());
+        self.advance(cursor);
     }
 
     /// Applies new records. Nothing here may take longer with more subjects. Returns false if all must be read again.
@@ -342,9 +343,9 @@ impl Replica {
         if registry.update_ids(&mut cursor.ids) {
             self.known.publish(cursor.ids.clone());
         }
-        self.note_clash(&registry);
+        self.known.set_trouble(registry.conflict());
         drop(registry);
-        self.progress.advance(cursor.at.clone(), cursor.writers.clone());
+        self.advance(cursor);
         true
     }
 
@@ -382,7 +383,7 @@ mod tests {
     use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
     use coreline_formats::log::batch::BatchBuilder;
     use coreline_formats::log::schema_ids::TOPIC;
-    use coreline_registry::{Log, SchemaId};
+    use coreline_registry::SchemaId;
     use proptest::prelude::*;
 
     const TRANSACTIONAL: i16 = 0x10;

@@ -3,6 +3,8 @@
 //! Changes go to `_schemas` until a broker refuses one by a policy. The writer then asks for a local log, which the controller
 //! creates only if a mirror is the reason. A promotion after which the source stays in use creates it, too. It takes all changes
 //! for as long as it exists, so there is no moment at which writers must agree that a promotion has happened.
+//!
+//! A cluster that has lost its local log gets it back from a mirror. That copy is read-only, so the writer creates a successor.
 
 use super::change::{Appended, Epoch, Topic, change};
 use super::progress::{Place, Position, Writers};
@@ -130,6 +132,25 @@ fn create_topic(access: &ClusterAccess, name: &str, brokers: usize) -> Result<()
     }
     let error = not_stored(format!("{name}: {}", error_reason(made.error_code, made.error_message.as_deref())));
     Err(if made.error_code == ErrorCode::PolicyViolation.code() { NotMade::Forbidden(error) } else { error.into() })
+}
+
+/// Makes a local log that overrides the present one of this cluster. The controller allows that only if a mirror copies that one.
+/// Returns false if there is none.
+fn create_successor(access: &ClusterAccess) -> Result<bool, NotMade> {
+    let mut leaders = Leaders::connect(&access.servers, &access.options)?;
+    let mut topics = find_topics(&mut leaders)?;
+    if topics.of(Log::Local).is_none() {
+        return Ok(false);
+    }
+    let known: Vec<LocalLog> = topics.places.iter().filter_map(|place| LocalLog::parse(&place.name)).collect();
+    let name = LocalLog::new(leaders.cluster().id.as_deref().unwrap_or_default(), &known).to_string();
+    match create_topic(access, &name, leaders.cluster().nodes.len()) {
+        Ok(()) => drop(leaders.wait_for(&name)?),
+        // Another node was faster.
+        Err(NotMade::Forbidden(_)) => {}
+        Err(refused) => return Err(refused),
+    }
+    Ok(true)
 }
 
 /// Checks that a topic keeps its records: one that others have made may forget them after a week.
@@ -278,7 +299,7 @@ pub(super) enum Wanted {
 /// Records a move in this cluster's local log. Call it on a thread of its own.
 pub(super) fn move_subjects(replica: &Arc<Replica>, moving: SubjectMove) -> Result<(), String> {
     let runtime = crate::runtime().map_err(|error| error.to_string())?;
-    match runtime.block_on(Brokers::change_in(replica, &Wanted::Move(moving), Log::Local)) {
+    match runtime.block_on(Brokers::change_in_local_log(replica, &Wanted::Move(moving))) {
         Ok(_) => Ok(()),
         Err(NotMade::Forbidden(error) | NotMade::Refused(error)) => Err(error.message),
     }
@@ -305,10 +326,18 @@ impl Brokers {
             Err(NotMade::Refused(error)) => return Err(error),
             Err(NotMade::Forbidden(error)) => error,
         };
-        Self::change_in(replica, wanted, Log::Local).await.map_err(|not_made| match not_made {
+        Self::change_in_local_log(replica, wanted).await.map_err(|not_made| match not_made {
             NotMade::Refused(error) => error,
             NotMade::Forbidden(_) => first,
         })
+    }
+
+    async fn change_in_local_log(replica: &Arc<Replica>, wanted: &Wanted) -> Result<RestAnswer, NotMade> {
+        let (changed, access) = (Self::change_in(replica, wanted, Log::Local).await, replica.access.clone());
+        if matches!(changed, Err(NotMade::Forbidden(_))) && blocking(move || create_successor(&access)).await?? {
+            return Self::change_in(replica, wanted, Log::Local).await;
+        }
+        changed
     }
 
     /// Makes a change in a log, or in the local one if there are local logs.

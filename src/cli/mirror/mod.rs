@@ -32,7 +32,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(180);
 const WAIT_SECONDS_MAX: u64 = 65_535;
 /// The arguments of `alter`, which needs one of them.
-const CHANGES: [&str; 14] = [
+const CHANGES: [&str; 15] = [
     "from",
     "throttle",
     "topics",
@@ -42,6 +42,7 @@ const CHANGES: [&str; 14] = [
     "acls",
     "exclude_acls",
     "tiered",
+    "no_schemas",
     "forget_topics",
     "forget_groups",
     "forget_users",
@@ -100,6 +101,9 @@ enum Command {
         topics: Option<String>,
         #[command(flatten)]
         filters: FilterArgs,
+        /// Do not begin to copy the topics of the schema registry, such as _schemas.
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        no_schemas: Option<bool>,
         /// Let the application that has moved here with this topic follow the source again. Its topics are copied again once
         /// they are deleted here. Can be repeated.
         #[arg(long = "forget-topic", value_name = "TOPIC")]
@@ -208,6 +212,7 @@ impl Command {
             Self::Alter {
                 topics,
                 filters,
+                no_schemas,
                 forget_topics,
                 forget_groups,
                 forget_users,
@@ -215,7 +220,7 @@ impl Command {
                 forget_transactional_ids,
                 ..
             } => {
-                options.change = filters.change(topics.clone());
+                options.change = LinkChange { schemas: no_schemas.map(|no| !no), ..filters.change(topics.clone()) };
                 let (topics, groups, users) = (set(forget_topics), set(forget_groups), set(forget_users));
                 let (client_ids, transactional_ids) = (set(forget_client_ids), set(forget_transactional_ids));
                 options.forget =
@@ -316,6 +321,7 @@ impl FilterArgs {
             acls: self.acls.clone(),
             exclude_acls: self.exclude_acls.clone(),
             tiers: self.tiered,
+            schemas: None,
         }
     }
 }

@@ -7,6 +7,7 @@ use coreline_client::mirrors::{alter, ask};
 use coreline_client::{Trouble, now_ms};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, TopicRow, flag};
 use coreline_mirror::options::Options;
 use coreline_mirror::source_activity::Preview;
@@ -99,7 +100,11 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
                 topic.name
             )),
             _ => {
-                let topics = read_only.iter().map(|topic| format!("Would delete topic {}.", topic.name));
+                let topics = read_only.iter().map(|TopicRow { name, .. }| {
+                    let unless =
+                        if is_registry_topic(name) { ", unless this cluster has a local log of schemas" } else { "" };
+                    format!("Would delete topic {name}{unless}.")
+                });
                 Ok(topics.chain([format!("Would delete mirror {name}.")]).collect())
             }
         },

@@ -78,13 +78,16 @@ pub struct LinkChange {
     pub exclude_acls: Option<String>,
     /// See [`Link::tiers`].
     pub tiers: Option<bool>,
+    /// See [`Extras::schemas`].
+    pub schemas: Option<bool>,
 }
 
 impl LinkChange {
     /// Returns a link with the new values.
     #[must_use]
     pub fn applied_to(&self, mut link: Link) -> Link {
-        let Self { topics, exclude_topics, groups, exclude_groups, acls, exclude_acls, tiers } = self.clone();
+        let Self { topics, exclude_topics, groups, exclude_groups, acls, exclude_acls, tiers, schemas } = self.clone();
+        link.extras.schemas = schemas.unwrap_or(link.extras.schemas);
         let filters = &mut link.filters;
         let patterns = [
             (&mut link.topics, topics),
@@ -175,14 +178,6 @@ impl Link {
     #[must_use]
     pub fn has_later_settings(&self) -> bool {
         self.tiers || !self.filters.is_empty()
-    }
-
-    /// Returns true if it copies the topics of the registry. An exclusion must name `_schemas`, because patterns such as `_.*`
-    /// are meant for other topics.
-    #[must_use]
-    pub fn copies_schemas(&self) -> bool {
-        self.extras.schemas
-            && !self.filters.exclude_topics.split('|').any(|name| name == coreline_formats::log::schema_ids::TOPIC)
     }
 
     /// Returns true if it may leave out topics, whose applications then stay at the source.
@@ -328,8 +323,8 @@ impl MirrorChange {
     }
 }
 
-/// The mirrors of a cluster. Invariant: each topic belongs to one of `links`, and so does each copy that is not
-/// [`left_behind`] or [`moved_from`].
+/// The mirrors of a cluster. Invariant: each topic and each copy belongs to one of `links`, unless it is
+/// [`left_behind`] or [`moved_from`]. Among the topics, that can only be `_schemas` while it [stays a copy](MirroredTopic::stays_a_copy).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MirrorsImage {
     /// The links by name.

@@ -13,7 +13,7 @@ use crate::cow_map::CowMap;
 use flume::{Receiver, Sender, bounded};
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use uuid::Uuid;
 
@@ -198,6 +198,7 @@ struct Shared {
     earlier: Mutex<Vec<Arc<SchemaIds>>>,
     /// Grows with each change.
     version: AtomicU64,
+    own_log_end: AtomicI64,
     /// Who waits for newer ids.
     waiting: (Sender<Sender<()>>, Receiver<Sender<()>>),
 }
@@ -215,6 +216,7 @@ impl Default for KnownSchemas {
             newest: Mutex::default(),
             earlier: Mutex::default(),
             version: AtomicU64::new(0),
+            own_log_end: AtomicI64::new(0),
             waiting: bounded(WAITING_MAX),
         }))
     }
@@ -278,6 +280,17 @@ impl KnownSchemas {
     /// Takes the calls of [`Self::move_subjects`] that still wait.
     pub fn take_moving(&self) -> impl Iterator<Item = MovingTopics> {
         self.0.moving.1.try_iter().filter(|(_, done)| !done.is_disconnected())
+    }
+
+    /// Returns the offset up to which the registry has read the local log of this cluster.
+    #[must_use]
+    pub fn own_log_end(&self) -> i64 {
+        self.0.own_log_end.load(Ordering::Acquire)
+    }
+
+    /// Sets [`Self::own_log_end`].
+    pub fn set_own_log_end(&self, offset: i64) {
+        self.0.own_log_end.store(offset, Ordering::Release);
     }
 
     /// Returns what is wrong with the registry.

@@ -7,11 +7,12 @@ use crate::application::principal;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::options::Options;
-use crate::shared_schemas::left_after_deletion;
+use crate::shared_schemas::{left_after_deletion, note_on_exclusion, outlasts_mirror};
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
+use coreline_cluster::controller::mirrors::schemas::own_log;
 use coreline_cluster::controller::mirrors::{Extras, Link, LinkChange, LinkState, SourceAccess};
 use coreline_cluster::controller::{CommandError, Outcome};
 use coreline_cluster::settings::deletion_command;
@@ -211,6 +212,7 @@ impl<H: MirrorHost> Mirrors<H> {
             .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
         let (source, cluster) = self.connect(name, &mut link).await?;
         let mut warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+        warnings.extend(note_on_exclusion(&Selection::of(&link).map_err(invalid)?));
         if action == Action::CheckCreate {
             return Ok(warnings);
         }
@@ -245,6 +247,10 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                 messages = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
             }
         }
+        if forget != Application::default() && own_log(&image).is_some() {
+            // The command cannot be repeated once the application is forgotten.
+            Box::pin(self.prepare_registry()).await.map_err(|why| invalid(format!("Nothing was changed: {why}.")))?;
+        }
         caller.check_waits()?;
         // First, because only it can still be refused.
         if forget != Application::default() {
@@ -262,6 +268,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
         if change != LinkChange::default() {
             submit(host, name, MirrorCommand::Select(Box::new(change))).await?;
             let selection = Selection::of(&link).map_err(invalid)?;
+            messages.extend(note_on_exclusion(&selection));
             let mirrored = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
             let names = mirrored.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string()));
             let names: Vec<String> = names.filter(|topic| !selection.has_topic(topic)).collect();
@@ -276,13 +283,14 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
         Ok(messages)
     }
 
-    async fn delete(&self, name: &str, deletes_topics: bool) -> Result<Vec<String>, CommandError> {
+    async fn delete(self: &Rc<Self>, name: &str, deletes_topics: bool) -> Result<Vec<String>, CommandError> {
         let mut messages = Vec::new();
         if deletes_topics && find_link(&self.host.image(), name)?.state != LinkState::Promoted {
             let command = || {
                 let image = self.host.image();
                 let ids = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
-                let topics: Vec<_> = ids.filter_map(|(id, _)| image.topic_by_id(id)).collect();
+                let mut topics: Vec<_> = ids.filter_map(|(id, _)| image.topic_by_id(id)).collect();
+                topics.retain(|topic| !outlasts_mirror(&image, &topic.name));
                 if let Some(topic) = topics.iter().find(|topic| is_protected(&topic.configs)) {
                     return Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&topic.name)));
                 }
@@ -301,6 +309,8 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                 }
                 other => unreachable!("expected an outcome for each topic, got {other:?}"),
             }
+            Box::pin(self.leave_schemas(name)).await?;
+            self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
         }
         messages.extend(left_after_deletion(&self.host.image()).filter(|_| deletes_topics));
         submit(&*self.host, name, MirrorCommand::Delete).await.map(|_| messages)

@@ -4,10 +4,10 @@
 //! copy topics, settings and ACLs once more                       ┐
 //! wait until both clusters have had the same ends for a second   │ not with --force;
 //! have every broker copy group offsets; compare the ends again   │ a failure changes nothing
-//! have the registry keep their subjects, if it shares `_schemas` │
+//! wait for the schemas; prepare the registry, if it shares them  │
 //! copy ACLs and quotas, which may have changed during the wait   ┘
 //! BeginPromotion   leaders stop fetching, and seal their partitions
-//! EndPromotion     once the markers are on all in-sync replicas
+//! EndPromotion     once the markers are on all in-sync replicas, and the registry has kept the subjects of the topics
 //! ```
 //! The promotion of an [application](crate::application) looks only at its topics and groups, and also waits until those groups
 //! have no members and have had the same offsets for a second. `BeginMove` then takes the place of `BeginPromotion`.
@@ -345,8 +345,8 @@ impl<H: MirrorHost> Promotion<'_, H> {
     }
 
     /// Returns the topics whose subjects the registry must keep; `None` if the source will change no more schemas here.
-    fn topics_with_shared_schemas(&self) -> Result<Option<Vec<String>>, CommandError> {
-        let (image, name, topics) = (self.mirrors.host.image(), self.request.name.as_str(), self.pending()?);
+    fn with_shared_schemas(&self, topics: &Topics) -> Result<Option<Vec<String>>, CommandError> {
+        let (image, name) = (self.mirrors.host.image(), self.request.name.as_str());
         let is_shared =
             !topics.is_empty() && stay_shared(&image, (name, find_link(&image, name)?), self.moving.is_some());
         Ok(is_shared.then(|| topics.keys().map(ToString::to_string).collect()))
@@ -363,8 +363,8 @@ impl<H: MirrorHost> Promotion<'_, H> {
         if self.records_move() {
             self.messages.push("The users keep the ACLs and quotas that were last copied; check them.".to_owned());
         }
-        if let Some(topics) = self.topics_with_shared_schemas()? {
-            self.messages.extend(self.mirrors.keep_subjects(topics).await.err());
+        if self.with_shared_schemas(&self.pending()?)?.is_some() {
+            self.messages.extend(self.mirrors.prepare_registry().await.err());
         }
         loop {
             self.caller.check_waits()?;
@@ -422,7 +422,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
         }
         self.messages.extend(left.into_messages());
         self.take_in(&around)?;
-        let mut has_kept_subjects = false;
+        let mut is_prepared = false;
         let mut quiet = (Position::default(), mirrors.host.runtime().now());
         loop {
             self.caller.check_waits()?;
@@ -442,12 +442,18 @@ impl<H: MirrorHost> Promotion<'_, H> {
             if let Some((moving, around)) = self.with_groups().zip(self.around.as_ref()) {
                 moving.check(&mirrors.host.image(), name, around, self.is_strict()).map_err(invalid)?;
             }
-            if !has_kept_subjects && let Some(topics) = self.topics_with_shared_schemas()? {
-                Box::pin(mirrors.keep_subjects(topics))
+            if !is_prepared && self.with_shared_schemas(&topics)?.is_some() {
+                if self.is_strict()
+                    && let Err(why) = Box::pin(mirrors.check_schemas_arrived(&source, &link.source_cluster_id)).await
+                {
+                    self.wait(&why, "Nothing was changed.").await?;
+                    continue;
+                }
+                Box::pin(mirrors.prepare_registry())
                     .await
                     .map_err(|why| invalid(format!("Nothing was promoted: {why}.")))?;
                 // That can take seconds, in which the source may have been written to.
-                has_kept_subjects = true;
+                is_prepared = true;
                 continue;
             }
             Box::pin(self.copy_last_rights((&source, &cluster))).await.map_err(|why| {
@@ -587,6 +593,16 @@ impl<H: MirrorHost> Promotion<'_, H> {
             let why = format!("not all leaders and in-sync replicas of {} are ready", row.name);
             self.wait(&why, "The topics no longer follow the source. Run the command again to make them writable.")
                 .await?;
+        }
+        if let Some(names) = self.with_shared_schemas(&topics)?
+            && let Err(why) = Box::pin(self.mirrors.keep_subjects(names)).await
+        {
+            if self.request.flags & flag::FORCE == 0 {
+                return Err(invalid(format!(
+                    "The topics no longer follow the source, but are still read-only: {why}. Run the command again."
+                )));
+            }
+            self.messages.push(why);
         }
         let epochs = topics.values().map(|id| (*id, self.epochs.get(id).copied().unwrap_or_default())).collect();
         let (ends_link, now_ms) = (self.moving.is_none(), host.runtime().wall_ms());

@@ -1,16 +1,22 @@
 //! Finds [conflicts of schema ids](crate::shared_schemas), and has the registry keep the subjects of topics that move.
 
 use super::Mirrors;
-use super::source_client::Source;
+use super::commands::submit;
+use super::source_client::{Listing, Source};
 use super::source_error::SourceError;
 use crate::host::MirrorHost;
-use crate::shared_schemas::IDS_DIFFER;
+use crate::shared_schemas::{IDS_DIFFER, lost_changes, outlasts_mirror};
 use crate::source_response_parsing::Cluster;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
-use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
+use coreline_formats::ids::LeaderEpoch;
+use coreline_formats::log::schema_ids::{SubjectMove, TOPIC, is_registry_topic};
 use coreline_io::Clock;
 use futures_util::future::{Either, select};
 use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 const READ_WITHIN: Duration = Duration::from_secs(5);
@@ -30,16 +36,79 @@ impl<H: MirrorHost> Mirrors<H> {
         })
     }
 
-    /// Describes an id that has two schemas. The registry of this node reads its topics for that, if it has not begun to.
-    pub(super) async fn clash_of_schemas(&self) -> Option<String> {
+    /// Describes an id that has two schemas, or that this cluster has lost. The registry of this node reads its topics for that, if
+    /// it has not begun to.
+    pub(super) async fn conflict_of_schemas(&self, source: &Source<H>, cluster: &Cluster) -> Option<String> {
         local_logs(&self.host.image()).next()?;
+        let mut own: Vec<Arc<str>> = own_log(&self.host.image()).iter().map(|log| log.to_string().into()).collect();
+        // At a source other than Coreline, any client could have created a topic with that name.
+        own.retain(|name| cluster.topics.get(&**name).is_some_and(|topic| topic.is_internal));
+        // First, so that the log here cannot be behind its copy. The next round asks again after a failure.
+        let copy = source.ends(cluster, &own).await.unwrap_or_default().pop_first();
         let schemas = self.host.schemas();
-        select(pin!(schemas.refreshed()), pin!(self.host.runtime().sleep(READ_WITHIN))).await;
-        let trouble = schemas.trouble().filter(|trouble| trouble.needs_operator)?;
-        Some(format!("{IDS_DIFFER}: {}; {}", trouble.cause, trouble.next_step))
+        let is_current = matches!(
+            select(pin!(schemas.refreshed()), pin!(self.host.runtime().sleep(READ_WITHIN))).await,
+            Either::Left((true, _))
+        );
+        if let Some(trouble) = schemas.trouble().filter(|trouble| trouble.needs_operator) {
+            return Some(format!("{IDS_DIFFER}: {}; {}", trouble.cause, trouble.next_step));
+        }
+        let ((log, ends), here) = (copy.filter(|_| is_current)?, schemas.own_log_end());
+        ends.first().filter(|there| **there > here).map(|there| lost_changes(&log, here, *there))
     }
 
-    /// Makes the subjects of some topics this cluster's own. From then on, new ids come from its own range.
+    /// Checks that the mirrors of a source have copied what the topics of its registry have now.
+    pub(super) async fn check_schemas_arrived(self: &Rc<Self>, source: &Source<H>, id: &str) -> Result<(), String> {
+        let image = self.host.image();
+        for (link, _) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == id) {
+            let copied = image.mirrors.topics_of(link).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
+            let names = copied.filter_map(|(id, _)| Some(Arc::clone(&image.topic_by_id(id)?.name)));
+            let names: Vec<Arc<str>> = names.filter(|name| is_registry_topic(name)).collect();
+            if names.is_empty() {
+                continue;
+            }
+            let ends = source.ends(&source.metadata(Listing::Named(&names)).await?, &names).await?;
+            for row in self.describe(link).await.map_err(|error| error.message)?.topics {
+                let Some(ends) = ends.get(row.name.as_str()) else { continue };
+                if row.state == "stopped" || row.partitions.iter().zip(ends).any(|(here, end)| here.last_stable < *end)
+                {
+                    return Err(format!(
+                        "{} lacks schemas of the source; see `coreline mirror describe {link}`, or use --ignore-warnings",
+                        row.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the mirroring of the registry's topics that [outlast](outlasts_mirror) a link. Nothing will write them, so they need
+    /// no markers.
+    pub(super) async fn leave_schemas(self: &Rc<Self>, name: &str) -> Result<(), CommandError> {
+        let (host, image) = (&*self.host, self.host.image());
+        if own_log(&image).is_none() {
+            return Ok(());
+        }
+        let mut rows = self.describe(name).await?.topics;
+        rows.retain(|row| outlasts_mirror(&image, &row.name));
+        let ends = rows.iter().filter_map(|row| {
+            Some((image.topic(&row.name)?.id, row.partitions.iter().map(|partition| partition.end).collect()))
+        });
+        let ends: Vec<_> = ends.collect();
+        let topics = ends.iter().map(|(id, _)| (*id, LeaderEpoch::default())).collect();
+        submit(host, name, MirrorCommand::BeginPromotion(ends)).await?;
+        let now_ms = host.runtime().wall_ms();
+        submit(host, name, MirrorCommand::EndPromotion { topics, ends_link: false, now_ms }).await.map(drop)
+    }
+
+    /// Creates the local log, so that new ids come from this cluster's range, and shows that the registry can write it. No subject
+    /// changes, so this can precede a step that may still be refused.
+    pub(super) async fn prepare_registry(&self) -> Result<(), String> {
+        let prepared = self.tell_registry(SubjectMove::Keep(Arc::default())).await;
+        prepared.map_err(|why| format!("the schema registry cannot write its local log: {why}"))
+    }
+
+    /// Makes the subjects of some topics this cluster's own. Only a promotion that cannot be cancelled any more may do that.
     pub(super) async fn keep_subjects(&self, topics: Vec<String>) -> Result<(), String> {
         let kept = self.tell_registry(SubjectMove::Keep(topics.into())).await;
         kept.map_err(|why| format!("cannot keep the schemas of the topics: {why}"))

@@ -173,11 +173,11 @@ impl<H: MirrorHost> Mirrors<H> {
             survey.conflicts.retain(|topic| topic != TOPIC);
             // The local logs of another registry would change the subjects of this one.
             survey.changed.retain(|topic| is_copy == Ok(true) || !is_local_log(&topic.name));
-            left.schemas = (is_copy == Ok(false)).then(|| two_registries(name, link));
+            left.schemas = (is_copy == Ok(false)).then(|| two_registries(name));
         }
-        if is_full && left.schemas.is_none() && link.copies_schemas() {
+        if is_full && left.schemas.is_none() && link.extras.schemas {
             left.schemas = match unusable_logs(&self.host.image(), &selection, cluster) {
-                None => self.clash_of_schemas().await,
+                None => self.conflict_of_schemas(source, cluster).await,
                 found => found,
             };
         }

@@ -1,6 +1,7 @@
 //! The topics of the registry, when several clusters and mirrors share them.
 
 use super::metadata::{Bed, link};
+use crate::reversal::origins;
 use crate::shared_schemas::{stay_shared, unusable_logs};
 use crate::source_response_parsing::{Cluster, Leader, Topic};
 use crate::topic_selection::{Selection, Surveyor};
@@ -73,6 +74,36 @@ fn another_mirror_continues_schemas_only_if_they_were_promoted_beside_a_local_lo
         let mirrored = bed.image.mirrors.read_only(bed.image.topic(TOPIC).expect("it exists").id);
         assert_eq!(mirrored.map(|topic| topic.link.as_str()), has_log.then_some("other"));
     }
+}
+
+#[test]
+fn a_later_mirror_continues_the_copy_that_a_deleted_one_has_left() {
+    let (mut bed, own) = mirroring();
+    assert!(create_log(&mut bed, &own, 1));
+    promote_schemas(&mut bed);
+    let id = bed.image.topic("a").expect("it exists").id;
+    bed.mirror(MirrorCommand::BeginPromotion(vec![(id, vec![0, 0])])).expect("begun");
+    bed.mirror(MirrorCommand::EndPromotion { topics: vec![(id, LeaderEpoch(0))], ends_link: true, now_ms: 1 })
+        .expect("ended");
+    bed.mirror(MirrorCommand::Delete).expect("deleted");
+    assert_eq!(origins(&bed.image, &link().source_cluster_id).len(), 1);
+    for (name, source_cluster_id) in [("same", link().source_cluster_id), ("other", "another".to_owned())] {
+        let link = Link { source_cluster_id, ..link() };
+        let selection = Selection::of(&link).expect("valid");
+        bed.run(&Command::Mirror(name.to_owned(), MirrorCommand::Create(Box::new(link))));
+        let survey = Surveyor::default().survey(&bed.image, name, &selection, &source(&[TOPIC]));
+        assert_eq!([survey.changed.len(), survey.conflicts.len()], if name == "same" { [1, 0] } else { [0, 1] });
+    }
+}
+
+#[test]
+fn a_lost_log_of_this_cluster_is_copied_and_gets_a_successor() {
+    let ((mut bed, lost), selection) = (mirroring(), Selection::of(&link()).expect("valid"));
+    assert_eq!(Surveyor::default().survey(&bed.image, "m", &selection, &source(&[&lost])).changed.len(), 1);
+    bed.follow(&lost, 1, None).expect("created");
+    let successor = LocalLog::new(&bed.image.cluster_id, &[LocalLog::parse(&lost).expect("a log")]).to_string();
+    assert!(create_log(&mut bed, &successor, 1));
+    assert!(Surveyor::default().survey(&bed.image, "m", &selection, &source(&[&successor])).changed.is_empty());
 }
 
 #[test]

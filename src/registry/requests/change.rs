@@ -148,6 +148,10 @@ impl<'a> Change<'a> {
             let id = self.registry.highest_own_id(&context);
             self.records.insert(0, records::record(&Key::HighestId(context), &HighestId { id }));
         }
+        let history = self.registry.local.as_ref().and_then(|local| local.unrecorded_history());
+        if let Some(shared) = history.filter(|_| self.is_promotion || !self.records.is_empty()) {
+            self.records.insert(0, records::record(&Key::SharedFrom, &shared));
+        }
         Ok(if self.records.is_empty() {
             Decision::Answer(answer)
         } else {

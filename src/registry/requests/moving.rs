@@ -3,7 +3,7 @@
 use super::Decision;
 use super::change::Change;
 use crate::records::{Key, ModeValue, SubjectVersion};
-use crate::state::{Registry, Which};
+use crate::state::{Registry, SchemaKey, Which};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -15,23 +15,28 @@ impl Registry {
     }
 
     /// Lets the subjects of some topics follow the other clusters again. The versions that were registered here stay, and so do
-    /// those that this cluster's schemas refer to.
+    /// those that this cluster's schemas, or its other subjects, refer to.
     #[must_use]
     pub fn release_subjects(&self, topics: &[String]) -> Decision {
         let mut change = Change::new(self);
-        for subject in self.subjects_of_topics(topics) {
+        let subjects = self.subjects_of_topics(topics);
+        for subject in &subjects {
             let Some(local) = &self.local else { break };
-            let Some(release) = local.release_of(&subject) else { continue };
+            let Some(release) = local.release_of(subject) else { continue };
             change.floor = release.turn;
-            for (number, version) in self.versions(&subject, Which::All) {
-                let of = SubjectVersion::new(&subject, number);
-                let stays =
-                    local.is_own_number(number) || self.schemas.referring_to(&of).any(|user| local.is_own_id(user.id));
-                if let Some(schema) = self.schemas.get(&subject, version.id).filter(|_| stays) {
+            let is_kept = |of: &SubjectVersion| !subjects.contains(&*of.subject) && local.has(&Key::Schema(of.clone()));
+            let is_used_here = |user: &SchemaKey| {
+                local.is_own_id(user.id)
+                    || self.schemas.get(&user.context, user.id).is_some_and(|user| user.versions.iter().any(is_kept))
+            };
+            for (number, version) in self.versions(subject, Which::All) {
+                let of = SubjectVersion::new(subject, number);
+                let stays = local.is_own_number(number) || self.schemas.referring_to(&of).any(is_used_here);
+                if let Some(schema) = self.schemas.get(subject, version.id).filter(|_| stays) {
                     change.put_version(&of, version.id, &schema.definition, version.is_deleted);
                 }
             }
-            change.release(&subject, &release);
+            change.release(subject, &release);
         }
         change.answer(Value::Null).unwrap_or_else(|error| Decision::Answer(error.into()))
     }
@@ -43,7 +48,10 @@ impl Registry {
         let mut change = Change::of_promotion(self);
         for subject in self.subjects_of_topics(topics) {
             let (config, mode) = (self.settings.own_config(&subject), self.settings.modes.get(&*subject));
-            if config.is_none() && !self.has_versions(&subject, Which::Active) {
+            // An earlier promotion of another cluster would go on deciding about a subject that was deleted since.
+            let was_kept =
+                self.local.as_ref().is_some_and(|local| local.is_overridden(&Key::Config(subject.as_str().into())));
+            if config.is_none() && !was_kept && !self.has_versions(&subject, Which::Active) {
                 continue;
             }
             for (number, version) in self.versions(&subject, Which::All) {

@@ -13,6 +13,9 @@
 //! - Only this cluster's log ends an id, because records here may have it. A version that another log deletes permanently
 //!   counts as soft deleted, and the id of one that it replaces still resolves. Such an id is *retired*, and clashes if it is
 //!   assigned again.
+//! - That holds from the offset of `_schemas` that the first change of a local log records. The records before it are *history*:
+//!   no other cluster used their ids, so a deletion among them ends an id as it does at the source.
+//! - A reference names a version, and cannot reach a hidden one. If a version in use needs that, it is a conflict.
 //!
 //! New ids and version numbers come from this cluster's range. A reference names a subject and a number, so even the numbers must
 //! mean the same everywhere. A new version must also be the latest, so each range has a block of numbers in each round:
@@ -24,11 +27,12 @@
 //! ```
 
 use super::{Registry, Warning};
-use crate::records::{self, HighestId, Key, Release, SchemaValue, SubjectVersion};
+use crate::records::{self, HighestId, Key, Release, SchemaValue, SharedFrom, SubjectVersion};
 use crate::schema::SchemaId;
 use crate::state::Definition;
 use crate::subject;
 use coreline_formats::log::local_schema_logs::RANGES;
+use coreline_formats::log::schema_ids::RegistryTrouble;
 use serde_json::Map;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +83,9 @@ pub(crate) struct LocalLogs {
     /// The subjects that another cluster has released. The order of their records matters.
     released_elsewhere: BTreeSet<Arc<str>>,
     /// The ids of the hidden versions.
-    hidden: BTreeMap<(Layer, SubjectVersion), SchemaId>,
+    hidden: BTreeMap<SubjectVersion, BTreeMap<Layer, SchemaId>>,
+    /// Includes each version that hides one with another id, so that the search for conflicts need not visit all that have moved.
+    contested: BTreeSet<SubjectVersion>,
     /// The versions that another cluster has deleted permanently.
     purged: BTreeSet<SubjectVersion>,
     /// The versions that are skipped because their id belongs to another schema, with the reason.
@@ -90,9 +96,13 @@ pub(crate) struct LocalLogs {
     source_ids: BTreeMap<Arc<str>, i32>,
     /// The highest version number in `_schemas`, by subject.
     source_numbers: BTreeMap<Arc<str>, i32>,
+    /// The offset after the record of `_schemas` that is being applied, or was applied last.
+    pub(crate) source_next: i64,
+    /// The offset of `_schemas` at which its history ends; `None` while no local log has a change.
+    shared_from: Option<i64>,
     /// The last log of which a record was applied.
     last: Option<Log>,
-    /// True if an id was found with two definitions, so that the order of records matters from then on.
+    /// True if an id was found with two definitions outside the history, so that the order of records matters from then on.
     has_conflict: bool,
     needs_replay: bool,
 }
@@ -119,6 +129,26 @@ impl LocalLogs {
 
     fn log_of(&self, key: &Key) -> Log {
         self.layer_of(key).log
+    }
+
+    /// Returns true if the record that is being applied is part of the history.
+    fn is_history(&self, log: Log) -> bool {
+        log == Log::Main && self.shared_from.is_none_or(|from| self.source_next <= from)
+    }
+
+    /// Returns true if the record that is being applied may end an id.
+    fn ends_ids(&self, log: Log) -> bool {
+        log == Log::Local || self.is_history(log)
+    }
+
+    /// Returns where the history ends, if this cluster's log does not say so yet.
+    pub(crate) fn unrecorded_history(&self) -> Option<SharedFrom> {
+        (!self.has(&Key::SharedFrom)).then(|| SharedFrom { offset: self.shared_from.unwrap_or(self.source_next) })
+    }
+
+    /// Returns true if the local log of any cluster has a key.
+    pub(crate) fn is_overridden(&self, key: &Key) -> bool {
+        self.log_of(key) != Log::Main
     }
 
     /// Returns the keys of a subject that a log decides, with their turns.
@@ -186,7 +216,7 @@ impl LocalLogs {
     }
 
     pub(super) fn note_conflict(&mut self, layer: Layer, of: &SubjectVersion, clash: Option<&String>) {
-        self.has_conflict = true;
+        self.has_conflict |= clash.is_none() || !self.is_history(layer.log);
         self.clashes.extend(clash.map(|why| ((layer, of.clone()), format!("{of} is skipped, because {why}"))));
     }
 }
@@ -216,10 +246,35 @@ impl Registry {
         self.local.as_ref().is_some_and(|local| local.needs_replay)
     }
 
-    /// Describes a version whose id has another schema in another log, if there is one.
+    /// Describes an id that means another schema here than in the cluster that has assigned it, if there is one.
     #[must_use]
-    pub fn clash(&self) -> Option<&str> {
-        self.local.as_ref()?.clashes.values().next().map(String::as_str)
+    pub fn conflict(&self) -> Option<RegistryTrouble> {
+        let local = self.local.as_ref()?;
+        let (cause, next_step) = match local.clashes.values().next() {
+            Some(clash) => {
+                (clash.clone(), "delete one of the two versions permanently, in the cluster where it was registered")
+            }
+            None => (
+                local.contested.iter().find_map(|of| self.wrong_reference(local, of))?,
+                "in that cluster, delete the version that has the reference, and let it refer to a new version of that subject",
+            ),
+        };
+        Some(RegistryTrouble { cause, next_step, needs_operator: true })
+    }
+
+    /// Describes a version in use whose own log has another schema under a name that it refers to.
+    fn wrong_reference(&self, local: &LocalLogs, of: &SubjectVersion) -> Option<String> {
+        let definition = |id| self.schemas.get(&of.subject, id).map(|schema| &schema.definition);
+        let (hidden, visible) = (local.hidden.get(of)?, self.version(of).and_then(|version| definition(version.id)));
+        let is_misled = |user: &&SubjectVersion| {
+            let log = local.log_of(&Key::Schema((*user).clone()));
+            let meant = hidden.iter().find(|(layer, _)| layer.log == log).filter(|_| !self.is_in(log, of));
+            self.version(user).is_some_and(|version| !version.is_deleted)
+                && meant.is_some_and(|(_, id)| definition(*id) != visible)
+        };
+        let users = self.schemas.referring_to(of).filter_map(|key| self.schemas.get(&key.context, key.id));
+        let user = users.flat_map(|schema| &schema.versions).find(is_misled)?;
+        Some(format!("{user} of another cluster refers to {of}, which has another schema here, or is deleted"))
     }
 
     /// Returns the highest id that this registry may have assigned.
@@ -284,13 +339,48 @@ impl Registry {
             Key::Config(_) | Key::Mode(_) | Key::Context(_) if layer > before => Ok(None),
             _ => self.apply_value(layer, key, value, timestamp_ms),
         };
+        if let Key::Schema(of) = key {
+            self.note_contest(of);
+        }
         let local = self.local_mut();
         // A version of a later log creates its context again, and a release uncovers the records of later logs.
         let depends_on_order = local.has_conflict
+            || !local.clashes.is_empty()
             || matches!((key, value), (Key::Context(_), None) | (Key::Release(_), _))
             || key.subject().is_some_and(|subject| local.released_elsewhere.contains(subject));
         local.needs_replay |= local.last > Some(log) && depends_on_order;
         applied
+    }
+
+    fn note_contest(&mut self, of: &SubjectVersion) {
+        let visible = self.version(of).map(|version| version.id);
+        let local = self.local_mut();
+        if local.hidden.get(of).is_some_and(|hidden| hidden.values().any(|id| Some(*id) != visible)) {
+            local.contested.insert(of.clone());
+        } else {
+            local.contested.remove(of);
+        }
+    }
+
+    /// Ends the history at the lowest offset that a local log has.
+    pub(super) fn share_from(&mut self, log: Log, &SharedFrom { offset }: &SharedFrom) {
+        let Some(local) = self.local.as_mut().filter(|_| log != Log::Main) else { return };
+        if local.shared_from.is_none_or(|known| offset < known) {
+            local.shared_from = Some(offset);
+            local.needs_replay |= local.source_next > offset;
+        }
+    }
+
+    /// Forgets the versions of a subject or a context that a log has cleared, and that were skipped for their ids. Registries
+    /// clear only what has no version in use.
+    pub(super) fn clear_clashes(&mut self, log: Log, scope: &str) {
+        let Some(local) = &mut self.local else { return };
+        let is_cleared = |(layer, of): &(Layer, SubjectVersion), _: &mut String| {
+            layer.log == log && [&*of.subject, subject::context_of(&of.subject)].contains(&scope)
+        };
+        for ((_, of), _) in local.clashes.extract_if(.., is_cleared) {
+            self.skipped.remove(&of);
+        }
     }
 
     /// Ends what a log decides about a subject. The ids of its versions are retired.
@@ -321,7 +411,9 @@ impl Registry {
 
     /// Applies the permanent deletion of a version.
     pub(super) fn end_version(&mut self, log: Log, of: &SubjectVersion) {
-        let Some(local) = self.local.as_mut().filter(|_| log != Log::Local) else { return self.remove_version(of) };
+        let Some(local) = self.local.as_mut().filter(|local| !local.ends_ids(log)) else {
+            return self.remove_version(of);
+        };
         if let Some(version) = self.subjects.get_mut(&of.subject).and_then(|versions| versions.get_mut(&of.version)) {
             version.is_deleted = true;
             local.purged.insert(of.clone());
@@ -333,7 +425,7 @@ impl Registry {
 
     /// Prepares for a record that gives a version this id.
     pub(super) fn before_replacing(&mut self, log: Log, of: &SubjectVersion, id: SchemaId) {
-        let Some(local) = self.local.as_mut().filter(|_| log != Log::Local) else { return };
+        let Some(local) = self.local.as_mut().filter(|local| !local.ends_ids(log)) else { return };
         local.purged.remove(of);
         if let Some(previous) = self.version(of).filter(|previous| previous.id != id) {
             self.hold(as_retired(of), previous.id);
@@ -355,15 +447,16 @@ impl Registry {
             self.hold(as_retired(of), version.id);
         } else {
             self.hold(as_hidden(of), version.id);
-            self.local_mut().hidden.insert((layer, of.clone()), version.id);
+            self.local_mut().hidden.entry(of.clone()).or_default().insert(layer, version.id);
         }
         self.remove_version(of);
     }
 
     /// Sets or ends a hidden version.
     fn set_hidden(&mut self, layer: Layer, of: &SubjectVersion, value: Option<SchemaValue>) -> Result<Warning, String> {
-        if let Some(previous) = self.local_mut().hidden.remove(&(layer, of.clone())) {
-            if value.as_ref().is_none_or(|value| value.id != previous) {
+        let local = self.local_mut();
+        if let Some(previous) = local.hidden.get_mut(of).and_then(|hidden| hidden.remove(&layer)) {
+            if !local.is_history(layer.log) && value.as_ref().is_none_or(|value| value.id != previous) {
                 self.hold(as_retired(of), previous);
             }
             self.schemas.remove(&as_hidden(of), previous);
@@ -373,7 +466,7 @@ impl Registry {
         let definition = Definition::new(schema_type, schema.into(), references, metadata, rule_set);
         let warning = self.check_id(layer, (of, &as_hidden(of)), id, &definition)?;
         self.schemas.add(as_hidden(of), id, definition, unknown);
-        self.local_mut().hidden.insert((layer, of.clone()), id);
+        self.local_mut().hidden.entry(of.clone()).or_default().insert(layer, id);
         self.add_context(subject::context_of(&of.subject));
         let is_other = self.version(of).is_some_and(|local| local.id != id);
         let other = || format!("{of} has another schema in this cluster, so this one is found only by its id {}", id.0);

@@ -110,10 +110,10 @@ impl Registry {
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
-        self.apply_from(Log::Main, key, value, timestamp_ms)
+        self.apply_from((Log::Main, 0), key, value, timestamp_ms)
     }
 
-    /// As [`Self::apply_record`], for a record of any log.
+    /// As [`Self::apply_record`], for a record of any log, with its offset there.
     ///
     /// # Errors
     /// See [`Self::apply`].
@@ -122,11 +122,14 @@ impl Registry {
     /// The record is from a local log, and the registry was created without one.
     pub fn apply_from(
         &mut self,
-        log: Log,
+        (log, offset): (Log, i64),
         key: Option<&[u8]>,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
     ) -> Result<Warning, String> {
+        if let Some(local) = self.local.as_mut().filter(|_| log == Log::Main) {
+            local.source_next = offset.saturating_add(1);
+        }
         let bytes = key.ok_or("the record has no key")?;
         if records::is_noop(bytes) {
             return Ok(None);
@@ -212,7 +215,9 @@ impl Registry {
                 self.schemas.raise_highest_id(context, id);
             }
             (Key::Release(subject), Some(value)) => self.release(log, subject, &records::parse_value(value)?),
+            (Key::SharedFrom, Some(value)) => self.share_from(log, &records::parse_value(value)?),
             (Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_) | Key::Release(_), None)
+            | (Key::SharedFrom, None)
             | (Key::Other, _) => {}
         }
         Ok(None)
@@ -321,6 +326,7 @@ impl Registry {
             self.end_version(log, of);
             self.note_change(&of.subject);
         }
+        self.clear_clashes(log, scope);
     }
 
     /// Tells the id of the Kafka cluster, which the registry cannot know itself. Some clients ask for it.

@@ -13,8 +13,9 @@ const FIRST_NUMBER: i32 = 101_001;
 
 fn apply(registry: &mut Registry, log: Log, records: &[TopicRecord]) {
     for TopicRecord { key, value } in records {
+        let offset = registry.local.as_ref().map_or(0, |local| local.source_next);
         // A record whose id is in use is refused.
-        let _ = registry.apply_from(log, Some(key), value.as_deref(), None);
+        let _ = registry.apply_from((log, offset), Some(key), value.as_deref(), None);
     }
 }
 
@@ -46,7 +47,17 @@ struct Sides {
 }
 
 impl Sides {
+    /// Returns clusters that share all records of `_schemas`.
     fn new() -> Self {
+        let mut sides = Self::unshared();
+        let Decision::Write { records, .. } = sides.here.registry.keep_subjects(&[]) else {
+            panic!("nothing is written")
+        };
+        sides.here.apply(records);
+        sides
+    }
+
+    fn unshared() -> Self {
         let here = TestBed { registry: read(&[], &[]), ..TestBed::default() };
         Self { source: TestBed::default(), here, mirrored: 0 }
     }
@@ -159,6 +170,20 @@ fn a_local_schema_keeps_its_references_when_the_source_replaces_them() {
         assert_eq!(decode(FIRST_ID, &[14]), Ok(json!({ "f": { "f": { "a": 7 } } })));
         assert_eq!(decode(3, b"\x04hi"), Ok(json!("hi")));
     }
+    assert_eq!(sides.here.registry.conflict(), None);
+    // The source means another version 1 of that subject.
+    sides.there(&[("POST /subjects/m/versions", schema(&avro_record(&[B])), registered(4, 1))]);
+    assert_eq!(sides.here.registry.conflict(), None);
+    sides.there(&[("POST /subjects/u/versions", holder("U", "R", "m"), registered(5, 1))]);
+    for registry in [&sides.here.registry, &read(&sides.source.topic, &sides.here.topic)] {
+        let cause = registry.conflict().expect("the reference is wrong here").cause;
+        assert!(
+            cause.starts_with("version 1 of subject u of another cluster refers to version 1 of subject m"),
+            "{cause}"
+        );
+    }
+    sides.there(&[("DELETE /subjects/u", NOTHING, json!([1]))]);
+    assert_eq!(sides.here.registry.conflict(), None);
 }
 
 #[test]
@@ -184,13 +209,13 @@ fn local_numbers_keep_away_from_the_source_and_win_if_it_reaches_them() {
     assert!(late.needs_replay(), "this node has seen the source's schema first");
     sides.mirror();
     sides.expect_everywhere(&[("GET /schemas/ids/101100001/subjects", NOTHING, json!(["a"]))]);
-    let clash = sides.here.registry.clash().expect("the id has two schemas");
+    let clash = sides.here.registry.conflict().expect("the id has two schemas").cause;
     assert!(clash.starts_with("version 1 of subject b is skipped, because the id 101100001 belongs to"), "{clash}");
     sides.there(&[
         ("DELETE /subjects/b", NOTHING, json!([1])),
         ("DELETE /subjects/b?permanent=true", NOTHING, json!([1])),
     ]);
-    assert_eq!(sides.here.registry.clash(), None);
+    assert_eq!(sides.here.registry.conflict(), None);
 }
 
 #[test]
@@ -222,7 +247,9 @@ fn the_source_ends_no_id_and_deletes_no_subject_that_has_moved() {
         ("POST /subjects/new/versions", json!({ "schema": "\"float\"", "id": 2, "version": 1 }), registered(2, 1)),
     ]);
     sides.expect_everywhere(&[("GET /schemas/ids/2", NOTHING, schema("\"long\""))]);
-    assert!(sides.here.registry.clash().is_some_and(|clash| clash.contains("a former version of subject other")));
+    assert!(
+        sides.here.registry.conflict().is_some_and(|found| found.cause.contains("a former version of subject other"))
+    );
 }
 
 fn write(bed: &mut TestBed, decide: fn(&Registry, &[String]) -> Decision) {
@@ -238,6 +265,70 @@ fn set_level(line: &'static str, level: &str) -> [(&'static str, Value, Value); 
 
 fn has_level(line: &'static str, level: &str) -> [(&'static str, Value, Value); 1] {
     [(line, NOTHING, json!({ "compatibilityLevel": level }))]
+}
+
+#[test]
+fn what_the_source_deleted_before_the_first_change_here_stays_deleted() {
+    let clear = TopicRecord { key: br#"{"keytype":"CLEAR_SUBJECT","magic":0}"#.to_vec(), value: Some(b"{}".to_vec()) };
+    for (subject, clears) in [("trial", false), ("trial", true), ("t-value", false), ("t-value", true)] {
+        let (mut sides, mode) = (Sides::unshared(), json!({ "mode": "IMPORT" }));
+        sides.there(&[
+            (&format!("POST /subjects/{subject}/versions"), schema("\"int\""), registered(1, 1)),
+            (&format!("DELETE /subjects/{subject}"), NOTHING, json!([1])),
+        ]);
+        if clears {
+            sides.source.apply(vec![clear.clone()]);
+        } else {
+            sides.there(&[(&format!("DELETE /subjects/{subject}?permanent=true"), NOTHING, json!([1]))]);
+        }
+        sides.there(&[
+            ("PUT /mode", mode.clone(), mode),
+            (
+                "POST /subjects/t-value/versions",
+                json!({ "schema": "\"long\"", "id": 1, "version": 1 }),
+                registered(1, 1),
+            ),
+        ]);
+        write(&mut sides.here, Registry::keep_subjects);
+        sides.expect_everywhere(&[
+            ("GET /schemas/ids/1", NOTHING, schema("\"long\"")),
+            ("GET /subjects?deleted=true", NOTHING, json!(["t-value"])),
+        ]);
+        assert_eq!(read(&sides.source.topic, &sides.here.topic).conflict(), None, "{subject} {clears}");
+    }
+}
+
+#[test]
+fn a_node_that_has_passed_the_end_of_the_history_reads_again() {
+    let mut sides = Sides::unshared();
+    sides.there(&[("POST /subjects/a/versions", schema("\"int\""), registered(1, 1))]);
+    write(&mut sides.here, Registry::keep_subjects);
+    assert!(!sides.here.registry.needs_replay());
+    sides.there(&[
+        ("DELETE /subjects/a", NOTHING, json!([1])),
+        ("DELETE /subjects/a?permanent=true", NOTHING, json!([1])),
+    ]);
+    sides.expect_everywhere(&[("GET /schemas/ids/1", NOTHING, schema("\"int\""))]);
+    let mut late = read(&sides.source.topic, &[]);
+    apply(&mut late, Log::Local, &sides.here.topic);
+    assert!(late.needs_replay());
+}
+
+#[test]
+fn a_release_spares_what_another_moved_subject_refers_to() {
+    let mut sides = Sides::new();
+    let text = json!({ "type": "record", "name": "U", "fields": [{ "name": "f", "type": "R" }] }).to_string();
+    let user = json!({ "schema": text, "references": [{ "name": "R", "subject": "t-value", "version": 1 }] });
+    sides.there(&[
+        ("POST /subjects/t-value/versions", schema(&avro_record(&[A])), registered(1, 1)),
+        ("POST /subjects/u-value/versions", user, registered(2, 1)),
+    ]);
+    write(&mut sides.here, |registry, _| registry.keep_subjects(&["t".to_owned(), "u".to_owned()]));
+    write(&mut sides.here, Registry::release_subjects);
+    sides.here.registry = read(&sides.source.topic, &sides.here.topic);
+    sides
+        .there(&[("DELETE /subjects/u-value", NOTHING, json!([1])), ("DELETE /subjects/t-value", NOTHING, json!([1]))]);
+    sides.expect_everywhere(&[("GET /subjects", NOTHING, json!(["t-value", "u-value"]))]);
 }
 
 #[test]

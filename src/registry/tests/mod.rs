@@ -67,7 +67,8 @@ impl TestBed {
     fn apply(&mut self, records: Vec<TopicRecord>) {
         for record in records {
             let log = if self.registry.has_local_log() { Log::Local } else { Log::Main };
-            let applied = self.registry.apply_from(log, Some(&record.key), record.value.as_deref(), None).map(drop);
+            let applied =
+                self.registry.apply_from((log, 0), Some(&record.key), record.value.as_deref(), None).map(drop);
             assert_eq!(applied, Ok(()), "{record:?}");
             self.registry.update_ids(&mut self.ids);
             self.topic.push(record);

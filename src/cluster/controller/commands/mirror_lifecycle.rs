@@ -7,7 +7,7 @@ use super::mirrored_topics::{SourceTopic, follow_topics, new_leader_epochs};
 use super::{CommandError, Context, Evaluated, Outcome, moved_applications};
 use crate::controller::image::ClusterImage;
 use crate::controller::mirrors::applications::Application;
-use crate::controller::mirrors::schemas::own_log;
+use crate::controller::mirrors::schemas::{origin_to_keep, own_log};
 use crate::controller::mirrors::{
     Link, LinkChange, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind, moved_from,
 };
@@ -214,6 +214,7 @@ fn changes(
             // The copies stay, and a later link to that cluster must remove those that are revoked there by then.
             let heir = if link.state == LinkState::Promoted { moved_from(source) } else { left_behind(source) };
             changes.records.extend(image.mirrors.copies_of(name).map(|copied| ownership(&heir, copied, true)));
+            changes.records.extend(origin_to_keep(image, name, source).map(MetadataRecord::Mirror));
             changes.records.push(MetadataRecord::Mirror(MirrorChange::Link(name.to_owned(), None)));
             changes.texts.push(format!("{name} deleted"));
         }
