@@ -1,6 +1,7 @@
 //! The languages of schemas: what is valid, which schemas can read each other's records, and what the records say.
 
 mod avro;
+mod field_order;
 mod json;
 mod protobuf;
 mod readable;
@@ -199,21 +200,44 @@ impl Parsed {
         decoded.map_err(|error| error.to_string())
     }
 
+    /// Returns the JSON text of what [`decode`](Self::decode) has made of `data`, with the fields in the order of the schema.
+    #[must_use]
+    pub fn text_in_order(&self, data: &[u8], decoded: &Value) -> String {
+        match self {
+            Self::Avro(schema) => schema.text_in_order(decoded),
+            Self::Json(schema) => field_order::text_by_json_schema(decoded, schema.canonical()),
+            Self::Protobuf(schema) => schema.text_in_order(data, decoded),
+        }
+    }
+
     /// Encodes a record's key or value, and returns what follows the magic byte and the schema's id.
     ///
     /// | format | `value` | result |
     /// | --- | --- | --- |
-    /// | Avro | Avro's JSON encoding: `{"note": {"string": "gift"}}`. A missing field gets its default. | the binary encoding |
+    /// | Avro | Avro's JSON encoding: `{"note": {"string": "gift"}}`. A missing field gets its default. Logical types may also be in words. | the binary encoding |
     /// | Protobuf | ProtoJSON of the first message in the schema | the message indexes, then the message |
     /// | JSON Schema | any value that is valid under the schema | the value as text |
     ///
     /// # Errors
     /// The value does not fit the schema, or exceeds a limit. The error names the field.
     pub fn encode(&self, value: &Value) -> Result<Vec<u8>, String> {
+        self.encode_in(value, Style::Standard)
+    }
+
+    /// As [`encode`](Self::encode), but from the JSON for people that [`decode`](Self::decode) returns. A union of Avro needs a
+    /// tag only if the value fits several of its branches.
+    ///
+    /// # Errors
+    /// As [`encode`](Self::encode).
+    pub fn encode_readable(&self, value: &Value) -> Result<Vec<u8>, String> {
+        self.encode_in(value, Style::Readable)
+    }
+
+    fn encode_in(&self, value: &Value, style: Style) -> Result<Vec<u8>, String> {
         let encoded = match self {
-            Self::Avro(schema) => schema.encode(value),
+            Self::Avro(schema) => schema.encode(value, style),
             Self::Json(schema) => schema.encode(value),
-            Self::Protobuf(schema) => schema.encode(value),
+            Self::Protobuf(schema) => schema.encode(value, style),
         };
         encoded.map_err(|error| error.to_string())
     }

@@ -1,5 +1,6 @@
 //! Decodes records into JSON.
 
+use super::super::field_order::Parts;
 use super::super::readable::{float, short_float, text_or_hex, time};
 use super::super::records::{Budget, DEPTH_MAX, OBJECT_BYTES, RecordError, Style, VALUE_BYTES, take_varint, unzigzag};
 use super::ordered_json::Json;
@@ -8,7 +9,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 /// More decimal places than this are shown as bytes.
-const SCALE_MAX: usize = 100;
+pub(super) const SCALE_MAX: usize = 100;
 const TRUNCATED: &str = "the data ends before the value that the schema describes";
 
 /// Decodes a whole record.
@@ -30,6 +31,37 @@ pub(super) fn decode(
         return Ok(decoder.binary(data, &root.properties));
     }
     decoded
+}
+
+/// Returns the types of the parts of a value that was decoded for people.
+pub(super) fn parts<'a>(of: &'a Type, value: &Value, types: &'a [NamedType]) -> Parts<'a, &'a Type> {
+    let fields_of = |of: &Type| match of.shape {
+        Shape::Named(place) => match &types[place].definition {
+            Definition::Record { fields, .. } => Some(fields),
+            _ => None,
+        },
+        _ => None,
+    };
+    match &of.shape {
+        Shape::Array(of) | Shape::Map(of) => Parts { fields: Vec::new(), others: Some(&**of) },
+        Shape::Union(branches) => {
+            // The value has no tag, but a record has all its fields.
+            let is_record = |branch: &&Type| {
+                fields_of(branch).zip(value.as_object()).is_some_and(|(fields, members)| {
+                    fields.len() == members.len() && fields.iter().all(|field| members.contains_key(&field.name))
+                })
+            };
+            let is_collection = |branch: &&Type| {
+                matches!((&branch.shape, value), (Shape::Array(_), Value::Array(_)) | (Shape::Map(_), Value::Object(_)))
+            };
+            let branch = branches.iter().find(is_record).or_else(|| branches.iter().find(is_collection));
+            branch.map_or_else(Parts::default, |branch| parts(branch, value, types))
+        }
+        _ => {
+            let fields = fields_of(of).into_iter().flatten().map(|field| (field.name.as_str(), Some(&field.of)));
+            Parts { fields: fields.collect(), others: None }
+        }
+    }
 }
 
 struct Decoder<'a> {
@@ -193,7 +225,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-fn property<'a>(properties: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
+pub(super) fn property<'a>(properties: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
     properties.iter().find(|(key, _)| key == name).map(|(_, value)| value)
 }
 
@@ -216,7 +248,7 @@ fn moment(logical: &str, value: i64) -> Option<String> {
 }
 
 /// Returns a number that is stored as a whole one of up to 16 bytes, without its last `scale` decimal places.
-fn decimal(bytes: &[u8], scale: usize) -> Option<String> {
+pub(super) fn decimal(bytes: &[u8], scale: usize) -> Option<String> {
     let first = *bytes.first()?;
     let mut whole = [if first >= 0x80 { 0xff } else { 0 }; 16];
     let start = whole.len().checked_sub(bytes.len()).filter(|_| scale <= SCALE_MAX)?;

@@ -1,8 +1,11 @@
-//! Encodes records that are given in Avro's JSON encoding.
+//! Encodes records that are given in Avro's JSON encoding, or as they are decoded for people.
 
+use super::super::readable;
 use super::super::records::{
-    Budget, DEPTH_MAX, RecordError, VALUE_BYTES, excerpt, float_of, narrowed, put_varint, zigzag,
+    Budget, DEPTH_MAX, RecordError, Style, VALUE_BYTES, excerpt, float_of, narrowed, put_varint, zigzag,
 };
+use super::logical_types;
+use super::ordered_json::Json;
 use super::schema::{Definition, Field, NamedType, Shape, Type, short_name};
 use serde_json::Value;
 use std::collections::HashSet;
@@ -11,12 +14,12 @@ use std::collections::HashSet;
 const LISTED_MAX: usize = 10;
 
 /// Returns the binary encoding of a value.
-pub(super) fn encode(value: &Value, root: &Type, types: &[NamedType]) -> Result<Vec<u8>, RecordError> {
+pub(super) fn encode(value: &Value, root: &Type, types: &[NamedType], style: Style) -> Result<Vec<u8>, RecordError> {
+    let mut encoder = Encoder { types, out: Vec::new(), budget: Budget::default(), style, is_in_default: false };
     // Confluent's serializers write a schema that is just `bytes` without the length.
     if matches!(root.shape, Shape::Primitive("bytes")) {
-        return bytes_of(value);
+        return encoder.binary(value, &root.properties, None);
     }
-    let mut encoder = Encoder { types, out: Vec::new(), budget: Budget::default(), is_in_default: false };
     encoder.value(value, root, 0)?;
     Ok(encoder.out)
 }
@@ -25,6 +28,7 @@ struct Encoder<'a> {
     types: &'a [NamedType],
     out: Vec<u8>,
     budget: Budget,
+    style: Style,
     /// True within the default of a field, where unions have no tags.
     is_in_default: bool,
 }
@@ -51,7 +55,7 @@ impl Encoder<'_> {
         }
         self.budget.charge(VALUE_BYTES)?;
         match &of.shape {
-            Shape::Primitive(name) => self.primitive(value, name),
+            Shape::Primitive(name) => self.primitive(value, name, &of.properties),
             Shape::Union(branches) => self.union(value, branches, depth),
             Shape::Named(place) => self.named(value, *place, depth),
             Shape::Array(of) => {
@@ -84,22 +88,42 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn primitive(&mut self, value: &Value, name: &str) -> Result<(), RecordError> {
+    /// Reads a value of the type `bytes`, or of a `fixed` type with a size.
+    fn binary(
+        &self,
+        value: &Value,
+        properties: &[(String, Json)],
+        size: Option<usize>,
+    ) -> Result<Vec<u8>, RecordError> {
+        if self.is_in_default {
+            return bytes_of(value);
+        }
+        logical_types::binary(value, properties, size, self.style).unwrap_or_else(|| match self.style {
+            Style::Standard => bytes_of(value),
+            Style::Readable => readable::bytes_of(value),
+        })
+    }
+
+    fn primitive(&mut self, value: &Value, name: &str, properties: &[(String, Json)]) -> Result<(), RecordError> {
         let expected = |what| RecordError::expected(what, value);
+        let integer = || {
+            let moment = logical_types::moment(value, properties).transpose()?;
+            Ok::<_, RecordError>(moment.or_else(|| value.as_i64()))
+        };
         match name {
             "null" => value.as_null().ok_or_else(|| expected("null"))?,
             "boolean" => self.out.push(value.as_bool().ok_or_else(|| expected("a boolean"))?.into()),
             "int" => {
-                let int = value.as_i64().filter(|int| i32::try_from(*int).is_ok());
+                let int = integer()?.filter(|int| i32::try_from(*int).is_ok());
                 self.long(int.ok_or_else(|| expected("an int (32 bits)"))?);
             }
-            "long" => self.long(value.as_i64().ok_or_else(|| expected("a long (64 bits)"))?),
+            "long" => self.long(integer()?.ok_or_else(|| expected("a long (64 bits)"))?),
             "float" => {
                 let float = float_of(value).and_then(narrowed).ok_or_else(|| expected("a float"))?;
                 self.out.extend(float.to_le_bytes());
             }
             "double" => self.out.extend(float_of(value).ok_or_else(|| expected("a double"))?.to_le_bytes()),
-            "bytes" => self.bytes(&bytes_of(value)?)?,
+            "bytes" => self.bytes(&self.binary(value, properties, None)?)?,
             _ => self.bytes(value.as_str().ok_or_else(|| expected("a string"))?.as_bytes())?,
         }
         Ok(())
@@ -124,10 +148,36 @@ impl Encoder<'_> {
             });
             Some((index?, value))
         });
-        let Some((index, value)) = found else {
+        let needs_tag = || {
             let forms = names().map(|name| if name == "null" { name.to_owned() } else { format!("{{\"{name}\": …}}") });
-            return Err(RecordError::expected(format!("a union value ({})", listed(forms)), value));
+            RecordError::expected(format!("a union value ({})", listed(forms)), value)
         };
+        let start = self.out.len();
+        let written = found.ok_or_else(needs_tag).and_then(|(index, value)| self.branch(value, branches, index, depth));
+        if written.is_ok() || self.style == Style::Standard || self.budget.is_exhausted() {
+            return written;
+        }
+        // People may leave out the tag if only one branch fits.
+        self.out.truncate(start);
+        let (mut fitting, mut errors) = (Vec::new(), Vec::new());
+        for (index, _) in names().enumerate().filter(|(_, name)| *name != "null") {
+            let written = self.branch(value, branches, index, depth);
+            let bytes = self.out.split_off(start);
+            match written {
+                Ok(()) => fitting.push(bytes),
+                Err(error) if self.budget.is_exhausted() => return Err(error),
+                Err(error) => errors.push(error),
+            }
+        }
+        match (fitting.as_slice(), errors.len()) {
+            ([only], _) => self.out.extend_from_slice(only),
+            ([], 1) => return Err(errors.remove(0)),
+            _ => return Err(needs_tag()),
+        }
+        Ok(())
+    }
+
+    fn branch(&mut self, value: &Value, branches: &[Type], index: usize, depth: usize) -> Result<(), RecordError> {
         self.budget.charge(index)?;
         self.count(index);
         self.value(value, &branches[index], depth)
@@ -147,7 +197,7 @@ impl Encoder<'_> {
 
     fn named(&mut self, value: &Value, place: usize, depth: usize) -> Result<(), RecordError> {
         let types = self.types;
-        let NamedType { name, definition, .. } = &types[place];
+        let NamedType { name, definition, properties, .. } = &types[place];
         match definition {
             Definition::Record { fields, .. } => self.record(value, name, fields, depth)?,
             Definition::Enum { symbols, .. } => {
@@ -157,7 +207,7 @@ impl Encoder<'_> {
                 self.count(index.ok_or_else(|| RecordError::expected(expected(), value))?);
             }
             Definition::Fixed(size) => {
-                let bytes = bytes_of(value)?;
+                let bytes = self.binary(value, properties, Some(*size))?;
                 self.budget.charge(bytes.len())?;
                 if bytes.len() != *size {
                     return Err(format!("expected {size} bytes for {name}, got {}", bytes.len()).into());

@@ -8,17 +8,20 @@
 //! | `canonical` | writes the text as registries store it |
 //! | `compatibility` | which schemas can read each other's records |
 //! | `decode`, `encode` | records to JSON, and back |
+//! | `logical_types` | reads decimals, dates and times as they are printed |
 
 mod canonical;
 mod compatibility;
 mod decode;
 mod defaults;
 mod encode;
-mod ordered_json;
+mod logical_types;
+pub(super) mod ordered_json;
 mod schema;
 #[cfg(test)]
 mod tests;
 
+use super::field_order;
 use super::records::{Budget, RecordError, Style};
 use super::{Incompatibility, InvalidSchema, Referenced};
 use canonical::Writer;
@@ -85,7 +88,11 @@ impl AvroSchema {
         decode::decode(data, &self.root, &self.types, style, budget)
     }
 
-    pub(super) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
-        encode::encode(value, &self.root, &self.types)
+    pub(super) fn encode(&self, value: &Value, style: Style) -> Result<Vec<u8>, RecordError> {
+        encode::encode(value, &self.root, &self.types, style)
+    }
+
+    pub(super) fn text_in_order(&self, value: &Value) -> String {
+        field_order::text(value, Some(&self.root), &|of, value| decode::parts(of, value, &self.types))
     }
 }

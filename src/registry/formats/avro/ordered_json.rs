@@ -13,7 +13,7 @@ pub(super) const NESTING_MAX: usize = 127;
 
 /// A value.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Json {
+pub(in crate::formats) enum Json {
     /// Null, a boolean, a string or a number.
     Plain(Value),
     /// The text of a number that does not fit into 64 bits.
@@ -25,7 +25,7 @@ pub(super) enum Json {
 
 impl Json {
     /// Parses a text. The error has line and column.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(in crate::formats) fn parse(text: &str) -> Result<Self, String> {
         let mut parser = Parser { rest: text };
         let parsed = parser.value(0).and_then(|value| {
             // Not even a comment may follow.
@@ -55,17 +55,17 @@ impl Json {
     }
 
     /// Returns the entries of an object; nothing for other values.
-    pub(super) fn entries(&self) -> &[(String, Json)] {
+    pub(in crate::formats) fn entries(&self) -> &[(String, Json)] {
         if let Self::Object(entries) = self { entries } else { &[] }
     }
 
     /// Returns what an object has for a key.
-    pub(super) fn get(&self, key: &str) -> Option<&Json> {
+    pub(in crate::formats) fn get(&self, key: &str) -> Option<&Json> {
         self.entries().iter().find(|(known, _)| known == key).map(|(_, value)| value)
     }
 
     /// Returns a text; `None` for other values.
-    pub(super) fn as_str(&self) -> Option<&str> {
+    pub(in crate::formats) fn as_str(&self) -> Option<&str> {
         if let Self::Plain(value) = self { value.as_str() } else { None }
     }
 

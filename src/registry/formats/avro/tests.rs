@@ -435,7 +435,7 @@ proptest! {
         let data = encoded(&text, value);
         prop_assert_eq!(schema.readable(&data), Ok(json));
         let standard = schema.decode(&data, Style::Standard, Budget::default()).expect("valid");
-        prop_assert_eq!(schema.encode(&standard).expect("valid"), data);
+        prop_assert_eq!(schema.encode(&standard, Style::Standard).expect("valid"), data);
         let stored = avro(schema.canonical());
         prop_assert_eq!(stored.canonical(), schema.canonical());
         prop_assert!(stored.problems_reading(&schema).is_empty());

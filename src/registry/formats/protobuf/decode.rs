@@ -1,5 +1,6 @@
 //! Decodes records into JSON.
 
+use super::super::field_order::{self, Parts};
 use super::super::readable::{float, short_float, text_or_hex, time_of};
 use super::super::records::{Budget, OBJECT_BYTES, RecordError, Style, VALUE_BYTES, excerpt, take_varint, unzigzag};
 use super::model::{Field, FileId, Kind, MessageId, Pool, Scalar};
@@ -20,6 +21,22 @@ pub(super) fn decode(
     let of = message_type(pool, file, &mut data)
         .ok_or("the data does not start with the index of a message in the schema")?;
     Decoder { pool, style, budget }.message(of, data, 0)
+}
+
+/// Returns the text of a record that was decoded for people, with the fields in the order of their declaration.
+pub(super) fn text_in_order(pool: &Pool, file: FileId, mut data: &[u8], value: &Value) -> String {
+    let type_of = |field: &Field| if let Kind::Message(of) = field.kind { Some(of) } else { None };
+    field_order::text(value, message_type(pool, file, &mut data), &|of, value| {
+        let (fields, others) = (Vec::new(), Some(of));
+        match &pool[of] {
+            _ if value.is_array() => Parts { fields, others },
+            entry if entry.is_map_entry => Parts { fields, others: entry.fields.last().and_then(type_of) },
+            message => Parts {
+                fields: message.fields.iter().map(|field| (&*field.name, type_of(field))).collect(),
+                others: None,
+            },
+        }
+    })
 }
 
 /// Takes the message indexes from the front of a record: the number of levels, then an index for each of them.

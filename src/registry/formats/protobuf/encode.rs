@@ -1,6 +1,7 @@
-//! Encodes records that are given in ProtoJSON, the standard JSON form of Protobuf.
+//! Encodes records that are given in ProtoJSON, the standard JSON form of Protobuf, or as they are decoded for people.
 
-use super::super::records::{Budget, RecordError, VALUE_BYTES, excerpt, float_of, narrowed};
+use super::super::readable::bytes_of;
+use super::super::records::{Budget, RecordError, Style, VALUE_BYTES, excerpt, float_of, narrowed};
 use super::features::OPEN_ENUM;
 use super::model::{Field, FileId, Kind, MessageId, Pool, Scalar};
 use super::record::Datum;
@@ -14,13 +15,14 @@ use std::collections::{BTreeMap, HashSet};
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// Returns the index of the first message in a file, followed by a value of that message.
-pub(super) fn encode(pool: &Pool, file: FileId, value: &Value) -> Result<Vec<u8>, RecordError> {
+pub(super) fn encode(pool: &Pool, file: FileId, value: &Value, style: Style) -> Result<Vec<u8>, RecordError> {
     let of = *pool[file].members.messages.first().ok_or("the schema defines no message")?;
-    Ok([vec![0], Encoder { pool, budget: Budget::default() }.message(of, value, 0)?].concat())
+    Ok([vec![0], Encoder { pool, style, budget: Budget::default() }.message(of, value, 0)?].concat())
 }
 
 struct Encoder<'a> {
     pool: &'a Pool,
+    style: Style,
     budget: Budget,
 }
 
@@ -33,7 +35,12 @@ impl<'a> Encoder<'a> {
         let expected = |what: &str| RecordError::expected(what, value);
         let members =
             || value.as_object().ok_or_else(|| expected(&format!("an object for {}", message.header.full_name)));
+        // People see these as ordinary messages.
+        let is_plain = self.style == Style::Readable && value.is_object() && value.get("@type").is_none();
         match WellKnown::of(message) {
+            Some(WellKnown::Any | WellKnown::Duration | WellKnown::Timestamp) if is_plain => {
+                return self.object(of, members()?.iter(), depth);
+            }
             None => return self.object(of, members()?.iter(), depth),
             Some(WellKnown::Any) => return self.any(members()?, depth),
             Some(WellKnown::Wrapper) => self.field(&message.fields[0], value, depth, &mut out)?,
@@ -186,6 +193,7 @@ impl<'a> Encoder<'a> {
                 null.or(named).or_else(number).map(Datum::Signed)
             }
             Kind::Scalar(Scalar::String) => value.as_str().map(|text| Datum::Bytes(text.as_bytes().into())),
+            Kind::Scalar(Scalar::Bytes) if self.style == Style::Readable => Some(Datum::Bytes(bytes_of(value)?.into())),
             Kind::Scalar(Scalar::Bytes) => {
                 // Both alphabets are valid, with or without padding.
                 let standard =

@@ -125,8 +125,12 @@ impl ProtobufSchema {
         decode::decode(&self.compiled.pool, self.compiled.file, data, style, budget)
     }
 
-    pub(super) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
-        encode::encode(&self.compiled.pool, self.compiled.file, value)
+    pub(super) fn encode(&self, value: &Value, style: Style) -> Result<Vec<u8>, RecordError> {
+        encode::encode(&self.compiled.pool, self.compiled.file, value, style)
+    }
+
+    pub(super) fn text_in_order(&self, data: &[u8], value: &Value) -> String {
+        decode::text_in_order(&self.compiled.pool, self.compiled.file, data, value)
     }
 }
 

@@ -487,7 +487,7 @@ proptest! {
         prop_assert_eq!(schema.readable(&data), Ok(expected.clone()));
         prop_assert_eq!(normalized.readable(&data), Ok(expected));
         let standard = schema.decode(&data, Style::Standard, Budget::default()).expect("valid");
-        prop_assert_eq!(schema.encode(&standard).expect("valid"), data);
+        prop_assert_eq!(schema.encode(&standard, Style::Standard).expect("valid"), data);
     }
 
     #[test]

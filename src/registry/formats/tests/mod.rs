@@ -1,5 +1,6 @@
 //! Tests of all formats through [`Parsed`].
 
+mod as_printed;
 mod records;
 mod verdicts;
 

@@ -33,6 +33,9 @@ fn schemas(kind: SchemaType, data: &[u8]) {
     if let Ok(value) = schema.decode_as_json(rest) {
         let _ = schema.encode(&value);
     }
+    if let Ok(value) = schema.decode(rest) {
+        let _ = (schema.encode(&value), schema.encode_readable(&value), schema.text_in_order(rest, &value));
+    }
     if let Ok(other) = parse(&String::from_utf8_lossy(rest)) {
         let _ = (schema.problems_reading(&other), other.problems_reading(&schema));
     }
