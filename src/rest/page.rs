@@ -12,8 +12,8 @@ pub use coreline_formats::log::fetched_batches::FetchedBatches;
 
 /// The largest batch that is read, after decompression.
 const BATCH_BYTES_MAX: usize = 16 << 20;
-/// A page takes no further record once its text has this size.
-const TEXT_BYTES: usize = 2 << 20;
+/// A page takes no further record once its text has this size, unless it is given a lower limit.
+pub const TEXT_BYTES: usize = 2 << 20;
 /// The most headers that an event shows.
 const HEADERS_MAX: i64 = 10_000;
 
@@ -65,6 +65,7 @@ pub struct Page {
     text: Vec<u8>,
     size: Size,
     limit: Size,
+    text_bytes: usize,
     is_full: bool,
 }
 
@@ -72,7 +73,14 @@ impl Page {
     /// Creates an empty page.
     #[must_use]
     pub const fn new(layout: Layout, format: Format, limit: Size) -> Self {
-        Self { layout, format, text: Vec::new(), size: Size { bytes: 0, records: 0 }, limit, is_full: false }
+        let size = Size { bytes: 0, records: 0 };
+        Self { layout, format, text: Vec::new(), size, limit, text_bytes: TEXT_BYTES, is_full: false }
+    }
+
+    /// Replaces the limit [`TEXT_BYTES`].
+    #[must_use]
+    pub fn with_text_bytes(self, text_bytes: usize) -> Self {
+        Self { text_bytes, ..self }
     }
 
     /// Returns the number of records.
@@ -110,7 +118,7 @@ impl Page {
         write_string(&mut place, topic);
         place.extend_from_slice(b",\"partition\":");
         write_integer(&mut place, *partition);
-        self.text.reserve((all.len() + all.len() / 2).min(TEXT_BYTES.saturating_sub(self.text.len())));
+        self.text.reserve((all.len() + all.len() / 2).min(self.text_bytes.saturating_sub(self.text.len())));
         let mut progress = Progress { next: from, error: None };
         for batch in fetched.complete() {
             let added = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
@@ -150,7 +158,7 @@ impl Page {
             let bytes = self.size.bytes + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
             let size = Size { bytes, records: self.size.records + 1 };
             let exceeds = size.bytes > self.limit.bytes || size.records > self.limit.records;
-            self.is_full = !self.is_empty() && (exceeds || self.text.len() >= TEXT_BYTES);
+            self.is_full = !self.is_empty() && (exceeds || self.text.len() >= self.text_bytes);
             if self.is_full {
                 return;
             }
@@ -205,6 +213,8 @@ fn write_data(out: &mut Vec<u8>, record: &Record<'_>, format: Format, decode: De
             out.extend_from_slice(b"null");
             continue;
         };
+        let is_string = name == "key" && format.has_schema() && is_text(record, bytes);
+        let format = if is_string { Format::String } else { format };
         let written = match format {
             Format::Binary => {
                 write_base64(out, bytes);
@@ -224,6 +234,11 @@ fn write_data(out: &mut Vec<u8>, record: &Record<'_>, format: Format, decode: De
         written.map_err(|why| Undecoded::Invalid(invalid(why)))?;
     }
     Ok(())
+}
+
+/// Returns true for a key that is text, and names no schema. Schema ids begin with the byte 0 or 1.
+fn is_text(record: &Record<'_>, key: &[u8]) -> bool {
+    !matches!(key, [0 | 1, ..]) && id_headers(record, true).last().is_none() && str::from_utf8(key).is_ok()
 }
 
 /// Returns a key or value with its schema id at the beginning, even if the serializer has put that into a header.
@@ -310,6 +325,24 @@ mod tests {
         let page = Page::new(Layout::Events, Format::Avro, Size { bytes: 99, records: 2 });
         let progress = Progress { next: 4, error: Some(Undecoded::SchemaNeeded) };
         assert_eq!(render(page, &[plain(4, &["1"])], 0), (String::new(), progress));
+    }
+
+    #[test]
+    fn a_key_without_a_schema_is_a_string() {
+        let read = |key: &[u8]| {
+            let mut builder = BatchBuilder::default();
+            builder.push(5, Some(key), None);
+            let (records, progress) = array(Format::Avro, &[builder.build(Offset(0), LeaderEpoch(0))], 0, usize::MAX);
+            (records.first().map(|record| record["key"].clone()), progress.error)
+        };
+        assert_eq!(read(b"k"), (Some(json!("k")), None));
+        assert_eq!(read(b"\0\0\0\0\x01"), (None, Some(Undecoded::SchemaNeeded)));
+    }
+
+    #[test]
+    fn the_text_of_small_records_is_limited() {
+        let page = Page::new(Layout::Events, Format::Json, Size { bytes: 99, records: 99 }).with_text_bytes(100);
+        assert_eq!(render(page, &[plain(0, &["1"; 9])], 0).1.next, 2);
     }
 
     #[test]

@@ -9,8 +9,10 @@ use coreline_formats::log::new_records::NewRecord;
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
-/// The most records in one request.
+/// The most records in one portion of a stream, and in the response to a read.
 pub const RECORDS_MAX: usize = 10_000;
+/// The most records in one request. Log shippers cannot split a buffer, and 2 MB of short lines are about 80,000 records.
+pub(crate) const REQUEST_RECORDS_MAX: usize = 100_000;
 
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 static BASE64: LazyLock<base64_simd::engine::Simd> =
@@ -152,8 +154,8 @@ pub type Entry = Result<Draft, ApiError>;
 
 /// Returns the error for a request that already has `count` records, if it can have no other.
 pub(crate) fn check_count(count: usize) -> Result<(), ApiError> {
-    if count < RECORDS_MAX {
+    if count < REQUEST_RECORDS_MAX {
         return Ok(());
     }
-    Err(ApiError::new(code::TOO_LARGE, format!("a request can have at most {RECORDS_MAX} records")))
+    Err(ApiError::new(code::TOO_LARGE, format!("a request can have at most {REQUEST_RECORDS_MAX} records")))
 }

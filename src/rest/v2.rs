@@ -53,6 +53,11 @@ pub fn parse(body: &Bytes, format: Format, partition: Option<i32>, now_ms: i64) 
         let choice = Arc::new(choice);
         for draft in drafts.iter_mut().filter(|draft| [&draft.record.key, &draft.record.value][side].is_some()) {
             if !is_chosen {
+                // As Kafka's StringSerializer stores it: the usual key beside a value with a schema.
+                if let Some(text) = draft.record.key.as_ref().filter(|key| side == 0 && key.starts_with(b"\"")) {
+                    draft.record.key = Some(Format::String.read(Cursor::new(text)?.value()?, text)?);
+                    continue;
+                }
                 let message = format!("the request has {name}s, but neither {name}_schema nor {name}_schema_id");
                 return Err(ApiError::new(missing, message));
             }
@@ -124,7 +129,7 @@ pub fn response(outcomes: &[Outcome], schema_ids: [Option<i32>; 2]) -> (u16, Vec
 mod tests {
     use super::*;
     use crate::json::tests::any_value;
-    use crate::record::{RECORDS_MAX, write_base64};
+    use crate::record::{REQUEST_RECORDS_MAX, write_base64};
     use proptest::prelude::*;
     use serde_json::{Value, json};
 
@@ -134,7 +139,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_record_and_the_field() {
-        let many = format!("{{\"records\":[{}{{}}]}}", "{},".repeat(RECORDS_MAX));
+        let many = format!("{{\"records\":[{}{{}}]}}", "{},".repeat(REQUEST_RECORDS_MAX));
         for (body, format, error_code, message) in [
             (
                 r#"{"records":[{},{"value":"a b"}]}"#,
@@ -151,11 +156,21 @@ mod tests {
             (r#"{"records":[{}],"value_schema_id":1}"#, Format::Json, 422, "requires the Content-Type"),
             (r#"{"records":[{"key":1}],"value_schema_id":1}"#, Format::Avro, 42201, "neither key_schema"),
             (r#"{"records":[{"value":1}]}"#, Format::Avro, 42202, "neither value_schema"),
-            (&many, Format::Json, 413, "at most 10000 records"),
+            (&many, Format::Json, 413, "at most 100000 records"),
         ] {
             let error = parsed(body, format).expect_err(message);
             assert!(error.code == error_code && error.message.contains(message), "{message}: {error:?}");
         }
+    }
+
+    #[test]
+    fn a_string_key_needs_no_schema() {
+        let body = r#"{"records":[{"key":"k","value":1},{"key":"\u00e9\"","value":1},{"key":""}],"value_schema_id":4}"#;
+        for (draft, key) in parsed(body, Format::Avro).expect("valid").into_iter().zip(["k", "é\"", ""]) {
+            assert_eq!((draft.record.key, &draft.schemas[0]), (Some(Bytes::from(key)), &None));
+        }
+        let with_schema = parsed(r#"{"records":[{"key":"k"}],"key_schema_id":4}"#, Format::Avro).expect("valid");
+        assert_eq!(with_schema[0].record.key, Some(Bytes::from("\"k\"")));
     }
 
     #[test]

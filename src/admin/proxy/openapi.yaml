@@ -37,7 +37,7 @@ components:
         records:
           type: array
           minItems: 1
-          maxItems: 10000
+          maxItems: 100000
           items:
             type: object
             additionalProperties: false
@@ -584,7 +584,7 @@ paths:
                 entries:
                   type: array
                   minItems: 1
-                  maxItems: 10000
+                  maxItems: 100000
                   items:
                     type: object
                     additionalProperties: false

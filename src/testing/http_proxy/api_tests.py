@@ -288,7 +288,7 @@ class Limits(unittest.TestCase):
         http.create_topic("limits")
         nested = lambda depth: '{"records": [{"value": %s}]}' % ("[" * depth + "]" * depth)
         self.assertEqual([http.send("POST", "/topics/limits", nested(depth), JSON).status for depth in (100, 101)], [200, 413])
-        self.assertEqual(http.send("POST", "/topics/limits", {"records": [{}] * 10_001}, JSON).status, 413)
+        self.assertEqual(http.send("POST", "/topics/limits", {"records": [{}] * 100_001}, JSON).status, 413)
         self.assertEqual(http.send("POST", "/consumers/g", {"name": "x" * 70_000}).status, 413)
 
 
