@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::metrics::EndpointPage;
 use coreline_broker::metrics::busy_cores::SilentCore;
-use coreline_monitoring::metrics::http::{Resource, resource_at};
+use coreline_monitoring::metrics::http::{OK, Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::http::request::Parts;
@@ -57,7 +57,13 @@ pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answe
         }
     };
     match select(pin!(link.page(resource)), pin!(failure)).await {
-        Either::Left((page, _)) => Ok(answer(page?)),
+        Either::Left((page, _)) => {
+            let mut page = page?;
+            if let (Resource::Metrics(format), OK) = (resource, page.status) {
+                page.body.insert(0, super::metrics::text(format).into());
+            }
+            Ok(answer(page))
+        }
         Either::Right((why, _)) => {
             let again = if resource == Resource::Live { check_again(link).await } else { None };
             again.unwrap_or_else(|| Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)))

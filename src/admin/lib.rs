@@ -14,6 +14,7 @@
 //! | `login` | who sends a request |
 //! | `site` | what a node serves, by path |
 //! | `endpoint` | metrics and health checks; the site of the metrics listener |
+//! | `metrics` | what the HTTP listener itself counts |
 //! | `app` | what all pages of a node share |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
 //! | `in_process_client` | the client of `src/client` on the queues to the cores |
@@ -30,6 +31,7 @@ mod endpoint;
 pub mod history;
 mod in_process_client;
 mod login;
+mod metrics;
 mod proxy;
 pub mod registry;
 pub mod request;
@@ -41,14 +43,13 @@ use app::App;
 use coreline_broker::fatal::ExitReason;
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::open_http_listener;
-use coreline_broker::security::tls::HttpCertificate;
 use coreline_broker::server::open_metrics_listener;
 use coreline_config::BrokerConfig;
 use coreline_io::blocking::with_thread_advice;
-use coreline_io::{Blocking, Monotonic, give_way};
+use coreline_io::{Monotonic, give_way};
 use endpoint::MetricsSite;
 use proxy::ProxySite;
-use server::{Server, Tls};
+use server::Server;
 use site::NodeSite;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
@@ -108,17 +109,15 @@ pub fn start(config: &Arc<BrokerConfig>, link: HttpLink) -> Result<Option<Socket
     let Some(http) = config.http_listener.clone() else { return Ok(None) };
     let listener = open_http_listener(&http.address)?;
     let prepare = async move || {
-        let tls = match &http.tls {
-            None => None,
-            Some(settings) => Some(Tls(HttpCertificate::load(settings, &Blocking::inline()).await?)),
+        let site = Rc::new(NodeSite(Arc::clone(&app)));
+        let server = if app.config.quorum.is_broker && app.config.has_http_proxy() {
+            let site = Rc::new(ProxySite::new(Arc::clone(&app), site));
+            Server::of_node(site, &http).await?.with_connections_max(PROXY_CONNECTIONS_MAX)
+        } else {
+            Server::of_node(site, &http).await?
         };
         app.begin();
-        let (site, only_local_names) = (Rc::new(NodeSite(Arc::clone(&app))), http.is_loopback() && !http.needs_login);
-        if !app.config.quorum.is_broker || !app.config.has_http_proxy() {
-            return Ok(Server::new(site, tls, only_local_names));
-        }
-        let server = Server::new(Rc::new(ProxySite::new(app, site)), tls, only_local_names);
-        Ok(server.with_connections_max(PROXY_CONNECTIONS_MAX))
+        Ok(server)
     };
     serve_on_thread("coreline-http", listener, prepare).map(Some)
 }

@@ -196,7 +196,7 @@ struct Remembered {
 pub(super) struct Logins {
     needs_login: bool,
     authorizer: Option<Arc<AuthorizerRules>>,
-    /// The users of PLAIN at all listeners.
+    /// The users of PLAIN at the listeners for clients.
     plain_users: Vec<(String, Secret)>,
     /// The hash functions of SCRAM whose credentials count.
     hashes: Vec<ScramHash>,
@@ -218,7 +218,7 @@ pub(super) struct Logins {
 
 impl Logins {
     pub(super) fn new(config: &BrokerConfig) -> Self {
-        let sasl = config.listeners.iter().filter_map(|listener| listener.security.sasl.as_ref());
+        let sasl = config.http_plain_listeners().filter_map(|listener| listener.security.sasl.as_ref());
         let plain_users = sasl.flat_map(|sasl| sasl.plain_users.clone());
         // As at the broker, nobody logs in without a name or a password: a variable in the settings may have been empty.
         let plain_users = plain_users.filter(|(name, password)| !name.is_empty() && !password.expose().is_empty());
@@ -272,7 +272,11 @@ impl Logins {
         let session = self.cookie(head).and_then(|cookie| sessions.find(cookie, now()));
         match session.filter(|(name, proof)| head.header("authorization").is_none() && proof.holds(name, known)) {
             Some((name, _)) => Ok(User { has_session: true, ..self.user(name.to_owned(), known, head.peer) }),
-            None => Err(unauthorized("authentication required: log in with the credentials of a SASL user")),
+            // Credentials that could not be read must not fall back to another user.
+            None => match head.certified_user.as_deref().filter(|_| !head.headers.contains_key("authorization")) {
+                Some(name) => Ok(self.user(name.to_owned(), known, head.peer)),
+                None => Err(unauthorized("authentication required: log in with the credentials of a SASL user")),
+            },
         }
     }
 

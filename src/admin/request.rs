@@ -2,11 +2,13 @@
 
 use super::User;
 use super::answer::Refusal;
+use super::server::Prefix;
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::sync::Arc;
 
 /// The largest form: a schema of the largest size, with all its characters escaped.
 const FORM_BYTES_MAX: usize = 4 << 20;
@@ -24,8 +26,10 @@ pub struct Head {
     pub query: Params,
     /// The headers.
     pub headers: HeaderMap,
-    /// The address of the client.
+    /// The address of the client. Behind a trusted proxy, it is the one that the proxy has told, usually with port 0.
     pub peer: SocketAddr,
+    /// The user whom the client's TLS certificate names.
+    pub certified_user: Option<Arc<str>>,
 }
 
 /// A whole request, and who has sent it.
@@ -147,6 +151,11 @@ impl Head {
         self.headers.get(name)?.to_str().ok()
     }
 
+    /// Returns the path under which a reverse proxy publishes this server. The server has rejected invalid ones.
+    pub(super) fn prefix(&self) -> Prefix {
+        Prefix::of(&self.headers).unwrap_or_default()
+    }
+
     /// Checks that a request which changes something does not come from the page of somebody else: a browser sends the
     /// user's password with that one, too. Programs send none of these headers.
     ///
@@ -179,6 +188,10 @@ impl Head {
         (!is_address && !name.eq_ignore_ascii_case("localhost")).then_some(name)
     }
 
+    pub(super) fn calls_one_of(&self, hosts: &[String]) -> bool {
+        self.called_name().is_some_and(|name| hosts.iter().any(|host| host.eq_ignore_ascii_case(name)))
+    }
+
     /// Checks that the client calls this machine by an address, or `localhost`. A page of somebody else may let its own
     /// name lead here, and would then read everything that needs no login.
     ///
@@ -186,7 +199,10 @@ impl Head {
     /// It uses another name.
     pub fn check_local_name(&self) -> Result<(), Refusal> {
         let Some(name) = self.called_name() else { return Ok(()) };
-        let why = format!("{name} is not served here: expected localhost, or an address of this machine");
+        let why = format!(
+            "{name} is not served here: expected localhost, an address of this machine, or a name in \
+             coreline.http.allowed.hosts"
+        );
         Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, why))
     }
 
@@ -199,7 +215,7 @@ impl Head {
         let Some(name) = self.foreign_name(is_own) else { return Ok(()) };
         let why = format!(
             "{name} is not a known host name of this node: use its IP address, or add the name to \
-             advertised.listeners. With authentication or HTTPS, any host name is accepted"
+             coreline.http.allowed.hosts. With authentication or HTTPS, any host name is accepted"
         );
         Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, why))
     }
@@ -272,7 +288,7 @@ pub(super) mod tests {
         };
         let (path, query) = (parts_of(path).expect("text"), Params::parse(query.as_bytes()));
         let headers = headers.iter().map(header).collect();
-        Head { method, path, query, headers, peer: SocketAddr::from(([127, 0, 0, 1], 5000)) }
+        Head { method, path, query, headers, peer: SocketAddr::from(([127, 0, 0, 1], 5000)), certified_user: None }
     }
 
     #[test]

@@ -1,20 +1,26 @@
 //! Accepts connections, reads requests and writes answers, for whatever is served. Everything is bounded: connections,
 //! their time, headers and bodies.
 
+mod client_certificates;
 mod connection_limit;
+mod reverse_proxy;
 mod write_timeout;
 
 use super::answer::{Answer, AnswerBody, Refusal};
 use super::request::{Asked, Head, Params, parts_of};
-use super::{User, now};
+use super::{User, metrics, now};
 use bytes::Bytes;
+use client_certificates::ClientCertificates;
 use connection_limit::Slots;
 use coreline_broker::security::tls::HttpCertificate;
+use coreline_config::HttpListener;
 use coreline_io::Blocking;
+use coreline_security::acl_hosts::Hosts;
+use coreline_security::tls_errors;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Incoming, SizeHint};
-use hyper::header::{CONNECTION, HeaderValue};
+use hyper::header::{CONNECTION, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -24,7 +30,8 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -33,6 +40,7 @@ use tokio_rustls::TlsAcceptor;
 use write_timeout::WriteTimeout;
 
 pub(crate) use connection_limit::Slot;
+pub(crate) use reverse_proxy::Prefix;
 
 /// The default limit on open connections. At the limit, idle connections are closed for new ones: see [`slots`].
 const CONNECTIONS_MAX: usize = 256;
@@ -129,12 +137,26 @@ impl Tls {
     }
 }
 
+/// The other end of a connection.
+#[derive(Debug)]
+struct Peer {
+    address: SocketAddr,
+    /// The user whom its certificate names.
+    certified_user: Option<Arc<str>>,
+}
+
 /// See the [module](self). It runs in a [`LocalSet`](tokio::task::LocalSet).
 pub struct Server {
     site: Rc<dyn Site>,
     tls: Option<Tls>,
     /// Refuses clients that call this machine by another name than `localhost` or its address.
     only_local_names: bool,
+    /// The exceptions to that.
+    allowed_hosts: Vec<String>,
+    trusted_proxies: Vec<Hosts>,
+    certificates: Option<ClientCertificates>,
+    /// True for the HTTP listener of a node, which has [`metrics`].
+    is_measured: bool,
     slots: Rc<Slots>,
     /// The bytes that large bodies may still take.
     room: Semaphore,
@@ -151,7 +173,39 @@ impl Server {
     /// [`Head::check_local_name`].
     #[must_use]
     pub fn new(site: Rc<dyn Site>, tls: Option<Tls>, only_local_names: bool) -> Self {
-        Self { site, tls, only_local_names, slots: Slots::new(CONNECTIONS_MAX), room: Semaphore::new(BODIES_BYTES_MAX) }
+        Self {
+            site,
+            tls,
+            only_local_names,
+            allowed_hosts: Vec::new(),
+            trusted_proxies: Vec::new(),
+            certificates: None,
+            is_measured: false,
+            slots: Slots::new(CONNECTIONS_MAX),
+            room: Semaphore::new(BODIES_BYTES_MAX),
+        }
+    }
+
+    /// Creates the server of `coreline.http.listener`.
+    pub(super) async fn of_node(site: Rc<dyn Site>, http: &HttpListener) -> Result<Self, String> {
+        let (mut tls, mut certificates) = (None, None);
+        if let Some(settings) = &http.tls {
+            tls = Some(Tls(HttpCertificate::load(settings, &Blocking::inline()).await?));
+            certificates = ClientCertificates::of(settings)?;
+        }
+        Ok(Self {
+            allowed_hosts: http.allowed_hosts.clone(),
+            trusted_proxies: http.trusted_proxies.clone(),
+            certificates,
+            is_measured: true,
+            ..Self::new(site, tls, http.is_loopback() && !http.needs_login)
+        })
+    }
+
+    fn count_connections(&self) {
+        if self.is_measured {
+            metrics::note_connections(self.slots.taken());
+        }
     }
 
     /// Sets the limit on open connections.
@@ -164,12 +218,17 @@ impl Server {
     pub async fn serve(self, listener: TcpListener) {
         let server = Rc::new(self);
         loop {
+            server.count_connections();
             match listener.accept().await {
                 Ok((stream, peer)) => {
                     let (slot, server) = (server.slots.acquire().await, Rc::clone(&server));
                     tokio::task::spawn_local(async move {
-                        let served = server.serve_connection(stream, (peer, &slot), sleep(CONNECTION_MAX));
-                        select(pin!(slot.evicted()), pin!(served)).await;
+                        {
+                            let served = server.serve_connection(stream, (peer, &slot), sleep(CONNECTION_MAX));
+                            select(pin!(slot.evicted()), pin!(served)).await;
+                        }
+                        drop(slot);
+                        server.count_connections();
                     });
                 }
                 Err(error) => {
@@ -190,7 +249,8 @@ impl Server {
         // Without this, answers are only slower.
         let _ = stream.set_nodelay(true);
         slot.wait_for_client(IDLE_GRACE);
-        let Some(tls) = &self.tls else { return self.serve_stream(stream, (peer, slot), end).await };
+        let mut client = Peer { address: peer, certified_user: None };
+        let Some(tls) = &self.tls else { return self.serve_stream(stream, (&client, slot), end).await };
         let handshake = async {
             stream.peek(&mut [0]).await?;
             slot.wait_for_client(TRANSFER_GRACE);
@@ -198,10 +258,23 @@ impl Server {
         };
         match timeout(HANDSHAKE_MAX, handshake).await {
             Ok(Ok(stream)) => {
+                // The certificate of a proxy must not make all its clients one user.
+                if let Some(certificates) = &self.certificates
+                    && let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
+                    && !reverse_proxy::is_trusted(&self.trusted_proxies, peer)
+                {
+                    match certificates.user_of(certificate) {
+                        Ok(name) => client.certified_user = Some(name),
+                        Err(why) => return certificates.log_failure(peer, &why),
+                    }
+                }
                 slot.wait_for_client(IDLE_GRACE);
-                self.serve_stream(stream, (peer, slot), end).await;
+                self.serve_stream(stream, (&client, slot), end).await;
             }
-            Ok(Err(error)) => tracing::debug!(%peer, "TLS handshake with an HTTP client failed: {error}"),
+            Ok(Err(error)) => match self.certificates.as_ref().zip(tls_errors::cause(&error)) {
+                Some((certificates, cause)) => certificates.log_failure(peer, &tls_errors::of_client(cause)),
+                None => tracing::debug!(%peer, "TLS handshake with an HTTP client failed: {error}"),
+            },
             Err(_) => tracing::debug!(%peer, "TLS handshake with an HTTP client timed out"),
         }
     }
@@ -209,7 +282,7 @@ impl Server {
     async fn serve_stream(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
-        (peer, slot): (SocketAddr, &Slot),
+        (peer, slot): (&Peer, &Slot),
         end: impl Future<Output = ()>,
     ) {
         let answer = move |request: Request<Incoming>| async move {
@@ -230,13 +303,13 @@ impl Server {
             }
         };
         if let Err(error) = served {
-            tracing::debug!(%peer, "an HTTP connection closed unexpectedly: {error}");
+            tracing::debug!(peer = %peer.address, "an HTTP connection closed unexpectedly: {error}");
         }
     }
 
-    async fn respond(&self, request: Request<Incoming>, peer: SocketAddr, slot: &Slot) -> Response<AnswerBody> {
+    async fn respond(&self, request: Request<Incoming>, peer: &Peer, slot: &Slot) -> Response<AnswerBody> {
         slot.work();
-        let answer = self.route(request, peer, slot).await;
+        let mut answer = self.route(request, peer, slot).await;
         let is_stream = match &answer.body {
             AnswerBody::Whole(body) => {
                 slot.wait_for_client(if body.len() > BUFFER_BYTES { TRANSFER_GRACE } else { IDLE_GRACE });
@@ -245,12 +318,16 @@ impl Server {
             // It keeps its slot, and must not stay behind as an idle connection. Sites limit the number of streams.
             AnswerBody::Stream(_) => true,
         };
+        if is_stream {
+            // Otherwise nginx holds events back until its buffer is full.
+            answer = answer.with(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
+        }
         let is_last = is_stream || self.slots.free() < FREE_MIN;
         let answer = if is_last { answer.with(CONNECTION, HeaderValue::from_static("close")) } else { answer };
         answer.into_response()
     }
 
-    async fn route(&self, request: Request<Incoming>, peer: SocketAddr, slot: &Slot) -> Answer {
+    async fn route(&self, request: Request<Incoming>, peer: &Peer, slot: &Slot) -> Answer {
         let (parts, body) = request.into_parts();
         if let Some(rejection) = self.site.screen(&parts) {
             return rejection;
@@ -260,13 +337,29 @@ impl Server {
             Ok(path) => path,
             Err(refusal) => return self.site.refused(&[], refusal),
         };
-        let head = Head { method: parts.method, path, query, headers: parts.headers, peer };
-        let path = head.path.clone();
-        self.answer(head, body, slot).await.unwrap_or_else(|refusal| self.site.refused(&path, refusal))
+        let (began, prefix) = (Instant::now(), Prefix::of(&parts.headers));
+        let client = reverse_proxy::client(&self.trusted_proxies, peer.address, &parts.headers);
+        let answered = match prefix.as_ref().map_err(Refusal::clone).and(client) {
+            Ok(client) => {
+                let (method, path, certified_user) = (parts.method, path.clone(), peer.certified_user.clone());
+                self.answer(
+                    Head { method, path, query, headers: parts.headers, peer: client, certified_user },
+                    body,
+                    slot,
+                )
+                .await
+            }
+            Err(refusal) => Err(refusal),
+        };
+        let answer = answered.unwrap_or_else(|refusal| self.site.refused(&path, refusal));
+        if self.is_measured {
+            metrics::note_response(&path, answer.status, began.elapsed());
+        }
+        prefix.unwrap_or_default().add_to(answer)
     }
 
     async fn answer(&self, head: Head, body: Incoming, slot: &Slot) -> Result<Answer, Refusal> {
-        if self.only_local_names {
+        if self.only_local_names && !head.calls_one_of(&self.allowed_hosts) {
             head.check_local_name()?;
         }
         head.check_origin()?;

@@ -349,6 +349,7 @@ impl BrokerConfig {
         let uses_tokens = lets_in(|sasl| sasl.access_tokens.is_some()) || logs_in(|login| login.tokens.is_some());
         let uses_tickets = lets_in(|sasl| sasl.kerberos.is_some()) || logs_in(|login| login.kerberos.is_some());
         let has_ssl = listeners().any(|security| security.protocol == SecurityProtocol::Ssl);
+        let maps_subjects = has_ssl || self.has_http_client_certificates();
         let controllers = self.items("controller.listener.names");
         let open = self.listeners.iter().chain(&self.quorum.listener).map(|listener| &listener.name);
         let names = open.chain(self.closed_listeners.iter().map(|closed| &closed.key)).chain(&controllers);
@@ -369,7 +370,7 @@ impl BrokerConfig {
             CLIENT_AUTH if !has_ssl => {
                 Some("it applies to SSL listeners; for SASL_SSL listeners, set listener.name.NAME.ssl.client.auth")
             }
-            _ if !has_ssl && key_of_listener(key).unwrap_or(key) == MAPPING_RULES => {
+            _ if !maps_subjects && key_of_listener(key).unwrap_or(key) == MAPPING_RULES => {
                 Some("it applies to SSL listeners; with SASL, the principal comes from SASL authentication")
             }
             _ => None,

@@ -16,6 +16,27 @@ pub(super) const HTTP_KEYS: &[Definition] = &[
         "The address of the console, schema registry, metrics and health checks: http://host:port, or https://host:port with the certificate in ssl.keystore.location. Port 0 selects a free port. Disabled if empty. If Kafka clients must authenticate, HTTP users must authenticate as well.",
     ),
     key(
+        "coreline.http.allowed.hosts",
+        Kind::List,
+        "",
+        Rule::Any,
+        "Further host names by which browsers may address an HTTP listener without authentication, such as that of a reverse proxy. Other names are rejected to prevent DNS rebinding attacks.",
+    ),
+    key(
+        "coreline.http.trusted.proxies",
+        Kind::List,
+        "",
+        Rule::Any,
+        "The IP addresses or CIDR ranges of reverse proxies whose X-Forwarded-For header gives the client's address, for ACLs and logs. The header of other peers is ignored.",
+    ),
+    key(
+        "coreline.http.plain.listeners",
+        Kind::List,
+        "",
+        Rule::Any,
+        "The listeners whose PLAIN users may authenticate at the HTTP listener. If empty, all listeners except the one in inter.broker.listener.name or security.inter.broker.protocol, unless that is the only one.",
+    ),
+    key(
         "coreline.http.console.actions",
         Kind::String,
         "auto",
@@ -35,6 +56,13 @@ pub(super) const HTTP_KEYS: &[Definition] = &[
         "67108864",
         Rule::AtLeast(16 << 20),
         "The limit on the request bodies that the REST proxy is processing, and separately on the responses that clients have not read yet. Further requests receive status 429.",
+    ),
+    key(
+        "coreline.http.proxy.user.share.percent",
+        Kind::Int,
+        "75",
+        Rule::Between(1, 100),
+        "For each limit of the REST proxy, the percentage that one authenticated user may take of what the other users leave. 100 disables the limits for each user.",
     ),
     key(
         "coreline.http.proxy.consumers.max",

@@ -2,8 +2,9 @@
 
 use super::BrokerConfig;
 use super::describe::DynamicValues;
-use super::listeners::Endpoint;
+use super::listeners::{Endpoint, Listener};
 use super::value::ConfigError;
+use coreline_security::acl_hosts::Hosts;
 use coreline_security::settings::{ClientAuth, Find, ListenerSecurity, SettingError, TlsSettings};
 use std::net::IpAddr;
 
@@ -11,6 +12,8 @@ use std::net::IpAddr;
 pub(super) const KEY: &str = "coreline.http.listener";
 /// The setting that enables the REST proxy.
 const PROXY_KEY: &str = "coreline.http.proxy";
+pub(super) const TRUSTED_PROXIES: &str = "coreline.http.trusted.proxies";
+pub(super) const PLAIN_LISTENERS: &str = "coreline.http.plain.listeners";
 /// The name of this listener in settings of its own: `listener.name.http.ssl.keystore.location`, for example.
 pub(super) const NAME: &str = "http";
 
@@ -23,6 +26,12 @@ pub struct HttpListener {
     pub tls: Option<TlsSettings>,
     /// Whether users must log in: they must if the broker asks any of its clients who they are, or has an authorizer.
     pub needs_login: bool,
+    /// The reverse proxies that may tell the address of a client.
+    pub trusted_proxies: Vec<Hosts>,
+    /// The host names that are accepted besides those of the node's listeners.
+    pub allowed_hosts: Vec<String>,
+    /// The names of the listeners whose PLAIN users are accepted.
+    pub plain_listeners: Vec<String>,
 }
 
 impl HttpListener {
@@ -55,14 +64,53 @@ pub(super) fn parse(text: &str) -> Result<Option<(Endpoint, bool)>, ConfigError>
     Ok(Some((parsed, is_encrypted)))
 }
 
-/// Reads the certificate of the listener. Browsers need none: their users log in.
+/// Reads the certificate of the listener, and which certificates of clients it accepts.
 pub(super) fn read_certificate(find: Find<'_>) -> Result<TlsSettings, SettingError> {
     let settings = TlsSettings::read(find)?;
     if settings.key_store.is_none() {
         let expected = format!("expected a key store file with the node's certificate, because {KEY} uses https");
         return Err(SettingError { key: "ssl.keystore.location".to_owned(), expected });
     }
-    Ok(TlsSettings { client_auth: ClientAuth::None, ..settings })
+    // The system's CAs would let anybody who owns a domain name in.
+    if settings.client_auth != ClientAuth::None && settings.trust_store.is_none() {
+        let expected = format!("expected the CAs of clients, because listener.name.{NAME}.ssl.client.auth is set");
+        return Err(SettingError { key: "ssl.truststore.location".to_owned(), expected });
+    }
+    Ok(settings)
+}
+
+fn invalid(key: &str, value: &str, expected: impl Into<String>) -> ConfigError {
+    ConfigError::Invalid { key: key.to_owned(), value: value.to_owned(), expected: expected.into() }
+}
+
+pub(super) fn trusted_proxies(items: &[String]) -> Result<Vec<Hosts>, ConfigError> {
+    let parse = |item: &String| match Hosts::parse(item) {
+        Hosts::All | Hosts::One(None) => {
+            Err(invalid(TRUSTED_PROXIES, item, "expected an IP address, or a range such as 10.0.0.0/8"))
+        }
+        hosts => Ok(hosts),
+    };
+    items.iter().map(parse).collect()
+}
+
+/// Returns the listeners whose PLAIN users are accepted: those that are `named`, or else those that are meant for clients. A
+/// firewall usually guards the inter-broker listener, whose users have all permissions.
+pub(super) fn plain_listeners(
+    named: &[String],
+    open: &[Listener],
+    inter_broker: Option<&String>,
+) -> Result<Vec<String>, ConfigError> {
+    let mut names: Vec<String> = open.iter().map(|listener| listener.name.clone()).collect();
+    // Controllers without the broker role often share the file of the brokers.
+    if let Some(unknown) = named.iter().find(|name| !names.is_empty() && !names.contains(&name.to_uppercase())) {
+        return Err(invalid(PLAIN_LISTENERS, unknown, format!("expected some of the listeners {}", names.join(", "))));
+    }
+    if !named.is_empty() {
+        names.retain(|name| named.iter().any(|named| named.eq_ignore_ascii_case(name)));
+    } else if let Some(internal) = inter_broker.filter(|_| names.len() > 1) {
+        names.retain(|name| !name.eq_ignore_ascii_case(internal.trim()));
+    }
+    Ok(names)
 }
 
 /// Returns true if the clients of a listener say who they are, and prove it.
@@ -77,7 +125,22 @@ impl BrokerConfig {
         let listeners = self.listeners.iter().map(|listener| &listener.address);
         let advertised = self.listeners.iter().filter_map(|listener| listener.advertised.as_ref());
         let addresses = listeners.chain(advertised).chain(self.http_listener.iter().map(|http| &http.address));
-        addresses.map(|address| &address.host).chain([&self.host]).any(|host| host.eq_ignore_ascii_case(name))
+        let allowed = self.http_listener.iter().flat_map(|http| &http.allowed_hosts);
+        let mut hosts = addresses.map(|address| &address.host).chain([&self.host]).chain(allowed);
+        hosts.any(|host| host.eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the listeners whose PLAIN users may authenticate at the HTTP listener.
+    pub fn http_plain_listeners(&self) -> impl Iterator<Item = &Listener> {
+        let names = self.http_listener.as_ref().map_or(&[][..], |http| &http.plain_listeners[..]);
+        self.listeners.iter().filter(move |listener| names.contains(&listener.name))
+    }
+
+    /// Returns true if the HTTP listener asks its clients for certificates.
+    #[must_use]
+    pub fn has_http_client_certificates(&self) -> bool {
+        let tls = self.http_listener.as_ref().and_then(|http| http.tls.as_ref());
+        tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)
     }
 
     /// Returns true if the REST proxy is enabled.
@@ -162,6 +225,41 @@ mod tests {
                 (ClientAuth::None, false)
             );
         }
+    }
+
+    #[test]
+    fn client_certificates_need_a_setting_of_this_listener_and_a_trust_store() {
+        let own =
+            [(KEY, "https://:1"), ("ssl.keystore.location", "/k"), ("listener.name.http.ssl.client.auth", "required")];
+        let errors = BrokerConfig::from_settings(map(&own)).expect_err("it would trust the CAs of the system");
+        assert!(errors[0].to_string().starts_with("ssl.truststore.location: expected"), "{errors:?}");
+        let more = [("ssl.truststore.location", "/t"), ("ssl.principal.mapping.rules", "DEFAULT")];
+        let config = BrokerConfig::of(&[&own[..], &more].concat());
+        assert!(config.has_http_client_certificates() && config.unused.is_empty(), "{:?}", config.unused);
+        assert!(config.http_listener.is_some_and(|http| http.needs_login));
+    }
+
+    #[test]
+    fn plain_users_of_the_inter_broker_listener_count_only_if_it_is_named_or_alone() {
+        let accepted = |listeners: &str, named: &str| {
+            let config = BrokerConfig::from_settings(map(&[
+                (KEY, "127.0.0.1:0"),
+                ("listeners", listeners),
+                ("listener.security.protocol.map", "INNER:PLAINTEXT,OUTER:PLAINTEXT"),
+                ("inter.broker.listener.name", "inner"),
+                (PLAIN_LISTENERS, named),
+            ]));
+            config.ok().map(|config| Vec::from_iter(config.http_plain_listeners().map(|each| &*each.name)).join(","))
+        };
+        let both = ["", "inner,OUTER", "INNER", "other"].map(|named| accepted("INNER://:1,OUTER://:2", named));
+        assert_eq!(both.each_ref().map(Option::as_deref), [Some("OUTER"), Some("INNER,OUTER"), Some("INNER"), None]);
+        assert_eq!(accepted("INNER://:1", "").as_deref(), Some("INNER"));
+    }
+
+    #[test]
+    fn a_trusted_proxy_is_an_address_or_a_range() {
+        let is_valid = |text| BrokerConfig::from_settings(map(&[(KEY, ":0"), (TRUSTED_PROXIES, text)])).is_ok();
+        assert_eq!(["10.0.0.0/8, ::1", "nginx", "*", "10.0.0.0/33"].map(is_valid), [true, false, false, false]);
     }
 
     #[test]

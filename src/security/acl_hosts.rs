@@ -31,7 +31,8 @@ pub fn check_host(host: &str) -> Result<(), String> {
 
 /// From where the clients of an ACL connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Hosts {
+pub enum Hosts {
+    /// From anywhere.
     All,
     /// `None` if the text of the ACL is no address: no client has it.
     One(Option<IpAddr>),
@@ -41,7 +42,8 @@ pub(crate) enum Hosts {
 
 impl Hosts {
     /// Reads the host of an ACL: `*`, an address, or a range such as `10.0.0.0/8`.
-    pub(crate) fn parse(host: &str) -> Self {
+    #[must_use]
+    pub fn parse(host: &str) -> Self {
         if host == WILDCARD {
             return Self::All;
         }
@@ -53,7 +55,9 @@ impl Hosts {
         range.unwrap_or_else(|| Self::One(address(host)))
     }
 
-    pub(crate) fn includes(self, client: Option<IpAddr>) -> bool {
+    /// Returns true if a client with this address is one of them.
+    #[must_use]
+    pub fn includes(self, client: Option<IpAddr>) -> bool {
         match self {
             Self::All => true,
             Self::One(address) => address.is_some() && address == client,

@@ -36,7 +36,7 @@
 //! | `test_kerberos` | stands for the Kerberos library in tests |
 
 pub mod acl_binding;
-mod acl_hosts;
+pub mod acl_hosts;
 pub mod acl_matching;
 mod adapted_certificate;
 pub mod authorizer;

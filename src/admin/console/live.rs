@@ -38,7 +38,9 @@ async fn send_changes(app: &Arc<App>, mut asked: Asked, events: &Sender<Bytes>) 
     while began.elapsed() < FOLLOWED_MAX {
         let (made, pause) = match newest(app, &mut asked).await {
             // If the events ended with a page that now stays as it is, the browser would ask for it again and again.
-            Ok(Page { content, refresh, .. }) => (Ok(content.into_string()), refresh.unwrap_or(FOLLOWED_MAX)),
+            Ok(Page { content, refresh, .. }) => {
+                (Ok(asked.head.prefix().add_to_links(content.into_string())), refresh.unwrap_or(FOLLOWED_MAX))
+            }
             // The browser asks again, and learns that its user must log in.
             Err(refusal) if refusal.status == StatusCode::UNAUTHORIZED => return,
             Err(refusal) => (Err(refusal), AFTER_REFUSAL),

@@ -8,6 +8,7 @@
 //! | `columns` with `section`s in it | short lists side by side, if there is room |
 //! | `links` | what can be done or opened from here, as buttons |
 //! | `stacked` at a `form`; `primary`, `danger` at a `button` | one field below the other; the button that applies it |
+//! | `danger` at an `a` | it leads to a destructive action |
 //! | `tabs`; `actions` at a `td` | links to sibling pages; the actions of a row |
 //! | `muted`, `mono`, `wrap` | less important; of one width; breaks long words |
 //! | `value` at a `pre` | what a record contains; with `short` only its first lines |

@@ -16,6 +16,7 @@ use maud::{Markup, html};
 
 /// The number of brokers among the types of resources.
 const BROKER: i8 = 4;
+const OF_TOPIC: i8 = 1;
 /// The source of values that nobody has set.
 const DEFAULT: i8 = 5;
 
@@ -28,6 +29,13 @@ pub(super) struct Setting {
     source: i8,
     /// What it does.
     about: String,
+}
+
+impl Setting {
+    /// Returns true if the topic has a value of its own.
+    pub(super) const fn is_of_topic(&self) -> bool {
+        self.source == OF_TOPIC
+    }
 }
 
 pub(super) fn describe(client: &mut Client, kind: i8, name: &str) -> Result<Vec<Setting>, Trouble> {
@@ -69,7 +77,7 @@ pub(super) async fn page(app: &App, asked: &Asked, id: &str) -> Result<Page, Ref
 /// Says where a setting comes from, by the number in DescribeConfigs.
 const fn source(number: i8) -> &'static str {
     match number {
-        1 => "this topic",
+        OF_TOPIC => "this topic",
         2 => "this broker",
         3 => "all brokers",
         4 => "broker configuration file",

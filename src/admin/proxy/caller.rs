@@ -1,6 +1,6 @@
 //! Sends Kafka requests to the brokers for one HTTP user, and looks up topics with that user's permissions.
 
-use super::limits::{FETCHES_MAX, Limits, Throttles, WORKERS_MAX};
+use super::limits::{FETCHES_MAX, Limits, STREAM_FETCHES_MAX, Throttles, WORKERS_MAX};
 use super::schema_source::ParsedSchemas;
 use crate::User;
 use crate::answer::Refusal;
@@ -40,9 +40,10 @@ pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) app: Arc<App>,
-    pub(super) limits: Limits,
+    limits: Limits,
     pub(super) schemas: ParsedSchemas,
     pub(super) fetches: Semaphore,
+    pub(super) stream_fetches: Semaphore,
     throttles: Throttles,
     image: RefCell<Option<(Instant, Arc<ClusterImage>)>>,
     workers: Arc<Semaphore>,
@@ -56,6 +57,7 @@ impl Shared {
             limits,
             schemas: ParsedSchemas::default(),
             fetches: Semaphore::new(FETCHES_MAX),
+            stream_fetches: Semaphore::new(STREAM_FETCHES_MAX),
             throttles: Throttles::default(),
             image: RefCell::default(),
             workers,
@@ -91,11 +93,14 @@ pub(super) fn leader_of(image: &ClusterImage, topic: &str, partition: i32) -> Re
 pub(super) struct Caller {
     pub(super) shared: Rc<Shared>,
     pub(super) user: User,
+    /// The node's limits, with this user's share of them.
+    pub(super) limits: Rc<Limits>,
 }
 
 impl Caller {
-    pub(super) const fn new(shared: Rc<Shared>, user: User) -> Self {
-        Self { shared, user }
+    pub(super) fn new(shared: Rc<Shared>, user: User) -> Self {
+        let name: Option<Arc<str>> = shared.app.logins.are_needed().then(|| user.name().into());
+        Self { limits: Rc::new(shared.limits.of(name.as_ref())), shared, user }
     }
 
     pub(super) fn node_id(&self) -> i32 {

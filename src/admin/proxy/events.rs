@@ -1,18 +1,23 @@
 //! The tail of a topic as server-sent events, without a consumer group. The id of an event has the position in every
 //! partition, so a client that reconnects with `Last-Event-ID` misses no record, on any node.
+//!
+//! A slow client holds the memory of its unread pages. A stream has at most 2 of them, and a page takes only a fraction of what is
+//! left of the streams' budget, so pages shrink as more clients fall behind, and every stream keeps moving.
 
 use super::caller::{Caller, RETRY_BACKOFF};
 use super::fetch::{self, FETCH_BYTES, Fetcher, Offsets, Polled};
 use super::http::Request;
+use super::limits::STREAMS_MAX;
 use crate::answer::Answer;
 use bytes::Bytes;
 use coreline_client::groups::TopicPartition;
 use coreline_cluster::controller::TopicImage;
 use coreline_connection::OffsetSpec;
-use coreline_rest::page::{Layout, Size};
+use coreline_rest::page::{Layout, Size, TEXT_BYTES};
 use coreline_rest::{ApiError, Format, code, event_id, quoted};
 use coreline_security::acl_binding::Operation;
 use serde_json::json;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{Sender, channel};
@@ -22,6 +27,8 @@ use tokio::time::{Instant, sleep};
 const POLL_MAX: Duration = Duration::from_secs(1);
 /// The longest silence, because HTTP proxies close idle connections.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// A page takes at most 1 of so many parts of the free budget.
+const PAGE_PARTS: usize = 16;
 
 struct Tail {
     caller: Caller,
@@ -33,6 +40,8 @@ struct Tail {
     fetcher: Fetcher,
     /// The number of records after which the stream ends.
     remaining: usize,
+    /// The size of the last page, if there was no room for it. A record cannot be split.
+    needed_bytes: usize,
 }
 
 fn invalid(message: impl Into<String>) -> ApiError {
@@ -46,10 +55,10 @@ pub(super) async fn open(request: &Request<'_>) -> Result<Answer, ApiError> {
         format.ok_or_else(|| invalid("format: expected string, json, binary, avro, jsonschema or protobuf"))?;
     let is_read_committed = fetch::is_read_committed(query.get("isolation.level")).map_err(invalid)?;
     let (only, remaining) = (request.number("partition")?, request.number("limit")?.unwrap_or(usize::MAX));
-    let open = caller.shared.limits.streams.reserve(1)?;
+    let open = caller.limits.streams.reserve(1)?;
     let topic = Arc::clone(caller.topic(&*caller.newest_image().await?, Operation::Read, request.names.topic, only)?);
     let partitions = partitions_of(&topic, only);
-    let reserved = caller.shared.limits.partitions.reserve(partitions.len())?;
+    let reserved = caller.limits.partitions.reserve(partitions.len())?;
     let resumed = request.head.header("last-event-id").filter(|id| !id.is_empty());
     let (spec, given) = match resumed.or(query.get("from")).unwrap_or("latest") {
         "latest" => (OffsetSpec::Latest, Vec::new()),
@@ -68,7 +77,7 @@ pub(super) async fn open(request: &Request<'_>) -> Result<Answer, ApiError> {
     }
     let fetcher = Fetcher::new(Layout::Events, format, is_read_committed);
     let (mut tail, (out, events)) =
-        (Tail { caller: caller.clone(), topic, only, positions, fetcher, remaining }, channel(1));
+        (Tail { caller: caller.clone(), topic, only, positions, fetcher, remaining, needed_bytes: 0 }, channel(1));
     request.slot.work();
     tokio::task::spawn_local(async move {
         if let Err(ApiError { code, message, .. }) = tail.run(&out).await {
@@ -98,7 +107,8 @@ impl Tail {
                 }
                 last_sent = Instant::now();
             }
-            if self.remaining == 0 || out.is_closed() {
+            // The next page is not made before the connection has taken the last one.
+            if self.remaining == 0 || out.reserve().await.is_err() {
                 return Ok(());
             }
             next = match self.poll().await {
@@ -130,7 +140,17 @@ impl Tail {
                 self.positions.entry(added).or_insert(0);
             }
         }
-        let size = Size { bytes: FETCH_BYTES, records: self.remaining };
+        let limits = Rc::clone(&self.caller.limits);
+        // Pages up to this size never wait for the budget. Those of all streams together take at most half of it again.
+        let small_bytes = limits.events.total() / (4 * STREAMS_MAX);
+        let has_room =
+            |bytes| limits.responses.has_room(bytes) && (bytes <= small_bytes || limits.events.has_room(bytes));
+        if !has_room(self.needed_bytes) {
+            sleep(RETRY_BACKOFF).await;
+            return Ok(None);
+        }
+        self.fetcher.text_bytes = (limits.events.available() / PAGE_PARTS).max(small_bytes / 2).min(TEXT_BYTES);
+        let size = Size { bytes: FETCH_BYTES.min(self.fetcher.text_bytes), records: self.remaining };
         let Polled { page, advanced, out_of_range, error } =
             self.fetcher.poll(&self.caller, &self.positions, size, POLL_MAX).await?;
         if !out_of_range.is_empty() {
@@ -142,10 +162,19 @@ impl Tail {
             return error.map_or(Ok(None), Err);
         }
         let (records, mut text) = (page.records(), page.finish());
-        let reserved = self.caller.shared.limits.responses.reserve(text.len())?;
+        if !has_room(text.len()) {
+            // Several records can come again as a smaller page.
+            self.needed_bytes = text.len() / records;
+            drop(text);
+            sleep(RETRY_BACKOFF).await;
+            return Ok(None);
+        }
         self.positions.extend(advanced);
-        self.remaining -= records;
-        text.extend_from_slice(self.id().as_bytes());
-        Ok(Some(reserved.attach(text)))
+        (self.remaining, self.needed_bytes) = (self.remaining - records, 0);
+        let id = self.id();
+        text.reserve_exact(id.len());
+        text.extend_from_slice(id.as_bytes());
+        let [as_response, as_events] = [&limits.responses, &limits.events].map(|budget| budget.overdraw(text.len()));
+        Ok(Some(as_events.attach(as_response.attach(text))))
     }
 }

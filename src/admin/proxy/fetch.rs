@@ -8,7 +8,7 @@ use coreline_connection::{
     list_offsets_request, listed_offsets,
 };
 use coreline_formats::error_code::ErrorCode;
-use coreline_rest::page::{Layout, Page, Progress, Size, Undecoded};
+use coreline_rest::page::{Layout, Page, Progress, Size, TEXT_BYTES, Undecoded};
 use coreline_rest::{ApiError, Format, code};
 use kafka_protocol::messages::FetchRequest;
 use std::collections::{BTreeMap, VecDeque};
@@ -75,6 +75,8 @@ pub(super) struct Fetcher {
     is_read_committed: bool,
     /// Counts polls. Each begins with another partition, so that a backlog in one does not starve the others.
     turn: usize,
+    /// The size of its text at which a page ends.
+    pub(super) text_bytes: usize,
 }
 
 /// Reads the value of `isolation.level`, and returns true for `read_committed`.
@@ -88,7 +90,7 @@ pub(super) fn is_read_committed(level: Option<&str>) -> Result<bool, &'static st
 
 impl Fetcher {
     pub(super) const fn new(layout: Layout, format: Format, is_read_committed: bool) -> Self {
-        Self { layout, format, is_read_committed, turn: 0 }
+        Self { layout, format, is_read_committed, turn: 0, text_bytes: TEXT_BYTES }
     }
 
     /// Reads a page from `positions`. If there are none, waits for up to `wait`.
@@ -99,14 +101,13 @@ impl Fetcher {
         size: Size,
         wait: Duration,
     ) -> Result<Polled, ApiError> {
-        let page = Page::new(self.layout, self.format, size);
+        let page = Page::new(self.layout, self.format, size).with_text_bytes(self.text_bytes);
         let mut polled = Polled { page, advanced: Offsets::new(), out_of_range: Vec::new(), error: None };
         let throttle = caller.throttle_of::<FetchRequest>();
         if !throttle.is_zero() {
             sleep(throttle.min(wait)).await;
             return Ok(polled);
         }
-        caller.shared.limits.responses.check(FETCH_BYTES)?;
         let (leaders, start) = (self.by_leader(caller, positions).await?, Instant::now());
         for (leader, partitions) in &leaders {
             let request =
@@ -171,6 +172,8 @@ impl Fetcher {
         mut polled: Polled,
     ) -> Result<Polled, ApiError> {
         let fetches = &caller.shared.fetches;
+        let is_queued = self.layout == Layout::Events && request.max_wait_ms == 0;
+        let _of_streams = if is_queued { caller.shared.stream_fetches.acquire().await.ok() } else { None };
         let permit = if request.max_wait_ms == 0 { fetches.acquire().await.ok() } else { None };
         let response = match caller.call(leader, FETCH_VERSION, request).await {
             Err(error) if error.is_retriable() => return Ok(polled),

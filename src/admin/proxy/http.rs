@@ -136,13 +136,13 @@ impl Request<'_> {
         self.head.query.optional(name).map_err(|refusal| of_refusal(&refusal))
     }
 
-    /// Returns the scheme and host by which the client has reached this node, for links.
+    /// Returns the scheme, host and path prefix by which the client has reached this node, for links.
     pub(super) fn origin(&self) -> String {
         let has_tls = self.caller.shared.app.config.http_listener.as_ref().is_some_and(|http| http.tls.is_some());
         let scheme = if has_tls || self.head.header("x-forwarded-proto") == Some("https") { "https" } else { "http" };
         // A longer one is no host name, and would be repeated in every link of a list.
         let host = self.head.header("host").filter(|host| host.len() <= 260);
-        host.map_or_else(String::new, |host| format!("{scheme}://{host}"))
+        host.map_or_else(String::new, |host| format!("{scheme}://{host}")) + self.head.prefix().as_str()
     }
 
     /// Reads a whole body of at most `bytes_max`.
@@ -217,7 +217,7 @@ impl Request<'_> {
     /// Responds with JSON text. It counts as unread until it is sent, even beyond the limit, because the work is done.
     pub(super) fn respond(&self, status: u16, text: impl Into<Vec<u8>>) -> Answer {
         let text = text.into();
-        let reserved = self.caller.shared.limits.responses.overdraw(text.len());
+        let reserved = self.caller.limits.responses.overdraw(text.len());
         self.api.answer(status, reserved.attach(text), Duration::ZERO)
     }
 

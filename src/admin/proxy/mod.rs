@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `routes`, `openapi.yaml` | the routes, and their description |
 //! | `http` | request bodies, media types, links and responses |
-//! | `limits` | budgets for memory, requests and streams; users whom a quota makes wait |
+//! | `limits` | budgets for memory, requests and streams, with a share for each user; users whom a quota makes wait |
 //! | `caller` | sends requests to brokers for one user |
 //! | `produce` | the produce routes of both versions |
 //! | `schema_source`, `schemas` | get schemas from the registry; encode and decode records with them |
@@ -50,7 +50,12 @@ use routes::{Operation, Unrouted};
 use std::rc::Rc;
 use std::sync::Arc;
 
-pub(super) use limits::{CONNECTIONS_MAX, WORKERS_MAX};
+pub(super) use limits::{CONNECTIONS_MAX, WORKERS_MAX, write_metrics};
+
+/// Returns true for the paths that the proxy serves if it is enabled.
+pub(super) fn has_path(path: &[String]) -> bool {
+    Api::of_path(path).is_some()
+}
 
 /// Serves the routes of the proxy, and leaves all others, and authentication, to the site that it wraps.
 pub(super) struct ProxySite {
@@ -67,7 +72,8 @@ impl ProxySite {
     }
 
     async fn serve(&self, api: Api, Unread { head, user, body, slot, .. }: Unread<'_>) -> Answer {
-        let body = Body::new(body, &self.shared.limits.bodies);
+        let caller = Caller::new(Rc::clone(&self.shared), user);
+        let body = Body::new(body, &caller.limits.bodies);
         let (operation, names) = match routes::find(&head) {
             Ok(found) => found,
             Err(Unrouted::Path) => {
@@ -79,11 +85,10 @@ impl ProxySite {
                 return api.error(&error).with(ALLOW, HeaderValue::from_str(&allowed).expect("names of methods"));
             }
         };
-        let caller = Caller::new(Rc::clone(&self.shared), user);
         let request = Request { api, head: &head, names, caller, slot };
         let answer = async {
-            let _in_progress = self.shared.limits.requests.reserve(1)?;
-            self.shared.limits.responses.check(0)?;
+            let _in_progress = request.caller.limits.requests.reserve(1)?;
+            request.caller.limits.responses.check(0)?;
             if body.length() == Some(0) {
                 slot.work();
             }

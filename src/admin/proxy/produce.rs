@@ -151,7 +151,7 @@ impl Producer {
             stream.gather(Instant::now() + FIRST_RECORD_MAX).await?;
             request.slot.work();
             if !stream.has_ended {
-                let open = caller.shared.limits.streams.reserve(1)?;
+                let open = caller.limits.streams.reserve(1)?;
                 find_topic(caller, topic, None).await?;
                 let ((out, lines), producer) = (channel(1), Rc::clone(self));
                 let (caller, topic) = (caller.clone(), topic.to_owned());
@@ -196,7 +196,7 @@ impl Producer {
                 let (outcomes, data) = self.send_v3(caller, topic, records.entries, &mut stream.reserved).await?;
                 stream.reserved.resize(stream.splitter.buffered())?;
                 let text = reports.lines(&outcomes, &data);
-                let text = caller.shared.limits.responses.overdraw(text.len()).attach(text);
+                let text = caller.limits.responses.overdraw(text.len()).attach(text);
                 if !text.is_empty() && out.send(text).await.is_err() || is_last || records.is_broken {
                     return Ok(());
                 }

@@ -2,6 +2,7 @@
 //! for every request. Only the parsing is cached.
 
 use super::caller::Caller;
+use crate::registry::has_write_rules;
 use bytes::Bytes;
 use coreline_registry::formats::Referenced;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
@@ -114,9 +115,7 @@ impl<'a> Source<'a> {
             self.get(&["subjects", &subject, "versions", &version], &[]).await?
         };
         let id = described.id.ok_or_else(|| invalid("the registry has returned no schema id"))?;
-        // Skipping a rule could store a field unencrypted, for example.
-        let mut phases = described.rule_set.iter().flatten().filter(|(phase, _)| *phase != "migrationRules");
-        if phases.any(|(_, rules)| rules.as_array().is_some_and(|rules| !rules.is_empty())) {
+        if has_write_rules(described.rule_set.as_ref()) {
             return Err(invalid(format!("schema {id} has rules, which the REST proxy cannot run: use a Kafka client")));
         }
         let used = UsedSchema { format: format_of(described.schema_type), subject, id, version: described.version };

@@ -9,10 +9,12 @@
 //! | `change_log` | logs and audits them |
 //! | `schemas_topic` | makes the topic, or the local log beside a mirrored one, and takes those steps |
 //! | `parse_memory_limit` | the memory for schemas that requests parse |
+//! | `encoding` | encodes a key or value that a user of the console has typed |
 //! | `old_clients` | removes fields from responses for clients that would fail on them |
 
 mod change;
 mod change_log;
+mod encoding;
 mod old_clients;
 mod parse_memory_limit;
 mod progress;
@@ -44,6 +46,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+pub(crate) use encoding::has_write_rules;
+
 /// The type of all answers of the REST interface.
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// How long a request waits for the first reading of the topic.
@@ -62,6 +66,8 @@ pub struct Decoded {
     pub schema: SchemaId,
     /// What the bytes behind the id say; otherwise why the schema cannot tell.
     pub value: Result<Value, String>,
+    /// For a page, the JSON text of the value with its fields in the order of the schema.
+    pub in_order: Option<String>,
 }
 
 impl Decoded {
@@ -251,13 +257,17 @@ impl SharedRegistry {
     /// that may block.
     #[must_use]
     pub fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
-        self.decode_if(bytes, Parsed::decode, |_, _| Ok(()))
+        self.decode_if(bytes, |schema, data| Ok((schema.decode(data)?, None)), |_, _| Ok(()))
     }
 
     /// Does the same for a page, if its user may read the schema: whoever writes records can put any id into them.
     #[must_use]
     pub fn decode_for(&self, user: &User, bytes: &[u8]) -> Option<Decoded> {
-        let decode = |schema: &Parsed, data: &[u8]| schema.decode_within(data, PAGE_RECORD_BYTES);
+        let decode = |schema: &Parsed, data: &[u8]| -> Result<_, String> {
+            let value = schema.decode_within(data, PAGE_RECORD_BYTES)?;
+            let in_order = schema.text_in_order(data, &value);
+            Ok((value, Some(in_order)))
+        };
         self.decode_if(bytes, decode, |key, data| {
             if !self.replica.state().may_read(key, &|wanted, topic| may(user, wanted, topic)) {
                 return Err(in_words(user, Access::Read, access::TOPIC));
@@ -275,7 +285,7 @@ impl SharedRegistry {
     fn decode_if(
         &self,
         bytes: &[u8],
-        decode: impl FnOnce(&Parsed, &[u8]) -> Result<Value, String>,
+        decode: impl FnOnce(&Parsed, &[u8]) -> Result<(Value, Option<String>), String>,
         check: impl Fn(&SchemaKey, &[u8]) -> Result<(), String>,
     ) -> Option<Decoded> {
         let (named, data) = wire::identify(bytes)?;
@@ -285,12 +295,15 @@ impl SharedRegistry {
             let Identifier::Id(id) = named else { return None };
             let has_read = self.replica.progress.position().is_some();
             let why = if has_read { format!("Schema {id} not found") } else { self.replica.progress.why_not_yet() };
-            return Some(Decoded { schema: SchemaId(id), value: Err(why) });
+            return Some(Decoded { schema: SchemaId(id), value: Err(why), in_order: None });
         };
         // The lock is free again before the data are decoded.
         let parsed =
             check(key, data).and_then(|()| self.replica.state().parsed_by_key(key).map_err(|error| error.message));
-        Some(Decoded { schema: key.id, value: parsed.and_then(|parsed| decode(&parsed, data)) })
+        Some(match parsed.and_then(|parsed| decode(&parsed, data)) {
+            Ok((value, in_order)) => Decoded { schema: key.id, value: Ok(value), in_order },
+            Err(why) => Decoded { schema: key.id, value: Err(why), in_order: None },
+        })
     }
 
     fn look_up(&self, named: Identifier) -> Vec<SchemaKey> {

@@ -47,7 +47,11 @@ impl Slots {
 
     /// Returns the number of free slots.
     pub(super) fn free(&self) -> usize {
-        self.capacity - self.occupants.borrow().len()
+        self.capacity - self.taken()
+    }
+
+    pub(super) fn taken(&self) -> usize {
+        self.occupants.borrow().len()
     }
 
     /// Takes a slot for a client that has connected. Evicts an idle connection if none is free.

@@ -390,11 +390,28 @@ impl Reader<'_> {
     fn http_listener(&self, listeners: &Listeners) -> Result<Option<HttpListener>, ConfigError> {
         let text = self.text(http_listener::KEY).unwrap_or_default();
         let Some((address, is_encrypted)) = http_listener::parse(&text)? else { return Ok(None) };
-        let find: Find<'_> = &|key| self.of_listener(http_listener::NAME, key);
+        // Browsers seldom have certificates, so the setting for all listeners does not ask for them.
+        let find: Find<'_> = &|key| match key {
+            CLIENT_AUTH => self.of_one_listener(http_listener::NAME, key),
+            _ => self.of_listener(http_listener::NAME, key),
+        };
         let tls = if is_encrypted { Some(self.read_security(find, read_certificate)?) } else { None };
         let has_authorizer = authorizer(self.explicit)?.is_some();
-        let needs_login = has_authorizer || listeners.open.iter().any(|listener| knows_clients(&listener.security));
-        Ok(Some(HttpListener { address, tls, needs_login }))
+        let own = ListenerSecurity { tls, ..ListenerSecurity::default() };
+        let needs_login =
+            has_authorizer || listeners.open.iter().map(|listener| &listener.security).chain([&own]).any(knows_clients);
+        let list = |key| self.list(key).unwrap_or_default();
+        let inter_broker = ["inter.broker.listener.name", "security.inter.broker.protocol"];
+        let inter_broker = inter_broker.into_iter().find_map(|key| self.explicit.get(key));
+        let named = list(http_listener::PLAIN_LISTENERS);
+        Ok(Some(HttpListener {
+            address,
+            tls: own.tls,
+            needs_login,
+            trusted_proxies: http_listener::trusted_proxies(&list(http_listener::TRUSTED_PROXIES))?,
+            allowed_hosts: list("coreline.http.allowed.hosts"),
+            plain_listeners: http_listener::plain_listeners(&named, &listeners.open, inter_broker)?,
+        }))
     }
 
     fn cores(&self) -> Result<CoreChoice, ConfigError> {

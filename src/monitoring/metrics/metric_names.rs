@@ -70,6 +70,20 @@ families! {
         "1 while a balancing run is paused, otherwise 0.";
     BalancerBrokers Gauge "coreline_balancer_brokers" ["shard" "mode"]
         "Brokers by mode: maintenance, decommissioning, or unstable for those that keep restarting.";
+    HttpRequests Counter "coreline_http_requests" ["api" "status"]
+        "Responses of the HTTP listener, by status and API: console, registry, proxy, or monitoring for metrics and health checks.";
+    HttpRequestSeconds Histogram "coreline_http_request_seconds" ["api"]
+        "Time from the headers of an HTTP request to those of its response. It includes the time that a read waits for records.";
+    HttpConnections Gauge "coreline_http_connections" []
+        "Open connections of the HTTP listener.";
+    HttpProxyLimit Gauge "coreline_http_proxy_limit" ["limit"]
+        "Each limit of the REST proxy: requests, reads, streams, consumers, partitions, body_bytes, response_bytes and event_bytes.";
+    HttpProxyUsage Gauge "coreline_http_proxy_usage" ["limit"]
+        "How much of a limit of the REST proxy is in use.";
+    HttpProxyUserUsage Gauge "coreline_http_proxy_user_usage" ["limit" "principal"]
+        "The same for each of the 10 authenticated users who hold most of it.";
+    HttpProxyRejections Counter "coreline_http_proxy_rejections" ["limit" "scope"]
+        "Requests that the REST proxy has rejected with status 429, because the node or the user had reached a limit.";
     TrashTopics Gauge "coreline_trash_topics" ["shard"]
         "Deleted topics that are in the trash of the cluster. Each broker reports the same number.";
     TrashPurges Counter "coreline_trash_purged_topics" ["shard" "reason"]

@@ -141,9 +141,9 @@ const topics = async ({ act, actOnPage, admin, client }) => {
   await admin.press('Preview')
   await admin.shows(/INVALID_REPLICATION_FACTOR/)
   await admin.picture('create-topic-invalid')
-  await act('create-topic', { from: 'topics', form: { topic: 'secrets', partitions: '2', settings: 'retention.ms=7200000' }, preview: /with 2 partitions/ })
+  await act('create-topic', { from: 'topics', form: { topic: 'secrets', partitions: '2', 'set.retention.ms': '2', 'unit.retention.ms': 'hours' }, preview: /with 2 partitions/ })
   await eventually(async () => assert.equal(await setting('retention.ms'), '7200000'))
-  await act('configure-topic', { from, form: { settings: 'retention.ms=10800000' }, preview: /7200000\s+10800000/, last: { confirm: 'secrets' } })
+  await act('configure-topic', { from, form: { 'set.retention.ms': '3' }, preview: /7200000 \(2 hours\)\s+10800000 \(3 hours\)/, last: { confirm: 'secrets' } })
   await eventually(async () => assert.equal(await setting('retention.ms'), '10800000'))
   await act('add-partitions', { from, form: { partitions: '3' }, preview: /from 2 to 3 partitions/ })
   await eventually(async () => assert.equal((await client.fetchTopicOffsets('secrets')).length, 3))
@@ -212,6 +212,16 @@ const schemas = async ({ act, admin }) => {
   await admin.shows(/violates the compatibility level/)
   await act('set-compatibility', { from: 'schemas/subject?subject=orders-value', form: { level: 'FULL' }, preview: /from BACKWARD to FULL/ })
   assert.equal((await get('config/orders-value')).compatibilityLevel, 'FULL')
+
+  const amount = { type: 'bytes', logicalType: 'decimal', precision: 18, scale: 2 }
+  const fields = [{ name: 'note', type: ['null', 'string'] }, { name: 'amount', type: amount }, { name: 'count', type: 'int' }]
+  await act('register-schema', { from: 'schemas', form: { subject: 'lone-value', schema: JSON.stringify({ type: 'record', name: 'P', fields }) }, preview: /It is valid/ })
+  const value = '{"amount": "123.45", "count": 2, "note": "gift"}'
+  await act('produce', { from: 'topics/lone/records', form: { key: 'k', value }, preview: /by version 1 of lone-value/ })
+  await admin.shows(/"note": "gift",\s+"amount": "123.45",\s+"count": 2/)
+  await admin.picture('record')
+  await act('delete-schema', { from: 'schemas/subject?subject=lone-value', form: { version: '' }, preview: /Version 1 of lone-value/, last: { confirm: 'lone-value' } })
+  assert.deepEqual(await get('subjects'), ['orders-value'])
 }
 
 const security = async ({ act, admin, reader, client }) => {

@@ -1,9 +1,14 @@
 """Who may use the REST proxy, and how much of it."""
 
+import json
+import re
+import ssl
 import subprocess
 import unittest
+from http.client import HTTPSConnection
 
 from node import PATIENCE_S, Http, Node, eventually, media_type
+from nodes import run
 
 JSON = media_type("json")
 ONE = {"records": [{"value": 1}]}
@@ -29,14 +34,16 @@ class Off(unittest.TestCase):
 class Users(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        users = " ".join(f'user_{name}="{name}-secret"' for name in ("admin", "writer", "reader", "slow"))
+        users = " ".join(f'user_{name}="{name}-secret"' for name in ("admin", "writer", "reader", "slow", "greedy"))
         cls.node = Node(
             {
                 "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
                 "sasl.enabled.mechanisms": "PLAIN",
                 "listener.name.sasl_plaintext.plain.sasl.jaas.config": f"{LOGIN} {users};",
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-                "super.users": "User:admin;User:slow",
+                "super.users": "User:admin;User:slow;User:greedy",
+                "coreline.http.proxy.consumers.max": "20",
+                "coreline.http.trusted.proxies": "127.0.0.1",
             }
         )
         cls.addClassCleanup(cls.node.close)
@@ -85,6 +92,31 @@ class Users(unittest.TestCase):
         self.command("acl add --deny-principal User:reader --operation Read --topic open")
         self.assertEqual(self.reader.send("GET", f"{consumer}/records").error, (403, 40301))
 
+    def test_one_user_cannot_take_all_instances(self):
+        greedy = Http(self.admin.address, "greedy")
+        responses = [greedy.send("POST", "/consumers/greedy") for _ in range(20)]
+        held = sum(response.status == 200 for response in responses)
+        self.assertTrue(10 <= held <= 15 and "its share" in responses[-1].text, f"{held}: {responses[-1].text}")
+        self.reader.ok("DELETE", self.reader.consumer("readers"))
+        page = self.admin.send("GET", "/metrics", headers={"Accept": "application/openmetrics-text"}).text
+        for line in [
+            f'coreline_http_proxy_user_usage{{limit="consumers",principal="User:greedy"}} {held}',
+            f'coreline_http_proxy_rejections_total{{limit="consumers",scope="user"}} {20 - held}',
+            'coreline_http_proxy_limit{limit="consumers"} 20',
+        ]:
+            self.assertIn(line, page.splitlines())
+        self.assertRegex(page, r"coreline_http_connections [1-9]")
+        self.assertRegex(page, r'coreline_http_requests_total\{api="proxy",status="429"\} [1-9]')
+        self.assertEqual(re.findall(r"(?s)# EOF.*", page), ["# EOF\n"])
+        for response in responses[:held]:
+            greedy.ok("DELETE", f"/consumers/greedy/instances/{response.json['instance_id']}")
+
+    def test_acls_see_the_address_that_a_trusted_proxy_tells(self):
+        self.admin.create_topic("office")
+        self.command("acl add --allow-principal User:reader --allow-host 192.0.2.7 --operation Write --topic office")
+        status = lambda hops: self.reader.send("POST", "/topics/office", ONE, JSON, {"X-Forwarded-For": hops}).status
+        self.assertEqual([status(hops) for hops in ("192.0.2.7", "192.0.2.7, 192.0.2.8", "127.0.0.1", "unknown")], [200, 403, 403, 400])
+
     def test_quotas_apply(self):
         self.admin.create_topic("quota")
         self.command("quota set --user slow producer_byte_rate=1000 consumer_byte_rate=1000")
@@ -97,6 +129,57 @@ class Users(unittest.TestCase):
         consumer = self.slow.consumer("slow", ["quota"])
         records = [record for _ in range(3) for record in self.slow.ok("GET", f"{consumer}/records?timeout=50&max_bytes=1")]
         self.assertLess(len(records), 2)
+
+
+class Credentials(unittest.TestCase):
+    def test_plain_users_of_the_inter_broker_listener_are_rejected(self):
+        settings = {
+            "listeners": "INNER://127.0.0.1:0,OUTER://127.0.0.1:0",
+            "listener.security.protocol.map": "INNER:SASL_PLAINTEXT,OUTER:SASL_PLAINTEXT",
+            "inter.broker.listener.name": "INNER",
+            "sasl.enabled.mechanisms": "PLAIN",
+            "listener.name.inner.plain.sasl.jaas.config": f'{LOGIN} user_broker="broker-secret";',
+            "listener.name.outer.plain.sasl.jaas.config": f'{LOGIN} user_ada="ada-secret";',
+        }
+        node = Node(settings)
+        self.addCleanup(node.close)
+        address = node.start().http_address
+        self.assertEqual([Http(address, user).send("GET", "/topics").status for user in ("ada", "broker")], [200, 401])
+
+    def test_a_client_certificate_names_the_user(self):
+        node = Node({"coreline.http.listener": "https://127.0.0.1:0", "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
+        self.addCleanup(node.close)
+        own, foreign = node.home / "own", node.home / "foreign"
+        for directory in (own, foreign):
+            run(node.binary, "tls", "init", directory, "--host", "127.0.0.1", "--client", "ada", "bob", "Nobody")
+        node.configure(
+            {"ssl.keystore.location": own / "127.0.0.1.pem", "ssl.truststore.location": own / "ca.pem", "super.users": "User:ada"},
+            {"ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM", "ssl.principal.mapping.rules": "RULE:^CN=([a-z]+)$/$1/"},
+        )
+
+        def statuses(*certificates):
+            found = []
+            for certificate in certificates:
+                context = ssl.create_default_context(cafile=own / "ca.pem")
+                context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+                if certificate:
+                    context.load_cert_chain(certificate)
+                connection = HTTPSConnection(node.http_address, context=context, timeout=PATIENCE_S)
+                try:
+                    connection.request("POST", "/topics/t", json.dumps(ONE), {"Content-Type": JSON})
+                    found.append(connection.getresponse().status)
+                except (ssl.SSLError, ConnectionError):
+                    found.append("closed")
+                connection.close()
+            return found
+
+        node.configure("listener.name.http.ssl.client.auth=requested")
+        node.start()
+        self.assertEqual(statuses(own / "ada.pem", own / "bob.pem", None, foreign / "ada.pem", own / "Nobody.pem"), [200, 403, 401, "closed", "closed"])
+        node.stop()
+        node.configure("listener.name.http.ssl.client.auth=required", "coreline.http.trusted.proxies=127.0.0.1")
+        node.start()
+        self.assertEqual(statuses(own / "ada.pem", None), [401, "closed"], "the certificate of a proxy names no user")
 
 
 class Resources(unittest.TestCase):

@@ -58,7 +58,7 @@ class Capped(unittest.TestCase):
 
     def test_malformed_and_oversized_bodies_on_every_route(self):
         consumer = self.http.consumer("g", ["t"], {"name": "i"})
-        bodies = [b" " * (9 << 20), b"[" * (1 << 20), b'{"a":' * 10_000, b'{"records":[{"value":"\xff', b'"' + b"\\" * 60_001, b"{}" * 10_001, b"\0"]
+        bodies = [b" " * (9 << 20), b"[" * (1 << 20), b'{"a":' * 10_000, b'{"records":[{"value":"\xff', b'"' + b"\\" * 60_001, b"{}" * 100_001, b"\0"]
         requests = []
         for path, item in self.http.ok("GET", "/openapi.json")["paths"].items():
             path = path.format(cluster_id=self.v3.rsplit("/", 1)[1], topic="t", partition=0, group="g", instance="i", config="retention.ms")
@@ -96,7 +96,18 @@ class Capped(unittest.TestCase):
             self.addCleanup(tail.close)
             tail.request("GET", "/topics/t/events?from=earliest")
         consumer = self.http.consumer("g", ["t"])
-        eventually("unread responses to fill the buffer", lambda: self.http.send("GET", f"{consumer}/records?timeout=0").status == 429)
+        self.assertTrue(self.http.read(consumer, 1), "event streams leave room for consumers")
+
+        def is_full():
+            # The kernel's buffers take the first responses of a connection.
+            unread = self.http.connect()
+            self.addCleanup(unread.close)
+            unread.connect()
+            unread.sock.sendall(f"GET {consumer}/records?timeout=5000 HTTP/1.1\r\nHost: localhost\r\n\r\n".encode() * 10)
+            self.http.send("POST", f"{consumer}/positions/beginning", {"partitions": []})
+            return self.http.send("GET", f"{consumer}/records?timeout=0").status == 429
+
+        eventually("unread responses to fill the buffer", is_full)
         self.http.produce("t", ["producers have a buffer of their own"])
 
 

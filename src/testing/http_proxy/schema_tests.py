@@ -2,6 +2,7 @@
 
 import json
 import unittest
+from urllib.parse import urlencode
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
@@ -34,7 +35,7 @@ def order_class():
 class Schemas(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.node = Node()
+        cls.node = Node({"coreline.http.console.actions": "on"})
         cls.addClassCleanup(cls.node.close)
         cls.http = cls.node.start().http
         cls.v3 = cls.http.v3()
@@ -71,6 +72,23 @@ class Schemas(unittest.TestCase):
     def test_protobuf(self):
         order = order_class()
         self.both_ways("protobuf", PROTOBUF, ORDER, order(**ORDER), ProtobufSerializer(order, self.registry), ProtobufDeserializer(order))
+
+    def test_a_string_key_works_beside_an_avro_value(self):
+        record = {"key": "order-é", "value": {"id": 7, "note": None}}
+        self.http.ok("POST", "/topics/keys", {"value_schema": AVRO, "records": [record]}, media_type("avro"))
+        self.assertEqual(json.loads(self.node.run("consume", "keys", "--exit", "--json"))["key"], "order-é")
+        self.assertLessEqual(record.items(), self.http.read(self.http.consumer("keys", ["keys"], {"format": "avro"}), 1)[0].items())
+
+    def test_the_console_produces_by_schema(self):
+        for kind, schema in [("AVRO", AVRO), ("JSON", JSON_SCHEMA), ("PROTOBUF", PROTOBUF)]:
+            topic = f"console-{kind}"
+            self.http.create_topic(topic, coreline_value_schema_validation="true")
+            self.http.ok("POST", f"/subjects/{topic}-value/versions", {"schemaType": kind, "schema": schema}, "application/json")
+            self.http.ok("POST", f"/subjects/{topic}-key/versions", {"schema": '"string"'}, "application/json")
+            forms = [{"topic": topic, "key": "k", "value": value, "step": "apply"} for value in (json.dumps(ORDER), '{"id": "seven"}', "{")]
+            self.assertEqual([self.http.send("POST", "/console/actions/produce", urlencode(form)).status for form in forms], [303, 400, 400], kind)
+            self.assertEqual(json.loads(self.node.run("consume", topic, "--exit", "--decode")), ORDER)
+            self.assertEqual(json.loads(self.node.run("consume", topic, "--exit", "--json"))["key"][-2:], "\x02k")
 
     def test_a_header_may_name_the_schema(self):
         order, context = order_class(), SerializationContext("headers", MessageField.VALUE, [])

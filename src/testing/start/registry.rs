@@ -137,7 +137,7 @@ fn a_header_can_name_the_schema_of_a_record() {
         let request =
             format!("GET /console/topics/orders/{page} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         let answer = ask(address, request.as_bytes()).replace(' ', "");
-        assert!(answer.contains("&quot;id&quot;:7"), "{page}: {answer}");
+        assert!(answer.contains(r#"&quot;id&quot;:</span><spanclass="json-literal">7<"#), "{page}: {answer}");
     }
 
     let proto = "syntax = \"proto3\";\n\nmessage M {\n}\n";

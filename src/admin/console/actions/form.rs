@@ -1,7 +1,8 @@
 //! The two forms of an action: its fields, and the confirmation below its preview. No I/O.
 
-use super::{Action, Plan, SCOPE};
+use super::{Action, Plan, SCOPE, setting_fields};
 use crate::console::page_elements::{Mood, notice};
+use crate::console::settings::Setting;
 use crate::request::Params;
 use maud::{Markup, html};
 
@@ -16,6 +17,8 @@ pub(in crate::console) enum Control {
     Lines(&'static str),
     /// One of these values. The first is the default.
     Choice(&'static [&'static str]),
+    /// A field for each setting of a topic.
+    Settings,
     /// It is asked for with the confirmation, so that no page ever contains it.
     Password,
 }
@@ -29,7 +32,8 @@ pub(super) fn has_inputs(action: &Action) -> bool {
     action.fields.iter().any(|Field(.., control)| !matches!(control, Control::Given | Control::Password))
 }
 
-pub(super) fn fields(action: &Action, values: &Params) -> Markup {
+/// `current` has the settings of the topic that the action changes.
+pub(super) fn fields(action: &Action, values: &Params, current: &[Setting]) -> Markup {
     html! {
         form.stacked method="post" action=(action.address(&[])) {
             @for Field(name, label, control) in action.fields {
@@ -43,6 +47,7 @@ pub(super) fn fields(action: &Action, values: &Params) -> Markup {
                         (label)
                         select name=(name) { @for choice in *choices { option selected[*choice == value] { (choice) } } }
                     },
+                    Control::Settings => { h2 { (label) } (setting_fields::fields(values, current)) },
                     Control::Password => {},
                 }
             }
@@ -62,6 +67,8 @@ pub(super) fn preview(action: &Action, values: &Params, plan: &Plan) -> Markup {
             @for Field(name, label, control) in action.fields {
                 @if let Control::Password = control {
                     label { (label) input type="password" name=(name) autocomplete="new-password" required; }
+                } @else if let Control::Settings = control {
+                    @for (name, value) in setting_fields::entered(values) { input type="hidden" name=(name) value=(value); }
                 } @else { input type="hidden" name=(name) value=(values.get(name).unwrap_or_default()); }
             }
             @if let Some(scope) = &plan.scope { input type="hidden" name=(SCOPE) value=(scope); }

@@ -12,6 +12,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `form`, `command` | the forms of an action; its equivalent command |
+//! | `setting_fields` | a field with a unit for each setting of a topic |
 //! | all others | the actions on one kind of resource. The export is in `topics/export` |
 
 pub(super) mod acls;
@@ -24,6 +25,7 @@ pub(super) mod produce;
 pub(super) mod quotas;
 pub(super) mod redrive;
 pub(super) mod schemas;
+mod setting_fields;
 pub(super) mod topics;
 pub(super) mod users;
 
@@ -57,7 +59,7 @@ const LOGGED_BYTES_MAX: usize = 2000;
 /// The largest form. Its preview repeats it several times, escaped.
 const FORM_BYTES_MAX: usize = 2 << 20;
 
-static ALL: [&Action; 25] = [
+static ALL: &[&Action] = &[
     &topics::CREATE,
     &topics::CONFIGURE,
     &topics::GROW,
@@ -69,6 +71,7 @@ static ALL: [&Action; 25] = [
     &redrive::REDRIVE,
     &schemas::REGISTER,
     &schemas::SET_LEVEL,
+    &schemas::DELETE,
     &users::CREATE,
     &users::SET_PASSWORD,
     &users::DELETE,
@@ -83,6 +86,18 @@ static ALL: [&Action; 25] = [
     &balancing::END_MAINTENANCE,
     &balancing::DECOMMISSION,
     &balancing::CANCEL_DECOMMISSION,
+];
+
+/// The actions whose links warn, because they always delete or remove something.
+static DESTRUCTIVE: &[&Action] = &[
+    &topics::EMPTY,
+    &topics::DELETE,
+    &groups::DELETE,
+    &schemas::DELETE,
+    &users::DELETE,
+    &acls::REMOVE,
+    &quotas::DELETE,
+    &balancing::DECOMMISSION,
 ];
 
 /// Something that a user can do.
@@ -188,9 +203,9 @@ impl Input {
         self.form.get(name).unwrap_or_default().replace("\r\n", "\n")
     }
 
-    /// Returns the lines of a text area that are not blank, trimmed.
+    /// Returns the lines of all fields with a name that are not blank, trimmed.
     pub(super) fn lines(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.form.get(name).unwrap_or_default().lines().map(str::trim).filter(|line| !line.is_empty())
+        self.form.all(name).flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty())
     }
 
     /// Returns the lines `NAME=VALUE` of a text area.
@@ -286,7 +301,8 @@ impl<'a> Offer<'a> {
     pub(super) fn link_as(self, text: &str, action: &Action, parameters: &[(&str, &str)]) -> Markup {
         let values = parameters.iter().fold(Params::default(), |all, (name, value)| all.with(name, value));
         let is_offered = self.0.is_some_and(|user| action.needs.missing(user, &values).is_none());
-        html! { @if is_offered { a.action href=(action.address(parameters)) { (text) } " " } }
+        let is_destructive = DESTRUCTIVE.iter().any(|known| known.name == action.name);
+        html! { @if is_offered { a.action.danger[is_destructive] href=(action.address(parameters)) { (text) } " " } }
     }
 }
 
@@ -350,7 +366,8 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
             Page { title: action.title.to_owned(), tab: action.tab, above: Some(Vec::new()), content, refresh: None };
         Ok(super::show(app, &page, asked, refusal.map_or(StatusCode::OK, status_of)))
     };
-    let fields = || html! { @if form::has_inputs(action) { (form::fields(action, &values)) } };
+    let current = topics::current_settings(app, &asked.user, action, &values).await;
+    let fields = || html! { @if form::has_inputs(action) { (form::fields(action, &values, &current)) } };
     // Only a POST is protected against other sites, so the step in an address does not count.
     let step = values.get("step").filter(|_| is_post).unwrap_or("edit");
     if step == "edit" && form::has_inputs(action) {

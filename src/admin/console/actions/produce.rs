@@ -6,13 +6,18 @@ use super::{Action, Command, Field, Input, Needs, Outcome, Plan};
 use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::{address, bytes, facts};
+use crate::console::schemas::ask;
+use crate::registry::has_write_rules;
 use bytes::Bytes;
 use coreline_client::leaders::Leaders;
 use coreline_client::record_json::{from_hex, text_or_hex};
 use coreline_client::{Trouble, now_ms};
 use coreline_connection::{Compression, NewRecord, ProduceOptions, partition_of_key};
+use coreline_registry::SchemaId;
+use coreline_registry::rest::RestMethod;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
+use hyper::StatusCode;
 use maud::html;
 use serde_json::Value;
 
@@ -26,45 +31,78 @@ pub(in crate::console) static PRODUCE: Action = Action {
         GIVEN_TOPIC,
         Field("partition", "Partition", Line("chosen by the key")),
         Field("key", "Key", Line("none")),
-        Field("key_format", "Key format", Choice(&["text", "hex"])),
-        Field("value", "Value", Lines("")),
-        Field("value_format", "Value format", Choice(&["text", "hex", "tombstone"])),
+        Field("key_format", "Key format", Choice(&["auto", "schema", "text", "hex"])),
+        Field("value", "Value", Lines("JSON as the records page shows it if the topic has a schema, otherwise text")),
+        Field("value_format", "Value format", Choice(&["auto", "schema", "text", "hex", "tombstone"])),
         Field("headers", "Headers, one NAME=VALUE per line", Lines("")),
     ],
-    plan: |input| Box::pin(async move { plan(&input) }),
+    plan: |input| Box::pin(async move { plan(&input).await }),
 };
 
-/// Reads a key or a value in its format.
-fn bytes_of(input: &Input, field: &str) -> Result<Option<Bytes>, Refusal> {
-    let text = input.text(field);
-    match input.form.get(&format!("{field}_format")).unwrap_or("text") {
-        "text" => Ok(Some(text.into())),
+/// Reads a key or a value. Returns its bytes, and how they were made. `auto` uses the latest schema of its subject if the user
+/// can see one, and otherwise text.
+async fn encoded(input: &Input, topic: &str, field: &str) -> Result<(Option<Bytes>, String), Refusal> {
+    let (text, format) = (input.text(field), input.form.get(&format!("{field}_format")).unwrap_or("auto"));
+    let plain = |format: &str| Ok::<_, Refusal>((bytes_of(&text, field, format)?, format!("as {format}")));
+    if field == "key" && text.is_empty() {
+        return Ok((None, String::new()));
+    }
+    if !["auto", "schema"].contains(&format) {
+        return plain(format);
+    }
+    let subject = format!("{topic}-{field}");
+    let path = ["subjects", &subject, "versions", "latest"];
+    let latest = match ask(&input.app, &input.user, RestMethod::Get, &path, Bytes::new()).await {
+        Err(Refusal { status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN, .. }) if format == "auto" => {
+            return plain("text");
+        }
+        latest => latest?,
+    };
+    let schema = format!("version {} of {subject}", latest["version"]);
+    if has_write_rules(latest["ruleSet"].as_object()) {
+        return Err(Refusal::wrong(format!("{schema} has rules, which the console cannot run: use a Kafka client")));
+    }
+    let id = latest["id"].as_i64().and_then(|id| i32::try_from(id).ok()).ok_or_else(|| Refusal::not_found(&schema))?;
+    let (registry, typed) = (input.app.registry.clone(), text.clone());
+    let bytes = input.work(move |_| Ok(registry.encode(SchemaId(id), &typed))).await?.map_err(|why| {
+        Refusal::wrong(format!(
+            "the {field} does not match {schema}: {why}. To send it unchanged, choose the format text"
+        ))
+    })?;
+    Ok((Some(bytes.into()), format!("by {schema}")))
+}
+
+fn bytes_of(text: &str, field: &str, format: &str) -> Result<Option<Bytes>, Refusal> {
+    match format {
+        "text" => Ok(Some(text.to_owned().into())),
         "hex" => {
             let bytes = from_hex(&text.split_whitespace().collect::<String>()).map(|bytes| Some(bytes.into()));
             bytes.ok_or_else(|| Refusal::wrong(format!("{field}: expected pairs of hexadecimal digits, such as 00 ff")))
         }
         "tombstone" if text.is_empty() => Ok(None),
         "tombstone" => Err(Refusal::wrong("a tombstone has no value: clear the value, or choose another format")),
-        other => Err(Refusal::wrong(format!("{field} format {other}: expected text, hex or tombstone"))),
+        other => Err(Refusal::wrong(format!("{field} format {other}: expected auto, schema, text, hex or tombstone"))),
     }
 }
 
-fn plan(input: &Input) -> Result<Plan, Refusal> {
+async fn plan(input: &Input) -> Result<Plan, Refusal> {
     let topic = input.topic()?;
     let (name, headers) = (topic.name.to_string(), input.pairs("headers")?);
-    let (key, value) = (bytes_of(input, "key")?.filter(|key| !key.is_empty()), bytes_of(input, "value")?);
+    let ((key, key_format), (value, value_format)) =
+        (encoded(input, &name, "key").await?, encoded(input, &name, "value").await?);
     // Not at random, so that the record goes where the preview says.
     let available = topic.partitions.iter().position(|partition| input.image.leader_of(partition).is_some());
     let by_key = key.as_ref().map(|key| partition_of_key(key, topic.partitions.len()));
     let partition = input.partition(topic)?.or(by_key).unwrap_or(available.unwrap_or(0) as i32);
-    let size =
-        |field: &Option<Bytes>, none: &str| field.as_ref().map_or(none.to_owned(), |field| bytes(field.len() as u64));
+    let size = |field: &Option<Bytes>, format: &str, none: &str| {
+        field.as_ref().map_or(none.to_owned(), |field| format!("{}, {format}", bytes(field.len() as u64)))
+    };
     let effect = html! {
         p { "This record will be appended to " strong { (name) } ", with acks=all." }
         (facts([
             ("Partition", html! { (partition) }),
-            ("Key", html! { (size(&key, "none")) }),
-            ("Value", html! { (size(&value, "tombstone")) }),
+            ("Key", html! { (size(&key, &key_format, "none")) }),
+            ("Value", html! { (size(&value, &value_format, "tombstone")) }),
             ("Headers", html! { (headers.len()) }),
         ]))
     };

@@ -1,12 +1,12 @@
-//! Registers schemas and sets compatibility levels, through the registry's REST interface.
+//! Registers and deletes schemas, and sets compatibility levels, through the registry's REST interface.
 
-use super::Control::{Choice, Line, Lines};
+use super::Control::{Choice, Given, Line, Lines};
 use super::{Action, Command, Field, Input, Needs, Plan, conflict};
 use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::address;
-use crate::console::schemas::{address_of, ask};
-use coreline_registry::rest::RestMethod;
+use crate::console::schemas::{address_of, ask, body_of};
+use coreline_registry::rest::{RestMethod, RestRequest};
 use hyper::StatusCode;
 use maud::html;
 use serde_json::{Value, json};
@@ -40,6 +40,16 @@ pub(in crate::console) static SET_LEVEL: Action = Action {
         Field("level", "Level", Choice(&LEVELS)),
     ],
     plan: |input| Box::pin(set_level(input)),
+};
+
+pub(in crate::console) static DELETE: Action = Action {
+    name: "delete-schema",
+    title: "Delete schema",
+    done: "The schema was deleted.",
+    tab: Tab::Schemas,
+    needs: Needs::Subject,
+    fields: &[Field("subject", "Subject", Given), Field("version", "Version", Line("all versions"))],
+    plan: |input| Box::pin(delete(input)),
 };
 
 /// Returns a request to the registry. It is not sent before it is awaited.
@@ -91,6 +101,31 @@ async fn register(input: Input) -> Result<Plan, Refusal> {
         Command::new("coreline schema register").argument(&subject).argument("-").flag("type", kind).input(&text);
     let command = command.flags("reference", references.iter().map(|(name, target)| format!("{name}={target}")));
     Ok(Plan::leading_to(address_of(&subject), effect, command, post(&["subjects", &subject, "versions"])))
+}
+
+/// Only soft-deletes: a permanent deletion makes stored records unreadable, and is left to the command line.
+async fn delete(input: Input) -> Result<Plan, Refusal> {
+    let (subject, version) = (input.form.needed("subject")?, input.form.optional::<u32>("version")?);
+    let number = version.map(|version| version.to_string());
+    let path: Vec<&str> = ["subjects", &subject]
+        .into_iter()
+        .chain(number.iter().flat_map(|number| ["versions", number.as_str()]))
+        .collect();
+    let (owned, query) = (path.iter().map(|part| (*part).to_owned()).collect(), Vec::new());
+    let dry_run = RestRequest { method: RestMethod::Delete, path: owned, query, body: bytes::Bytes::new() };
+    let versions = body_of(input.app.registry.without_changes().ask(&input.user, dry_run).await)?.to_string();
+    let versions = versions.trim_matches(['[', ']']).replace(',', ", ");
+    let effect = html! {
+        p {
+            (if versions.contains(',') { "Versions " } else { "Version " }) (versions) " of " strong.wrap { (subject) }
+            " will be soft-deleted. Stored records can still be decoded. To delete permanently afterwards, run the command with --permanent."
+        }
+    };
+    let loss = "Serializers can no longer look up a deleted version, and topics that validate schemas reject records that use it.";
+    let command = Command::new("coreline schema delete").argument(&subject).flags("version", version);
+    let apply = request(&input, RestMethod::Delete, &path, &json!({}));
+    let plan = Plan::leading_to(address(&["console", "schemas"], &[("q", &subject)]), effect, command, apply);
+    Ok(plan.bound_to(versions).destroying(loss, &subject))
 }
 
 async fn set_level(input: Input) -> Result<Plan, Refusal> {

@@ -1,10 +1,15 @@
 //! Creates, configures, grows, empties and deletes topics.
 
-use super::Control::{Given, Line, Lines};
+use super::Control::{Given, Line, Settings};
+use super::setting_fields::{self, with_unit};
 use super::{Action, Command, Field, Input, Needs, Plan, conflict};
+use crate::User;
 use crate::answer::Refusal;
+use crate::app::App;
 use crate::console::page_elements::{Mood, address, bytes, notice, number, table};
+use crate::console::settings::Setting;
 use crate::console::{Tab, settings};
+use crate::request::Params;
 use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::{TOPIC, change_settings};
@@ -26,7 +31,7 @@ use std::collections::BTreeMap;
 /// A change of these settings can delete records.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 pub(in crate::console) const GIVEN_TOPIC: Field = Field("topic", "Topic", Given);
-const SETTINGS: Field = Field("settings", "Settings, one NAME=VALUE per line", Lines("retention.ms=86400000"));
+const SETTINGS: Field = Field("settings", "Settings", Settings);
 
 pub(in crate::console) static CREATE: Action = Action {
     name: "create-topic",
@@ -49,11 +54,7 @@ pub(in crate::console) static CONFIGURE: Action = Action {
     done: "The settings were changed.",
     tab: Tab::Topics,
     needs: Needs::Topic(Operation::AlterConfigs),
-    fields: &[
-        GIVEN_TOPIC,
-        SETTINGS,
-        Field("reset", "Settings to reset to their defaults, one name per line", Lines("")),
-    ],
+    fields: &[GIVEN_TOPIC, SETTINGS],
     plan: |input| Box::pin(configure(input)),
 };
 
@@ -95,8 +96,24 @@ fn joined(pairs: &[(String, String)]) -> impl Iterator<Item = String> {
     pairs.iter().map(|(key, value)| format!("{key}={value}"))
 }
 
+/// Returns the settings that a form sets.
+fn entered(input: &Input) -> Result<Vec<(String, String)>, Refusal> {
+    Ok([setting_fields::read(&input.form)?, input.pairs("settings")?].concat())
+}
+
+/// Returns the settings that the form of an action shows beside its fields. If they cannot be read, the preview says why.
+pub(super) async fn current_settings(app: &App, user: &User, action: &Action, form: &Params) -> Vec<Setting> {
+    let Some(topic) = form.get("topic").filter(|_| action.name == CONFIGURE.name).map(str::to_owned) else {
+        return Vec::new();
+    };
+    let described = app.on_thread(user.asker(), move |work| {
+        settings::describe(&mut Client::connect(&work.access.servers, &work.access.options)?, TOPIC, &topic)
+    });
+    described.await.unwrap_or_default()
+}
+
 async fn create(input: Input) -> Result<Plan, Refusal> {
-    let (name, settings) = (input.form.needed("topic")?, input.pairs("settings")?);
+    let (name, settings) = (input.form.needed("topic")?, entered(&input)?);
     let (partitions, replicas) = (input.form.optional::<i32>("partitions")?, input.form.optional::<i16>("replicas")?);
     let send = |mode| {
         let (names, settings) = ([name.clone()], settings.clone());
@@ -118,7 +135,7 @@ async fn create(input: Input) -> Result<Plan, Refusal> {
             }
             "."
         }
-        @if !settings.is_empty() { (table(["Setting", "Value"], settings.iter().map(|(key, value)| [key, value]))) }
+        @if !settings.is_empty() { (table(["Setting", "Value"], settings.iter().map(|(key, value)| [key.clone(), with_unit(key, value)]))) }
     };
     let command = Command::new("coreline topic create").argument(&name).flags("partitions", partitions);
     let command = command.flags("replication-factor", replicas).flags("config", joined(&settings));
@@ -133,8 +150,11 @@ fn ends_tiering(settings: &BTreeMap<String, String>, changes: &[(String, Option<
 }
 
 async fn configure(input: Input) -> Result<Plan, Refusal> {
-    let (name, set) = (input.topic()?.name.to_string(), input.pairs("settings")?);
+    let (name, set) = (input.topic()?.name.to_string(), entered(&input)?);
     let reset: Vec<String> = input.lines("reset").map(str::to_owned).collect();
+    if let Some((key, _)) = set.iter().find(|(key, _)| reset.contains(key)) {
+        return Err(Refusal::wrong(format!("{key}: expected a new value or a reset to the default, got both")));
+    }
     let valid = validate_topic(&set.iter().cloned().collect());
     valid
         .and_then(|()| reset.iter().try_for_each(|key| topic_key(key).map(drop)))
@@ -157,7 +177,11 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
     let current = input.call(move |client| settings::describe(client, TOPIC, &topic)).await?;
     let rows = changes.iter().map(|(key, value)| {
         let before = current.iter().find(|setting| setting.name == *key).and_then(|setting| setting.value.as_deref());
-        [key.as_str(), before.unwrap_or_default(), value.as_deref().unwrap_or("(default)")]
+        [
+            key.clone(),
+            with_unit(key, before.unwrap_or_default()),
+            with_unit(key, value.as_deref().unwrap_or("(default)")),
+        ]
     });
     let effect = html! {
         p { "These settings of " strong { (name) } " will change." @if let Some(held) = &held { " It now holds " (held) "." } }

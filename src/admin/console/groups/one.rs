@@ -49,7 +49,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let content = html! {
         p.links {
             @if is_offered(app, &asked.user, Operation::Read, Resource::Group(&name)) {
-                a href=(address(&["console", "groups", "reset"], &[("group", &name)])) { "Reset offsets" }
+                a.danger href=(address(&["console", "groups", "reset"], &[("group", &name)])) { "Reset offsets" }
             }
             @if found.group.kind == SHARE { (Offer::to(&asked.user, app).link(&REDRIVE, &[("group", &name)])) }
             (Offer::to(&asked.user, app).link(&DELETE, &[("group", &name)]))

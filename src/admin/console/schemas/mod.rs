@@ -19,7 +19,7 @@ use crate::answer::Refusal;
 use crate::app::App;
 use crate::request::Asked;
 use bytes::Bytes;
-use coreline_registry::rest::{RestMethod, RestRequest};
+use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::schema::SchemaType;
 use hyper::StatusCode;
 use maud::{Markup, html};
@@ -49,7 +49,10 @@ pub(super) async fn ask(
     // A subject without settings of its own has those of all, and problems are told in words.
     let query = ["defaultToGlobal", "verbose"].map(|name| (name.to_owned(), "true".to_owned()));
     let path = path.iter().map(|part| (*part).to_owned()).collect();
-    let answer = app.registry.ask(user, RestRequest { method, path, query: query.into(), body }).await;
+    body_of(app.registry.ask(user, RestRequest { method, path, query: query.into(), body }).await)
+}
+
+pub(super) fn body_of(answer: RestAnswer) -> Result<Value, Refusal> {
     if answer.status == 200 {
         return Ok(answer.body);
     }

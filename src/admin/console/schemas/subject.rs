@@ -5,7 +5,7 @@ use super::{check, get, level_of, number_in, type_of};
 use crate::answer::Refusal;
 use crate::app::App;
 use crate::console::actions::Offer;
-use crate::console::actions::schemas::{REGISTER, SET_LEVEL};
+use crate::console::actions::schemas::{DELETE, REGISTER, SET_LEVEL};
 use crate::console::indent::indented;
 use crate::console::page_elements::{address, facts};
 use crate::console::{Page, Tab};
@@ -41,6 +41,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         p.links {
             (offer.link(&REGISTER, &[("subject", &subject), ("type", type_of(&shown))]))
             (offer.link(&SET_LEVEL, &[("subject", &subject), ("level", &level)]))
+            (offer.link(&DELETE, &[("subject", &subject), ("version", &version.to_string())]))
         }
         (about(&subject, &versions, &shown, &level))
         (text(&shown))

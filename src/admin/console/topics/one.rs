@@ -69,10 +69,7 @@ pub(super) async fn page(app: &App, asked: &Asked, image: &ClusterImage, topic: 
     ];
     let (offer, this) = (Offer::to(&asked.user, app), ("topic", &*topic.name));
     let actions = [&PRODUCE, &EXPORT, &topics::CONFIGURE, &topics::GROW, &topics::EMPTY, &topics::DELETE];
-    let edit = |Setting { name, value, .. }: &Setting| {
-        let line = format!("{name}={}", value.as_deref().unwrap_or_default());
-        offer.link_as("Edit", &topics::CONFIGURE, &[this, ("settings", &line)])
-    };
+    let edit = |setting: &Setting| offer.link_as("Edit", &topics::CONFIGURE, &[this, ("edit", &setting.name)]);
     let content = html! {
         p.links {
             @for (text, address) in links { a href=(address) { (text) } " " }

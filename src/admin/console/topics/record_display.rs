@@ -1,7 +1,7 @@
 //! How keys, values and headers of records are shown. Whatever a producer has sent is text for the page. No I/O.
 //!
 //! ```text
-//! names a registered schema         what the schema says, as JSON
+//! names a registered schema         what the schema says, as JSON in colour, with the fields in its order
 //! JSON                              the same, with line breaks if there is room
 //! text without control characters   the text
 //! anything else                     its bytes, in a table if they need more than one line
@@ -30,6 +30,14 @@ const SHORT_BYTES: usize = 240;
 /// Characters without a glyph of their own, and spaces that look like the ordinary one.
 static INVISIBLE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"[[\p{Cc}\p{Cf}\p{Z}\p{Default_Ignorable_Code_Point}]--[ \n\r\t]]").expect("a valid pattern")
+});
+
+/// A longer text has no colours: its page would be many times as large.
+const COLOURED_BYTES_MAX: usize = 64 << 10;
+
+/// A string of JSON, which may be cut off, with the colon that makes it a name; or a number or a word.
+static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#"(?s)"(?:[^"\\]|\\.)*(?:"(?: *:)?)?|[-0-9a-z][-+.0-9a-zE]*"#).expect("a valid pattern")
 });
 
 /// Decodes what begins with the id of a schema.
@@ -63,6 +71,8 @@ pub(super) struct Content {
     pub integer: Option<i64>,
     /// As much of it as there was room for.
     pub text: String,
+    /// True if the text is JSON, or its beginning.
+    pub is_json: bool,
     /// True if there is more.
     pub is_cut: bool,
     /// The bytes of all of it.
@@ -95,17 +105,26 @@ impl Content {
     /// Reads a key or value. `header` is the value of the record's header that names its schema.
     fn read_with_header(bytes: Option<&[u8]>, header: Option<&[u8]>, decode: Decode<'_>, room: Room) -> Self {
         let (text, size) = (String::new(), bytes.map_or(0, <[u8]>::len));
-        let mut content =
-            Self { form: Form::Null, schema: None, trouble: None, integer: None, text, is_cut: false, size };
+        let mut content = Self {
+            form: Form::Null,
+            schema: None,
+            trouble: None,
+            integer: None,
+            text,
+            is_json: false,
+            is_cut: false,
+            size,
+        };
         let Some(bytes) = bytes else { return content };
         content.integer = ambiguous_integer(bytes).filter(|_| header.is_none());
         match (decode(&with_prefix(header, bytes)), header) {
-            (Some(Decoded { schema, value: Ok(value) }), _) => {
-                let text = if room.is_indented { indented(&value.to_string(), room.text) } else { value.to_string() };
-                return Self { schema: Some(schema.0), ..content }.with_text(&text, false, room);
+            (Some(Decoded { schema, value: Ok(value), in_order }), _) => {
+                let text = in_order.unwrap_or_else(|| value.to_string());
+                let text = if room.is_indented { indented(&text, room.text) } else { text };
+                return Self { schema: Some(schema.0), is_json: true, ..content }.with_text(&text, false, room);
             }
             (Some(decoded), None) if decoded.is_coincidence(bytes) => {}
-            (Some(Decoded { schema, value: Err(why) }), _) => {
+            (Some(Decoded { schema, value: Err(why), .. }), _) => {
                 (content.schema, content.trouble) = (Some(schema.0), Some(why))
             }
             (None, Some(header)) => {
@@ -117,8 +136,10 @@ impl Content {
             return Self { form: Form::Empty, ..content };
         }
         let (start, is_cut) = (&bytes[..bytes.len().min(room.text)], bytes.len() > room.text);
-        match readable(start, is_cut) {
-            Some(text) if room.is_indented && !is_cut && is_json(text) => {
+        let text = readable(start, is_cut);
+        content.is_json = !is_cut && text.is_some_and(is_json);
+        match text {
+            Some(text) if room.is_indented && content.is_json => {
                 content.with_text(&indented(text, room.text), false, room)
             }
             Some(text) => content.with_text(text, is_cut, room),
@@ -144,11 +165,29 @@ impl Content {
             @match self.form {
                 Form::Null => (badge(Mood::Plain, "null")),
                 Form::Empty => (badge(Mood::Plain, "empty")),
-                Form::Text | Form::Bytes => pre.value.short[is_short].wrap[self.form == Form::Text] { (visible(&self.text)) },
+                Form::Text | Form::Bytes => pre.value.short[is_short].wrap[self.form == Form::Text] {
+                    @if self.is_json && self.text.len() <= COLOURED_BYTES_MAX { (coloured(&self.text)) } @else { (visible(&self.text)) }
+                },
             }
             @if let Some(integer) = self.integer { span.muted { "as a 64-bit integer: " (integer) } " " }
             @if self.is_cut { (badge(Mood::Plain, "truncated")) " " }
             @if self.is_cut || is_short && is_long { span.muted { (in_bytes(self.size as u64)) " in total" } " " }
+        }
+    }
+}
+
+/// Shows JSON with a colour for each kind of token.
+fn coloured(json: &str) -> Markup {
+    let class = |token: &str| match token.as_bytes() {
+        [b'"', .., b':'] => "json-name",
+        [b'"', ..] => "json-string",
+        _ => "json-literal",
+    };
+    let tokens = TOKEN.find_iter(json).map(|token| Some(token.as_str())).chain([None]);
+    html! {
+        @for (between, token) in TOKEN.split(json).zip(tokens) {
+            (visible(between))
+            @if let Some(token) = token { span.(class(token)) { (visible(token)) } }
         }
     }
 }
@@ -249,7 +288,7 @@ mod tests {
     fn a_page_never_takes_content_for_markup() {
         let page = read(b"<script>alert('1')</script>\"", IN_LIST).to_markup(true).into_string();
         assert_eq!(page, "<pre class=\"value short wrap\">&lt;script&gt;alert('1')&lt;/script&gt;&quot;</pre>");
-        let schema = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Err("<b>".to_owned()) });
+        let schema = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Err("<b>".to_owned()), in_order: None });
         let page = Content::read(Some(b"\0\0\0\0\x07<"), &schema, IN_LIST).to_markup(false).into_string();
         assert!(page.contains("schema 7") && page.contains("&lt;b&gt;") && page.contains(" 3c "), "{page}");
     }
@@ -285,10 +324,20 @@ mod tests {
 
     #[test]
     fn a_schema_tells_what_bytes_mean() {
-        let decode = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!({ "a": [1, "<"] })) });
+        let decode =
+            |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!({ "a": [1, "<"] })), in_order: None });
         let read = |room| Content::read(Some(b"\0\0\0\0\x07x"), &decode, room);
         assert_eq!((read(IN_LIST).text.as_str(), read(IN_LIST).schema), ("{\"a\":[1,\"<\"]}", Some(7)));
         assert_eq!(read(ALONE).text, "{\n  \"a\": [\n    1,\n    \"<\"\n  ]\n}");
+    }
+
+    #[test]
+    fn json_has_colours_and_the_order_of_its_schema() {
+        let in_order = Some(r#"{"z":"<\":","a":[-1.5e3]}"#.to_owned());
+        let decode = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!(0)), in_order: in_order.clone() });
+        let page = Content::read(Some(b"x"), &decode, IN_LIST).to_markup(false).into_string().replace("&quot;", "'");
+        let expected = r#"{<span class="json-name">'z':</span><span class="json-string">'&lt;\':'</span>,<span class="json-name">'a':</span>[<span class="json-literal">-1.5e3</span>]}</pre>"#;
+        assert!(page.ends_with(expected), "{page}");
     }
 
     #[test]
@@ -296,7 +345,8 @@ mod tests {
         let page = read("\u{202e}1\u{200b}\u{a0} é\n<\u{e0041}".as_bytes(), IN_LIST).to_markup(false).into_string();
         let expected = "<mark>U+202E</mark>1<mark>U+200B</mark><mark>U+00A0</mark> é\n&lt;<mark>U+E0041</mark></pre>";
         assert!(page.ends_with(expected), "{page}");
-        let decode = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!("a\u{2066}\u{7f}")) });
+        let decode =
+            |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!("a\u{2066}\u{7f}")), in_order: None });
         let page = Content::read(Some(b"x"), &decode, IN_LIST).to_markup(false).into_string();
         assert!(page.contains("a<mark>U+2066</mark><mark>U+007F</mark>"), "{page}");
     }
@@ -305,7 +355,7 @@ mod tests {
     fn an_integer_is_no_missing_schema() {
         let missing = |bytes: &[u8]| {
             let (schema, _) = coreline_registry::wire::split(bytes)?;
-            Some(Decoded { schema, value: Err("not found".to_owned()) })
+            Some(Decoded { schema, value: Err("not found".to_owned()), in_order: None })
         };
         for integer in [0, 255, 1 << 24, 1_700_000_000_000_i64] {
             let content = Content::read(Some(&integer.to_be_bytes()), &missing, IN_LIST);
@@ -317,7 +367,8 @@ mod tests {
 
     #[test]
     fn a_header_can_name_the_schema() {
-        let decode = |bytes: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!(bytes.len())) });
+        let decode =
+            |bytes: &[u8]| Some(Decoded { schema: SchemaId(7), value: Ok(json!(bytes.len())), in_order: None });
         for (bytes, decoded) in [(&b"ab"[..], "19"), (b"", "17")] {
             assert_eq!(Content::read_with_header(Some(bytes), Some(&[1; 17]), &decode, IN_LIST).text, decoded);
         }

@@ -105,18 +105,23 @@ impl Wanted {
 
     /// Returns true for a record that is wanted.
     pub(super) fn fits(&self, record: &Record<'_>, decode: Decode<'_>) -> bool {
-        let decoded = |is_key, bytes: &[u8]| decode(&with_prefix(id_headers(record, is_key).last(), bytes))?.value.ok();
+        // The value, and its text as pages show it.
+        let decoded = |is_key, bytes: &[u8]| {
+            let found = decode(&with_prefix(id_headers(record, is_key).last(), bytes))?;
+            let value = found.value.ok()?;
+            Some((found.in_order.unwrap_or_else(|| value.to_string()), value))
+        };
         let is_key = |key: &String| {
             let said = |bytes: &[u8]| match decoded(true, bytes) {
-                Some(Value::String(text)) => text == *key,
-                Some(value) => value.to_string().as_str() == key,
+                Some((_, Value::String(text))) => text == *key,
+                Some((shown, value)) => shown == *key || value.to_string().as_str() == key,
                 None => false,
             };
             let is_integer = |bytes| ambiguous_integer(bytes).is_some_and(|integer| key.parse() == Ok(integer));
             record.key.is_some_and(|bytes| bytes == key.as_bytes() || is_integer(bytes) || said(bytes))
         };
         let has_text = |text: &Regex| {
-            let said = |value: Value| text.is_match(value.to_string().as_bytes());
+            let said = |(shown, _): (String, Value)| text.is_match(shown.as_bytes());
             let is_in = |is_key, bytes: Option<&[u8]>| {
                 bytes.is_some_and(|bytes| text.is_match(bytes) || decoded(is_key, bytes).is_some_and(said))
             };
@@ -188,7 +193,7 @@ mod tests {
         let record = |key, value| Record { offset: Offset(0), timestamp: 0, key, value, headers: b"\x02\x02h\x06abc" };
         let decode = |bytes: &[u8]| {
             let value = Ok(json!({ "total": 42, "by": bytes.len() }));
-            bytes.starts_with(b"\0").then_some(Decoded { schema: SchemaId(1), value })
+            bytes.starts_with(b"\0").then_some(Decoded { schema: SchemaId(1), value, in_order: None })
         };
         let fits = |query: &str, record: Record<'_>| wanted(query).expect("valid").fits(&record, &decode);
         let order = record(Some(b"k1"), Some(b"Total: 5 (\xff)"));

@@ -132,7 +132,7 @@ fn show(found: &Found, query: &Params, may_abort: bool) -> Markup {
                             td {
                                 @let topic = partition.0.as_str();
                                 @let which = [("topic", topic), ("partition", index.as_str()), ("offset", first.as_str())];
-                                @if may_abort { a href=(address(&["console", "transactions", "end"], &which)) { "Abort" } }
+                                @if may_abort { a.danger href=(address(&["console", "transactions", "end"], &which)) { "Abort" } }
                             }
                         }
                     }

@@ -58,7 +58,7 @@ fn describe(
             ("Coordinator", html! { "broker " (found.coordinator) }),
         ]))
         @if started_ms.is_some() && may_abort {
-            p.links { a href=(address(&["console", "transactions", "end"], &[("id", &found.id)])) { "Abort" } }
+            p.links { a.danger href=(address(&["console", "transactions", "end"], &[("id", &found.id)])) { "Abort" } }
         }
         @if !found.partitions.is_empty() { (partitions(found, held, query)) }
     }

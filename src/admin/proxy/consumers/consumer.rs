@@ -4,7 +4,7 @@ use super::bodies::{Settings, Target};
 use super::coordinator::{Beat, Commits, Coordinator, Topics};
 use super::positions::{Assignment, Positions};
 use crate::proxy::caller::Caller;
-use crate::proxy::fetch::{Fetcher, Offsets, Polled, list_offsets, try_list_offsets};
+use crate::proxy::fetch::{FETCH_BYTES, Fetcher, Offsets, Polled, list_offsets, try_list_offsets};
 use crate::proxy::limits::Reserved;
 use bytes::Bytes;
 use coreline_client::groups::TopicPartition;
@@ -58,7 +58,7 @@ impl Consumer {
     /// `idle_max` also limits how long the group waits for the consumer to release a partition.
     pub(super) fn new(caller: Caller, group: &str, member_id: String, settings: Settings, idle_max: Duration) -> Self {
         Self {
-            reserved: caller.shared.limits.partitions.overdraw(0),
+            reserved: caller.limits.partitions.overdraw(0),
             caller,
             settings,
             coordinator: Coordinator::new(group, member_id, idle_max),
@@ -293,6 +293,7 @@ impl Consumer {
             sleep(wait).await;
             return Ok(None);
         }
+        self.caller.limits.responses.check(FETCH_BYTES)?;
         let Polled { page, advanced, out_of_range, error } =
             self.fetcher.poll(&self.caller, &positions, size, wait).await?;
         self.reset(&out_of_range, "its position is out of range").await?;
@@ -306,7 +307,7 @@ impl Consumer {
             return Ok(None);
         }
         let text = page.finish();
-        let text = self.caller.shared.limits.responses.reserve(text.len())?.attach(text);
+        let text = self.caller.limits.responses.reserve(text.len())?.attach(text);
         advanced.iter().for_each(|(at, next)| self.positions.advance(at, *next));
         Ok(Some(text))
     }

@@ -16,7 +16,7 @@ mod positions;
 use super::caller::Caller;
 use super::fetch::FETCH_BYTES;
 use super::http::{Body, Request, escaped, no_content};
-use super::limits::{Budget, Reserved};
+use super::limits::Reserved;
 use crate::answer::Answer;
 use bodies::{Commit, NewConsumer, Partitions, Seek, Settings, Subscription};
 use consumer::Consumer;
@@ -79,7 +79,6 @@ struct Instance {
 #[derive(Debug)]
 pub(super) struct Consumers {
     instances: RefCell<HashMap<Key, Rc<Instance>>>,
-    budget: Budget,
     idle_max: Duration,
 }
 
@@ -97,10 +96,8 @@ fn random_name() -> String {
 
 impl Consumers {
     pub(super) fn new(config: &BrokerConfig) -> Self {
-        let count = config.integer("coreline.http.proxy.consumers.max") as usize;
         Self {
             instances: RefCell::default(),
-            budget: Budget::new(count, "consumer instances (coreline.http.proxy.consumers.max)"),
             idle_max: Duration::from_millis(config.integer("coreline.http.proxy.consumer.timeout.ms") as u64),
         }
     }
@@ -140,7 +137,7 @@ impl Consumers {
             let message = format!("the group already has a consumer instance {}", quoted(&name));
             return Err(ApiError::new(code::CONSUMER_EXISTS, message));
         }
-        let place = self.budget.reserve(1)?;
+        let place = request.caller.limits.consumers.reserve(1)?;
         let consumer = Consumer::new(request.caller.clone(), group, random_name(), settings, self.idle_max);
         let (consumer, last_used) = (Mutex::new(Some(consumer)), Cell::new(Instant::now()));
         let instance = Rc::new(Instance { settings, consumer, last_used, changed: Notify::new() });
@@ -200,7 +197,7 @@ impl Instance {
     }
 
     async fn read(&self, request: &Request<'_>) -> Result<Answer, ApiError> {
-        let (format, limits) = (self.settings.format, &request.caller.shared.limits);
+        let (format, limits) = (self.settings.format, &request.caller.limits);
         // Unlike other GET requests, a read changes something.
         if matches!(request.head.header("sec-fetch-site"), Some("cross-site" | "same-site")) {
             return Err(ApiError::new(code::FORBIDDEN, "cross-site request rejected"));

@@ -87,6 +87,12 @@ fn each_command_does_what_its_action_does() {
     let steps = [
         ("create-topic", "topic=t&partitions=2&settings=retention.ms%3D77000%0D%0Asegment.ms%3D88000", topic, "77000"),
         ("configure-topic", "topic=t&settings=retention.ms%3D99000&reset=segment.ms&confirm=t", topic, "99000"),
+        (
+            "configure-topic",
+            "topic=t&set.flush.ms=1.5&unit.flush.ms=hours&reset=retention.ms&confirm=t",
+            topic,
+            "5400000",
+        ),
         ("add-partitions", "topic=t&partitions=5", topic, "partitions 5"),
         (
             "produce",
@@ -99,6 +105,7 @@ fn each_command_does_what_its_action_does() {
         ("register-schema", "subject=s&type=AVRO&schema=%22int%22", &["schema", "show", "s"], "int"),
         ("set-compatibility", "subject=s&level=FULL", &["schema", "level", "s"], "FULL"),
         ("set-compatibility", "level=NONE", &["schema", "level"], "NONE"),
+        ("delete-schema", "subject=s&previewed=1&confirm=s", &["schema", "list"], ""),
         ("create-user", "user=eve&password=pw&repeated=pw", &["user", "list"], "eve"),
         ("delete-user", "user=eve&confirm=eve", &["user", "list"], ""),
         ("add-acl", &format!("{ACL}&confirm=deny"), acls, "-it's"),

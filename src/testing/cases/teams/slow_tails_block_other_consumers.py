@@ -1,0 +1,53 @@
+"""Clients that read an event stream slowly must not stop the node's other HTTP consumers, nor its other streams.
+
+200 clients replay a topic as server-sent events, each at 10 KB/s, as over a mobile link. The manual allows 256 streams.
+A consumer and a further stream, which read at once whatever they get, must still receive the 10 records of their own topic.
+With --control the 200 clients do not connect.
+"""
+
+import socket
+import threading
+import time
+import requests
+from three_nodes import CONTROL, ONE, Cluster, finish
+
+V2, CLIENTS = {"Content-Type": "application/vnd.kafka.v2+json"}, 0 if CONTROL else 200
+with Cluster(*ONE, "offsets.topic.replication.factor=1", "coreline.http.proxy=true", count=1) as cluster:
+    url = f"http://{cluster.address(1, 3)}"
+    cluster[1].configure(f"coreline.http.listener={url}")
+    cluster.begin()
+    done, refused, got = threading.Event(), 0, 0
+
+    def produce(topic, count):
+        records = {"records": [{"value": "x" * 1000}] * count}
+        requests.post(f"{url}/topics/{topic}", json=records, headers={"Content-Type": "application/vnd.kafka.json.v2+json"}).raise_for_status()
+
+    def tail():
+        with socket.socket() as link:
+            link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
+            link.connect(("127.0.0.1", cluster.port(1) + 3))
+            link.sendall(b"GET /topics/history/events?from=earliest&format=json HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            while not done.wait(1) and link.recv(10_000):
+                pass
+
+    for _ in range(60):
+        produce("history", 500)
+    produce("orders", 10)
+    instance = requests.post(f"{url}/consumers/billing", json={"format": "json", "auto.offset.reset": "earliest"}, headers=V2).json()["base_uri"]
+    requests.post(f"{instance}/subscription", json={"topics": ["orders"]}, headers=V2).raise_for_status()
+    for _ in range(CLIENTS):
+        threading.Thread(target=tail, daemon=True).start()
+    time.sleep(10)
+    reads, end = 0, time.time() + 30
+    while time.time() < end:
+        response, reads = requests.get(f"{instance}/records?timeout=200"), reads + 1
+        refused, got = refused + (response.status_code == 429), got + (len(response.json()) if response.ok else 0)
+        time.sleep(0.3)
+    events = requests.get(f"{url}/topics/orders/events?from=earliest&limit=10", timeout=30).text.count("data: ")
+    metrics = requests.get(f"{url}/metrics").text.splitlines()
+    unread = sum(int(line.split()[1]) for line in metrics if line.startswith('coreline_http_proxy_usage{limit="event_bytes"}'))
+    done.set()
+    finish(
+        (got, events, refused) == (10, 10, 0) and (CONTROL or 0 < unread <= 48 << 20),
+        f"beside {CLIENTS} slow streams with {unread >> 20} MiB unread, {refused} of {reads} reads got 429, and {got} records and {events} events of 10 arrived",
+    )
