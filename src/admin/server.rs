@@ -12,6 +12,7 @@ use super::{User, metrics, now};
 use bytes::Bytes;
 use client_certificates::ClientCertificates;
 use connection_limit::Slots;
+use coreline_broker::security::audit;
 use coreline_broker::security::tls::HttpCertificate;
 use coreline_config::HttpListener;
 use coreline_io::Blocking;
@@ -264,7 +265,10 @@ impl Server {
                     && !reverse_proxy::is_trusted(&self.trusted_proxies, peer)
                 {
                     match certificates.user_of(certificate) {
-                        Ok(name) => client.certified_user = Some(name),
+                        Ok(name) => {
+                            audit::http::logged_in(peer, "TLS", &name);
+                            client.certified_user = Some(name);
+                        }
                         Err(why) => return certificates.log_failure(peer, &why),
                     }
                 }

@@ -1,6 +1,7 @@
 //! The users whom the certificates of clients name (mTLS), by the same rules as on a Kafka listener.
 
 use crate::now;
+use coreline_broker::security::audit;
 use coreline_broker::security::limited_log::LimitedLog;
 use coreline_client::now_ms;
 use coreline_security::distinguished_name::subject;
@@ -39,6 +40,7 @@ impl ClientCertificates {
     }
 
     pub(super) fn log_failure(&self, peer: SocketAddr, why: &str) {
+        audit::http::login_failed(peer, "TLS", None, why);
         if let Some(rest) = self.failures.note(now(), peer, why) {
             let failures = self.failures.clone();
             tokio::task::spawn_local(async move {
