@@ -24,7 +24,7 @@ use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ScramCredential;
 use coreline_security::server_login::LOGGED_CHARS;
 use coreline_security::wrong_passwords::{Attempt, Guess, INTERVAL_KEY};
-use coreline_security::{Identity, Mechanism, Principal, Resource, Rights, Secret, SecurityProtocol};
+use coreline_security::{Groups, Identity, Mechanism, Principal, Resource, Rights, Secret, SecurityProtocol};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use ring::hmac;
@@ -57,7 +57,8 @@ enum Granted {
 pub(super) struct Limits {
     principal: Arc<Principal>,
     address: IpAddr,
-    /// The version of the cluster's ACLs.
+    groups: Groups,
+    /// The version of the cluster's ACLs and roles.
     acls: u64,
 }
 
@@ -65,6 +66,8 @@ pub(super) struct Limits {
 #[derive(Clone, Debug)]
 pub struct User {
     principal: Arc<Principal>,
+    /// The groups that the user's credential names.
+    groups: Groups,
     address: SocketAddr,
     granted: Granted,
     has_session: bool,
@@ -74,7 +77,13 @@ impl User {
     /// Somebody who has not logged in, and therefore may see only what everybody may.
     #[must_use]
     pub fn stranger(address: SocketAddr) -> Self {
-        Self { principal: Arc::new(Principal::anonymous()), address, granted: Granted::Nothing, has_session: false }
+        Self {
+            principal: Arc::new(Principal::anonymous()),
+            groups: Groups::default(),
+            address,
+            granted: Granted::Nothing,
+            has_session: false,
+        }
     }
 
     /// Somebody who need not log in, because no client of the broker must.
@@ -129,6 +138,14 @@ impl User {
         }
     }
 
+    /// As [`Self::may`], where only ACLs whose names begin with `prefix` can allow it.
+    pub(super) fn may_within(&self, prefix: &str, operation: Operation, resource: Resource<'_>) -> bool {
+        match &self.granted {
+            Granted::ByAcls(rights) => rights.allow_within(prefix, operation, resource),
+            _ => self.may(operation, resource),
+        }
+    }
+
     /// Checks that the user may do something. The log has a line if not.
     ///
     /// # Errors
@@ -156,13 +173,18 @@ impl User {
             Granted::Nothing => 0,
             Granted::ByAcls(rights) => rights.version(),
         };
-        Some(Limits { principal: Arc::clone(&self.principal), address: self.address.ip(), acls })
+        Some(Limits {
+            principal: Arc::clone(&self.principal),
+            address: self.address.ip(),
+            groups: self.groups.clone(),
+            acls,
+        })
     }
 
     /// Returns whose requests to the broker these are.
     #[must_use]
     pub fn asker(&self) -> Asker {
-        Asker::User { principal: Arc::clone(&self.principal), address: self.address }
+        Asker::User { principal: Arc::clone(&self.principal), address: self.address, groups: self.groups.clone() }
     }
 }
 
@@ -262,7 +284,8 @@ impl Logins {
     /// Finds out who has sent a request. A cookie counts only without an `Authorization` header.
     pub(super) async fn log_in(&self, head: &Head, known: &SecurityImage) -> Result<User, Refusal> {
         if let Some(token) = authorization(head, "bearer") {
-            return Ok(self.user(self.check_token(head, token).await?, known, head.peer));
+            let (name, groups) = self.check_token(head, token, known).await?;
+            return Ok(self.user_in(name, groups, known, head.peer));
         }
         if let Some((name, password)) = credentials(head) {
             self.check_password(head, &name, &password, known).await?;
@@ -318,11 +341,15 @@ impl Logins {
         HeaderValue::try_from(header).expect("a cookie is ASCII")
     }
 
-    async fn check_token(&self, head: &Head, token: &str) -> Result<String, Refusal> {
-        let (why, refusal) = match self.tokens.user_of(token).await {
-            Ok(name) => {
+    async fn check_token(&self, head: &Head, token: &str, known: &SecurityImage) -> Result<(String, Groups), Refusal> {
+        let checked = self.tokens.user_of(token).await.and_then(|token| {
+            let groups = known.acls.roles().groups_in(&token.claims).map_err(Rejection::Invalid)?;
+            Ok((token.user, groups))
+        });
+        let (why, refusal) = match checked {
+            Ok((name, groups)) => {
                 audit::http::logged_in(head.peer, "bearer token", &name);
-                return Ok(name);
+                return Ok((name, groups));
             }
             Err(Rejection::Invalid(why)) => (why, unauthorized("invalid bearer token: the node's log has the reason")),
             Err(Rejection::NoKeys(why)) => {
@@ -390,14 +417,25 @@ impl Logins {
     }
 
     fn user(&self, name: String, known: &SecurityImage, address: SocketAddr) -> User {
+        self.user_in(name, Groups::default(), known, address)
+    }
+
+    /// Returns a user whose token names groups: those that [`coreline_security::roles::Roles::groups_in`] finds in its claims.
+    fn user_in(&self, name: String, groups: Groups, known: &SecurityImage, address: SocketAddr) -> User {
         let principal = Arc::new(Principal::user(name));
         let rights = self.authorizer.as_ref().and_then(|rules| {
             let (principal, protocol) = (Arc::clone(&principal), SecurityProtocol::SaslPlaintext);
-            let identity = Identity { principal, protocol, by_token: false };
+            let identity = Identity { principal, protocol, by_token: false, groups: groups.clone() };
             let host = Arc::from(format!("/{}", address.ip()));
             Rights::new(rules, &known.acls, &identity, &host).of_client()
         });
-        User { principal, address, granted: rights.map_or(Granted::Everything, Granted::ByAcls), has_session: false }
+        User {
+            principal,
+            groups,
+            address,
+            granted: rights.map_or(Granted::Everything, Granted::ByAcls),
+            has_session: false,
+        }
     }
 
     fn is_plain_user(&self, name: &str, password: &Secret) -> bool {

@@ -22,7 +22,7 @@ use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::Endpoint;
 use coreline_formats::log::schema_ids::KnownSchemas;
-use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
+use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse, WITH_GROUPS};
 use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame};
 use coreline_io::{Runtime, TaskGroup};
@@ -354,12 +354,15 @@ fn other_broker<R: Runtime>(shard: &Shard<R>, to: &str) -> Option<Endpoint> {
 /// Has another broker answer a request.
 async fn forward<R: Runtime>(shard: &Shard<R>, broker: &Endpoint, request: LocalRequest) -> Answer {
     let LocalRequest { asker, frame, within, .. } = request;
-    let (principal, address) = match asker {
-        Asker::Node => (None, String::new()),
-        Asker::User { principal, address } => (Some(principal.to_string()), address.to_string()),
-    };
-    let request = ForwardRequest { principal, address, request: frame };
-    match shard.peers.call_alone(broker, 0, &request, within).await {
+    let (mut request, mut version) = (ForwardRequest { request: frame, ..ForwardRequest::default() }, 0);
+    if let Asker::User { principal, address, groups } = asker {
+        (request.principal, request.address) = (Some(principal.to_string()), address.to_string());
+        // Below this level, groups cannot be enabled, and the other broker may not know the version.
+        if !groups.is_empty() && shard.image().features.has_recorded_decisions() {
+            (request.groups.0, version) = (groups.encode().into(), WITH_GROUPS);
+        }
+    }
+    match shard.peers.call_alone(broker, version, &request, within).await {
         Ok(ForwardResponse { error_code: 0, response, .. }) => Ok(ResponseFrame::single(response)),
         Ok(ForwardResponse { error_message, .. }) => {
             let why = error_message.unwrap_or_else(|| "it rejected the request".to_owned());

@@ -51,6 +51,7 @@ mod reassignment;
 mod record_printer;
 pub mod registry;
 mod restore;
+pub mod role;
 pub mod schema;
 mod secret_text;
 pub mod self_test;
@@ -160,6 +161,7 @@ enum Command {
     /// List and describe transactions, and find and abort hanging ones.
     Transaction(transaction::TransactionArgs),
     User(user::UserArgs),
+    Role(role::RoleArgs),
     Acl(Box<acl::AclArgs>),
     Quota(quota::QuotaArgs),
     Audit(audit::AuditArgs),
@@ -264,6 +266,7 @@ fn run(command: Command) -> ExitCode {
         Command::Reassignment(args) => reassignment::run(&args),
         Command::Mirror(args) => mirror::run(&args),
         Command::User(args) => user::run(&args),
+        Command::Role(args) => role::run(&args),
         Command::Acl(args) => acl::run(&args),
         Command::Quota(args) => quota::run(&args),
         Command::Audit(args) => terminal::with_clock(None, || audit::run(&args)),

@@ -40,7 +40,7 @@ enum Action {
         #[arg(long)]
         create: bool,
     },
-    /// Delete the credentials of a user. Its ACLs and quotas remain.
+    /// Delete the credentials of a user. Its ACLs, roles and quotas remain.
     Delete {
         /// The name of the user, without User:.
         name: String,

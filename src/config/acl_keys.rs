@@ -7,6 +7,7 @@ use super::unsupported_kafka_keys::key_of_listener;
 use super::value::ConfigError;
 use coreline_security::Principal;
 use coreline_security::authorizer::AuthorizerRules;
+use coreline_security::roles;
 use std::collections::BTreeMap;
 
 const CLASS: &str = "authorizer.class.name";
@@ -31,7 +32,7 @@ pub(super) const ACL_KEYS: &[Definition] = &[
     text(
         SUPER_USERS,
         "",
-        "Principals that are allowed all operations, as User:NAME, separated by semicolons. Include the controllers, because a new cluster has no ACLs. Other nodes only need an ACL for ClusterAction on the cluster.",
+        "Principals that are allowed all operations, as User:NAME or Group:NAME, separated by semicolons. Include the controllers as users, because a new cluster has no ACLs. Other nodes only need an ACL for ClusterAction on the cluster.",
     ),
     text(
         ALLOW_EVERYONE,
@@ -44,6 +45,23 @@ pub(super) const ACL_KEYS: &[Definition] = &[
         "The class that builds the principal of a connection. If an authorizer is configured, only the default is \
          accepted.",
     ),
+    Definition {
+        kind: Kind::Boolean,
+        dynamic: true,
+        ..text(
+            roles::ENABLE,
+            "false",
+            "Whether ACLs and super.users for Group:NAME apply to the members of that role or group. It can be set only as a dynamic default of the cluster, so that all nodes have the same value.",
+        )
+    },
+    Definition {
+        dynamic: true,
+        ..text(
+            roles::CLAIM,
+            roles::DEFAULT_CLAIM,
+            "The JWT claim with the groups of a user, or the path to it, such as realm_access.roles; empty for none. It can be set only as a dynamic default of the cluster.",
+        )
+    },
 ];
 
 /// Returns true for `principal.builder.class`, also of one listener.
@@ -70,6 +88,12 @@ pub(super) fn authorizer(set: &BTreeMap<String, String>) -> Result<Option<Author
         let (key, value) = (key.to_owned(), text(key).to_owned());
         ConfigError::Invalid { key, value, expected }
     };
+    // To ignore it would leave the denials for groups without effect.
+    if let Some(key) = roles::SETTINGS.into_iter().find(|key| set.contains_key(*key)) {
+        let why = "all nodes must have the same value, so remove it from the settings of this node, and set it with \
+                   `coreline setting set` while the cluster runs";
+        return Err(refused(key, why));
+    }
     match text(CLASS) {
         "" => return Ok(None),
         STANDARD_AUTHORIZER => {}
@@ -142,7 +166,8 @@ mod tests {
         let standard = (CLASS, STANDARD_AUTHORIZER);
         let of_listener = "listener.name.external.principal.builder.class";
         let (vault, variable) = (("config.providers", "env,vault"), (SUPER_USERS, "User:a;User:${vault:x:y}"));
-        let table: [(&[(&str, &str)], &str); 6] = [
+        let table: [(&[(&str, &str)], &str); 7] = [
+            (&[standard, (roles::ENABLE, "true")], "set it with `coreline setting set`"),
             (&[(CLASS, "com.acme.Opa")], "authorizer.class.name=com.acme.Opa is not supported"),
             (&[standard, (PRINCIPAL_BUILDER, "B")], "principal.builder.class=B is not supported"),
             (&[standard, (of_listener, "B")], "listener.name.external.principal.builder.class=B is not supported"),

@@ -4,6 +4,7 @@
 //! which of its ACLs the promoted cluster has revoked.
 
 use crate::first_few;
+use crate::group_acls::EnabledRoles;
 use crate::group_offset_ownership::Handover;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
@@ -25,6 +26,8 @@ pub struct Copies {
     pub handed_over: BTreeSet<Copied>,
     /// What it has of groups.
     pub groups: Handover,
+    /// Its own roles, if ACLs for groups of users have an effect there.
+    pub roles: Option<EnabledRoles>,
 }
 
 impl Copies {
@@ -36,6 +39,7 @@ impl Copies {
             echoes: held_by(left_behind(cluster_id)),
             handed_over: held_by(moved_from(cluster_id)),
             groups: Handover::of(image, cluster_id),
+            roles: EnabledRoles::of(image.security.acls.roles()),
         };
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
             let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };

@@ -15,6 +15,7 @@
 //! | `topic_selection` | which topics to create, update or stop |
 //! | `copied_acls_and_quotas` | which ACLs and quotas of a source came from this cluster |
 //! | `acl_lockout` | whether the ACLs of a source would harm this cluster |
+//! | `group_acls` | whether ACLs for groups of users mean the same in both clusters |
 //! | `group_offset_ownership` | which cluster owns a group, and which offsets to copy or to delete |
 //! | `options` | the parts of an AlterMirror request that are appended to it |
 //! | `application` | what moves with the topics and groups that an operator names |
@@ -34,6 +35,7 @@ pub mod driver;
 pub mod fetch_session;
 pub mod fetch_size_and_throttle;
 pub mod fuzz;
+pub mod group_acls;
 pub mod group_offset_ownership;
 pub mod handlers;
 pub mod host;

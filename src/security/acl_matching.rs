@@ -1,10 +1,12 @@
 //! All ACLs of a cluster, with an index: a check reads only those that are about its resource and for its client. They
-//! decide as Kafka's StandardAuthorizer does.
+//! decide as Kafka's StandardAuthorizer does. While [groups](super::roles) are enabled, the ACLs for a client's groups count
+//! like its own.
 
 pub use crate::acl_hosts::{address, check_host};
 
 use super::acl_binding::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind, WILDCARD};
-use super::principal::Principal;
+use super::principal::{GROUP, Principal};
+use super::roles::{Groups, HashedName, NO_GROUPS, Roles};
 use crate::acl_hosts::Hosts;
 use core::net::IpAddr;
 use coreline_formats::cow_map::CowMap;
@@ -24,8 +26,22 @@ pub enum Verdict {
     NoAcl,
 }
 
-/// A client: its principal and its address.
-pub type Client<'a> = (&'a Principal, Option<IpAddr>);
+/// Whom a decision is about.
+#[derive(Clone, Copy, Debug)]
+pub struct Client<'a> {
+    /// Who it is.
+    pub principal: &'a Principal,
+    /// From where it connects.
+    pub address: Option<IpAddr>,
+    /// The groups that its credential names. Its roles are looked up here.
+    pub groups: &'a Groups,
+}
+
+impl<'a> From<(&'a Principal, Option<IpAddr>)> for Client<'a> {
+    fn from((principal, address): (&'a Principal, Option<IpAddr>)) -> Self {
+        Self { principal, address, groups: &NO_GROUPS }
+    }
+}
 
 /// An ACL, ready for checks.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +51,12 @@ struct Rule {
 }
 
 /// The rules about one name, with the hashes of their principals, sorted.
-type Rules = Arc<Vec<(u64, Arc<Rule>)>>;
+type Rules = Arc<Vec<HashedRule>>;
+
+type HashedRule = (u64, Arc<Rule>);
+
+/// Set in the hashes of groups and of no other principal, so the rules for groups are the last ones about a name.
+const GROUP_BIT: u64 = 1 << 63;
 
 /// One request may change 1,000 entries all over a map. With larger leaves it would copy the whole map.
 const LEAF_MAX: usize = 16;
@@ -82,19 +103,23 @@ impl<T: Clone + Default> ByName<T> {
     }
 }
 
-fn hash_of(kind: &str, name: &str) -> u64 {
-    XxHash3_64::oneshot(name.as_bytes()) ^ XxHash3_64::oneshot(kind.as_bytes()).rotate_left(1)
+pub(crate) fn hash_of(kind: &str, name: &str) -> u64 {
+    let hash = XxHash3_64::oneshot(name.as_bytes()) ^ XxHash3_64::oneshot(kind.as_bytes()).rotate_left(1);
+    if kind == GROUP { hash | GROUP_BIT } else { hash & !GROUP_BIT }
 }
 
 /// Returns the rules whose principal has the same hash as this one.
 fn with_hash_of<'a>(rules: &'a Rules, kind: &str, name: &str) -> impl Iterator<Item = &'a Arc<Rule>> + use<'a> {
-    let wanted = hash_of(kind, name);
+    with_hash(rules, hash_of(kind, name))
+}
+
+fn with_hash(rules: &[HashedRule], wanted: u64) -> impl Iterator<Item = &Arc<Rule>> {
     let from_first = &rules[rules.partition_point(|(hash, _)| *hash < wanted)..];
     from_first.iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, rule)| rule)
 }
 
 /// Returns the ACLs that are for a client: those for its principal, and those for `User:*`.
-fn for_client<'a>(rules: &'a Rules, (principal, address): Client<'a>) -> impl Iterator<Item = &'a Acl> {
+fn for_client<'a>(rules: &'a Rules, Client { principal, address, .. }: Client<'a>) -> impl Iterator<Item = &'a Acl> {
     let own = (principal.kind.as_str(), principal.name.as_str());
     [own, ("User", WILDCARD)].into_iter().flat_map(move |(kind, name)| {
         let same = with_hash_of(rules, kind, name);
@@ -103,6 +128,19 @@ fn for_client<'a>(rules: &'a Rules, (principal, address): Client<'a>) -> impl It
         };
         same.filter(move |rule| is_for(rule)).map(|rule| &rule.acl)
     })
+}
+
+/// Returns those of some rules for groups that are for one of `groups`. It walks the shorter list and searches the other
+/// one, because a user may have hundreds of groups, and a resource may have rules for thousands.
+fn for_groups<'a>(rules: &'a [HashedRule], groups: &'a Groups) -> impl Iterator<Item = &'a Arc<Rule>> {
+    let names = groups.hashed();
+    let (few_rules, few_names): (&[HashedRule], &[HashedName]) =
+        if rules.len() <= names.len() { (rules, &[]) } else { (&[], names) };
+    let by_rule = few_rules.iter().filter(move |(hash, rule)| groups.contains_hashed(*hash, &rule.acl.principal.name));
+    let by_name = few_names
+        .iter()
+        .flat_map(move |(hash, name)| with_hash(rules, *hash).filter(move |rule| *rule.acl.principal.name == **name));
+    by_rule.map(|(_, rule)| rule).chain(by_name)
 }
 
 /// Returns true if an ACL is about an operation. Only one that allows is also about the operations that it implies.
@@ -167,15 +205,51 @@ impl OfKind {
     }
 }
 
-/// All ACLs of a cluster. Clones share what has not changed since.
+/// All ACLs of a cluster, and the roles that tell whom they are for. Clones share what has not changed since.
 #[derive(Clone, Debug, Default)]
 pub struct Acls {
     kinds: BTreeMap<ResourceKind, OfKind>,
     count: usize,
     version: u64,
+    roles: Roles,
 }
 
 impl Acls {
+    /// Returns the roles, and the settings about groups.
+    #[must_use]
+    pub const fn roles(&self) -> &Roles {
+        &self.roles
+    }
+
+    /// Returns the same for a change.
+    pub const fn roles_mut(&mut self) -> &mut Roles {
+        &mut self.roles
+    }
+
+    /// Returns true if groups are enabled, and a client is in the one with this principal.
+    #[must_use]
+    pub fn is_member(&self, client: Client<'_>, group: &Principal) -> bool {
+        self.roles.are_enabled()
+            && group.is_group()
+            && (client.groups.contains(&group.name) || self.roles.of(client.principal).contains(&group.name))
+    }
+
+    /// Returns the ACLs that are for a client's groups. `Group:*` is for each client that has one. Unless groups are
+    /// enabled and one of these rules is for a group, it returns `None` before it looks anything up.
+    fn for_groups_of<'a>(&'a self, rules: &'a Rules, client: Client<'a>) -> Option<impl Iterator<Item = &'a Acl>> {
+        if !self.roles.are_enabled() || rules.last()?.0 < GROUP_BIT {
+            return None;
+        }
+        let of_groups = &rules[rules.partition_point(|(hash, _)| *hash < GROUP_BIT)..];
+        let roles = self.roles.of(client.principal);
+        if roles.is_empty() && client.groups.is_empty() {
+            return None;
+        }
+        let every = with_hash(of_groups, hash_of(GROUP, WILDCARD)).filter(|rule| rule.acl.principal.name == WILDCARD);
+        let all = every.chain(for_groups(of_groups, client.groups)).chain(for_groups(of_groups, roles));
+        Some(all.filter(move |rule| rule.hosts.includes(client.address)).map(|rule| &rule.acl))
+    }
+
     /// Returns all, sorted.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         let rules = self.kinds.values().flat_map(|of_kind| of_kind.by_principal.values());
@@ -260,26 +334,38 @@ impl Acls {
         self.version ^= hasher.finish();
     }
 
-    /// Returns a number that changes with every change of the ACLs.
+    /// Returns a number that changes with every change of the ACLs, or of the users whom they are for.
     #[must_use]
     pub const fn version(&self) -> u64 {
-        self.version
+        self.version ^ self.roles.version()
     }
 
     /// Decides whether a client may do something with a resource.
     #[must_use]
-    pub fn decide(&self, client: Client<'_>, operation: Operation, (kind, name): (ResourceKind, &str)) -> Verdict {
+    pub fn decide<'a>(
+        &'a self,
+        client: impl Into<Client<'a>>,
+        operation: Operation,
+        (kind, name): (ResourceKind, &str),
+    ) -> Verdict {
+        let client = client.into();
         let Some(of_kind) = self.kinds.get(&kind) else { return Verdict::NoAcl };
         let mut verdict = Verdict::NoAcl;
         for rules in of_kind.about(name) {
             if verdict == Verdict::NoAcl {
                 verdict = Verdict::Denied;
             }
-            for acl in for_client(rules, client).filter(|acl| covers(acl, operation)) {
-                match acl.permission {
-                    Permission::Deny => return Verdict::Denied,
-                    Permission::Allow => verdict = Verdict::Allowed,
+            let mut denies = |acl: &Acl| {
+                let is_covered = covers(acl, operation);
+                if is_covered && acl.permission == Permission::Allow {
+                    verdict = Verdict::Allowed;
                 }
+                is_covered && acl.permission == Permission::Deny
+            };
+            if for_client(rules, client).any(&mut denies)
+                || self.for_groups_of(rules, client).is_some_and(|mut acls| acls.any(&mut denies))
+            {
+                return Verdict::Denied;
             }
         }
         verdict
@@ -289,22 +375,33 @@ impl Acls {
     #[must_use]
     pub fn matching<'a>(
         &'a self,
-        client: Client<'a>,
+        client: impl Into<Client<'a>>,
         operation: Operation,
         (kind, name): (ResourceKind, &str),
     ) -> BTreeSet<&'a Acl> {
         let rules = self.kinds.get(&kind).into_iter().flat_map(|of_kind| of_kind.about(name));
-        rules.flat_map(|rules| for_client(rules, client)).filter(|acl| covers(acl, operation)).collect()
+        let client = client.into();
+        let of_groups = |rules| self.for_groups_of(rules, client).into_iter().flatten();
+        rules
+            .flat_map(|rules| for_client(rules, client).chain(of_groups(rules)))
+            .filter(|acl| covers(acl, operation))
+            .collect()
     }
 
     /// Returns true if ACLs allow a client an operation on some resource of a kind. Implied operations do not count, as
     /// in Kafka.
     #[must_use]
-    pub fn allow_on_any(&self, client: Client<'_>, operation: Operation, kind: ResourceKind) -> bool {
+    pub fn allow_on_any<'a>(&self, client: impl Into<Client<'a>>, operation: Operation, kind: ResourceKind) -> bool {
+        let client = client.into();
         let Some(of_kind) = self.kinds.get(&kind) else { return false };
-        let principals = [client.0.to_string(), format!("User:{WILDCARD}")];
+        let mut principals = vec![client.principal.to_string(), format!("User:{WILDCARD}")];
+        let roles = self.roles.of(client.principal);
+        if self.roles.are_enabled() && !(roles.is_empty() && client.groups.is_empty()) {
+            let groups = client.groups.names().chain(roles.names()).chain([WILDCARD]);
+            principals.extend(groups.map(|name| format!("{GROUP}:{name}")));
+        }
         let rules = principals.iter().filter_map(|principal| of_kind.by_principal.get(principal));
-        let rules = rules.flat_map(CowMap::keys).filter(|rule| rule.hosts.includes(client.1));
+        let rules = rules.flat_map(CowMap::keys).filter(|rule| rule.hosts.includes(client.address));
         let (denied, allowed): (Vec<&Acl>, Vec<&Acl>) = rules
             .map(|rule| &rule.acl)
             .filter(|acl| [operation, Operation::All].contains(&acl.operation))
@@ -324,7 +421,7 @@ impl Acls {
 
 impl PartialEq for Acls {
     fn eq(&self, other: &Self) -> bool {
-        self.version == other.version && self.iter().eq(other.iter())
+        self.version == other.version && self.roles == other.roles && self.iter().eq(other.iter())
     }
 }
 
@@ -462,6 +559,40 @@ mod tests {
             let expected: Vec<_> = model.iter().filter(|acl| filter.finds(acl)).collect();
             prop_assert_eq!(&acls.find(&filter), &expected);
             prop_assert_eq!(acls.find_each(std::slice::from_ref(&filter)).collect::<Vec<_>>(), [expected]);
+        }
+    }
+
+    proptest! {
+        /// The model gives the user a copy of each ACL of its groups.
+        #[test]
+        fn the_acls_of_its_groups_count_like_those_of_the_user(
+            acls in prop::collection::vec(any_acl(), 0..40),
+            claimed in prop::sample::subsequence(vec!["alice", "bob", "carol", "dave"], 0..=4),
+            roles in prop::sample::subsequence(vec!["alice", "bob", "carol"], 0..=2),
+            is_enabled: bool,
+            host in select(HOSTS),
+        ) {
+            let (user, groups): (_, Groups) = (Principal::user("alice"), claimed.iter().collect());
+            let mut index = all(&acls);
+            index.roles_mut().configure(crate::roles::ENABLE, Some(&is_enabled.to_string()));
+            index.roles_mut().set("bob", "somebody else", true);
+            roles.iter().for_each(|role| index.roles_mut().set(role, "alice", true));
+            let is_hers = |acl: &&Acl| {
+                let mut hers = claimed.iter().chain(&roles);
+                is_enabled && acl.principal.is_group() && hers.any(|name| [*name, WILDCARD].contains(&&*acl.principal.name))
+            };
+            let copies = acls.iter().filter(is_hers).map(|acl| Acl { principal: user.clone(), ..acl.clone() });
+            let model = all(&acls.iter().cloned().chain(copies).collect::<Vec<_>>());
+            let (client, alone) = (Client { principal: &user, address: address(host), groups: &groups }, (&user, address(host)));
+            for operation in [Operation::Read, Operation::Describe, Operation::Write, Operation::AlterConfigs] {
+                let any = |acls: &Acls, client: Client<'_>| acls.allow_on_any(client, operation, ResourceKind::Topic);
+                prop_assert_eq!(any(&index, client), any(&model, alone.into()));
+                for resource in ["a", "abc", "b", "éa"].map(|name| (ResourceKind::Topic, name)) {
+                    prop_assert_eq!(index.decide(client, operation, resource), model.decide(alone, operation, resource));
+                    let reasons = [index.matching(client, operation, resource), model.matching(alone, operation, resource)];
+                    prop_assert_eq!(reasons[0].is_empty(), reasons[1].is_empty());
+                }
+            }
         }
     }
 

@@ -9,8 +9,9 @@
 //! [`ClientRights`].
 
 use super::acl_binding::{CLUSTER_NAME, Operation, ResourceKind};
-use super::acl_matching::{Acls, Verdict, address};
+use super::acl_matching::{Acls, Client, Verdict, address};
 use super::principal::{Identity, Principal};
+use super::roles::Groups;
 use core::net::IpAddr;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::log::schema_ids;
@@ -95,6 +96,14 @@ pub struct AuthorizerRules {
     pub allows_without_acl: bool,
 }
 
+impl AuthorizerRules {
+    /// Returns true if `super.users` names a client, or one of its groups.
+    #[must_use]
+    pub fn has_super_user(&self, acls: &Acls, client: Client<'_>) -> bool {
+        self.super_users.iter().any(|named| named == client.principal || acls.is_member(client, named))
+    }
+}
+
 /// An operation that was refused, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
@@ -124,6 +133,7 @@ pub struct ClientRights {
     rules: Arc<AuthorizerRules>,
     acls: Arc<Acls>,
     principal: Arc<Principal>,
+    groups: Groups,
     address: Option<IpAddr>,
     is_super_user: bool,
 }
@@ -135,11 +145,31 @@ impl fmt::Debug for ClientRights {
 }
 
 impl ClientRights {
+    fn client(&self) -> Client<'_> {
+        Client { principal: &self.principal, address: self.address, groups: &self.groups }
+    }
+
+    /// Completes the rights after the client or the ACLs were set.
+    fn finding_super_user(mut self) -> Self {
+        self.is_super_user = self.rules.has_super_user(&self.acls, self.client());
+        self
+    }
+
+    /// Returns true if an ACL whose name begins with `prefix` allows the client something, and no ACL denies it. This is for
+    /// names that were added to a kind of resource, to which neither wider ACLs nor the lack of ACLs must give access.
+    #[must_use]
+    pub fn allow_within(&self, prefix: &str, operation: Operation, resource: Resource<'_>) -> bool {
+        let (client, resource) = (self.client(), resource.parts());
+        self.is_super_user
+            || self.acls.decide(client, operation, resource) == Verdict::Allowed
+                && self.acls.matching(client, operation, resource).iter().any(|acl| acl.name.starts_with(prefix))
+    }
+
     /// Returns true if the client may do something.
     #[must_use]
     pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_super_user
-            || match self.acls.decide((&self.principal, self.address), operation, resource.parts()) {
+            || match self.acls.decide(self.client(), operation, resource.parts()) {
                 Verdict::Allowed => true,
                 Verdict::Denied => false,
                 Verdict::NoAcl => self.rules.allows_without_acl,
@@ -149,7 +179,7 @@ impl ClientRights {
     /// Returns true if the client may do something with at least one resource of a kind.
     #[must_use]
     pub fn allow_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
-        let who = (&*self.principal, self.address);
+        let who = self.client();
         self.is_super_user
             || match self.acls.decide(who, operation, (kind, SOME_NAME)) {
                 Verdict::Allowed => true,
@@ -158,7 +188,7 @@ impl ClientRights {
             }
     }
 
-    /// Returns a number that is another one when the cluster's ACLs are others.
+    /// Returns a number that is another one when the cluster's ACLs or roles are others.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.acls.version()
@@ -190,8 +220,10 @@ impl Rights {
             acls: Arc::clone(acls),
             principal: Arc::clone(&identity.principal),
             address: address(host.strip_prefix('/').unwrap_or(host)),
-            is_super_user: rules.super_users.contains(&identity.principal),
-        };
+            groups: identity.groups.clone(),
+            is_super_user: false,
+        }
+        .finding_super_user();
         Self(Some(Rc::new(Checked { client, refused: Rc::default() })))
     }
 
@@ -199,7 +231,7 @@ impl Rights {
     #[must_use]
     pub fn with_acls(&self, acls: &Arc<Acls>) -> Self {
         Self(self.0.as_ref().map(|checked| {
-            let client = ClientRights { acls: Arc::clone(acls), ..checked.client.clone() };
+            let client = ClientRights { acls: Arc::clone(acls), ..checked.client.clone() }.finding_super_user();
             Rc::new(Checked { client, refused: Rc::clone(&checked.refused) })
         }))
     }
@@ -368,6 +400,44 @@ mod tests {
         let elsewhere = alice.of_client().expect("there is an authorizer");
         assert!(elsewhere.allow(Operation::Describe, Resource::Topic("t")));
         assert!(!elsewhere.allow(Operation::Describe, Resource::Topic("u")) && elsewhere.version() != 0);
+    }
+
+    #[test]
+    fn a_group_in_super_users_counts_while_groups_are_enabled() {
+        let rules = Arc::new(AuthorizerRules { super_users: vec![Principal::group("ops")], allows_without_acl: false });
+        let mut disabled = Acls::default();
+        disabled.roles_mut().set("ops", "ada", true);
+        let mut enabled = disabled.clone();
+        enabled.roles_mut().configure(crate::roles::ENABLE, Some("true"));
+        let [disabled, enabled] = [disabled, enabled].map(Arc::new);
+        for (user, claimed, expected) in
+            [("ada", "a", true), ("bob", "ops", true), ("bob", "a", false), ("ops", "a", false)]
+        {
+            let (principal, groups) = (Arc::new(Principal::user(user)), [claimed].iter().collect());
+            let identity = Identity { principal, groups, ..Identity::anonymous(SecurityProtocol::SaslSsl) };
+            let rights = Rights::new(&rules, &disabled, &identity, &Arc::from("/10.0.0.1"));
+            let may =
+                [rights.with_acls(&enabled), rights].map(|rights| rights.may(Operation::Alter, Resource::Cluster));
+            assert_eq!(may, [expected, false], "{user} in {claimed}");
+        }
+    }
+
+    #[test]
+    fn only_acls_within_a_prefix_give_access_to_its_names() {
+        let may = |acls: &[(&str, PatternKind, Permission)]| {
+            let mut all = Acls::default();
+            for &(name, pattern, permission) in acls {
+                let (name, principal, host) = (name.to_owned(), Principal::user("alice"), "*".to_owned());
+                let (resource, operation) = (ResourceKind::Topic, Operation::Read);
+                all.set(&Acl { resource, pattern, name, principal, host, operation, permission }, true);
+            }
+            let rights = with_acls("alice", true, all).of_client().expect("there is an authorizer");
+            rights.allow_within("s:", Operation::Read, Resource::Topic("s:ab"))
+        };
+        let (own, every) =
+            (("s:a", PatternKind::Prefixed, Permission::Allow), ("*", PatternKind::Literal, Permission::Allow));
+        let deny = ("s:ab", PatternKind::Literal, Permission::Deny);
+        assert_eq!([may(&[own]), may(&[]), may(&[every]), may(&[own, deny])], [true, false, false, false]);
     }
 
     #[test]

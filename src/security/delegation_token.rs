@@ -6,6 +6,7 @@
 
 use super::principal::{Identity, Principal};
 use super::protocol::SecurityProtocol;
+use super::roles::Groups;
 use super::secret::Secret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -35,6 +36,9 @@ pub struct DelegationToken {
     pub expires_ms: i64,
     /// When it ends at the latest.
     pub max_ms: i64,
+    /// The groups in the access token with which the owner has asked for it. Without them, a user could shed a denied group.
+    #[serde(default)]
+    pub groups: Groups,
 }
 
 impl DelegationToken {
@@ -103,7 +107,16 @@ impl TokenRules {
         let TokenRequest { owner, requester, renewers, lifetime_ms } = request;
         let max_ms = now_ms.saturating_add(at_most(self.lifetime_ms_max, lifetime_ms));
         let expires_ms = now_ms.saturating_add(self.renewed_for_ms).min(max_ms);
-        DelegationToken { id, owner, requester, renewers, issued_ms: now_ms, expires_ms, max_ms }
+        DelegationToken {
+            id,
+            owner,
+            requester,
+            renewers,
+            issued_ms: now_ms,
+            expires_ms,
+            max_ms,
+            groups: Groups::default(),
+        }
     }
 
     /// Returns the token with this HMAC.
@@ -248,7 +261,11 @@ mod tests {
     #[test]
     fn only_clients_that_have_proved_who_they_are_handle_tokens() {
         use SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
-        let alice = |protocol, by_token| Identity { principal: Arc::new(Principal::user("alice")), protocol, by_token };
+        let alice = |protocol, by_token| Identity {
+            principal: Arc::new(Principal::user("alice")),
+            by_token,
+            ..Identity::anonymous(protocol)
+        };
         let table = [
             (alice(Ssl, false), true),
             (alice(SaslSsl, false), true),

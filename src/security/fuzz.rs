@@ -71,7 +71,12 @@ impl Credentials for Users {
     }
 
     fn token(&self, hash: ScramHash, id: &str) -> Option<TokenCredential> {
-        Some(TokenCredential { credential: self.made_up(hash, id), owner: Principal::anonymous(), expires_ms: 0 })
+        Some(TokenCredential {
+            credential: self.made_up(hash, id),
+            owner: Principal::anonymous(),
+            groups: Default::default(),
+            expires_ms: 0,
+        })
     }
 
     fn kerberos(&self) -> Option<GssapiServer> {

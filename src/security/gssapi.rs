@@ -13,7 +13,6 @@
 //! The library behind [`GssContext`] reads files and asks servers: everything here belongs on a thread that may wait.
 
 use super::kerberos_rules::KerberosRules;
-use super::principal::Principal;
 use super::server_login::{Authenticated, Credentials, Exchange, LoginError, Refusal, Step};
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -130,7 +129,7 @@ impl GssapiServer {
             return Err(Refusal::because(why).of(&principal));
         }
         let user = self.rules.user(&principal).map_err(|why| Refusal::because(&why).of(&principal))?;
-        let client = Authenticated { principal: Principal::user(user), by_token: false, until_ms: None };
+        let client = Authenticated::user(user);
         Ok(Step::Done(Vec::new(), client))
     }
 }

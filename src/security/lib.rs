@@ -26,6 +26,7 @@
 //! | `scram`, `scram_message` | credentials of SCRAM, and the texts of its messages |
 //! | `delegation_token` | delegation tokens |
 //! | `acl_binding`, `acl_matching` | one ACL; all of them, with an index |
+//! | `roles` | the groups of a user, from a token's claim and from roles |
 //! | `acl_hosts` | the addresses and ranges in ACLs |
 //! | `authorizer` | decides what the client of a request may do |
 //! | `required_rights` | what each API asks for |
@@ -62,6 +63,7 @@ pub mod protocol;
 pub mod quota;
 pub mod quota_throttling;
 pub mod required_rights;
+pub mod roles;
 pub mod scram;
 mod scram_message;
 mod scram_server;
@@ -81,6 +83,7 @@ pub use acl_matching::Acls;
 pub use authorizer::{Resource, Rights};
 pub use principal::{Identity, Principal};
 pub use protocol::{Mechanism, SecurityProtocol};
+pub use roles::Groups;
 pub use secret::Secret;
 
 // The names that they were released with.

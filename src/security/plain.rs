@@ -1,6 +1,5 @@
 //! The mechanism PLAIN (RFC 4616): one token with the name and the password.
 
-use super::principal::Principal;
 use super::secret::Secret;
 use super::server_login::{Authenticated, Credentials, Exchange, Refusal, Step};
 use ring::digest;
@@ -35,7 +34,7 @@ impl Exchange for PlainExchange {
         if !authorization.is_empty() && authorization != user {
             return refuse("Client requested an authorization id that is different from username");
         }
-        let client = Authenticated { principal: Principal::user(name), by_token: false, until_ms: None };
+        let client = Authenticated::user(name);
         Ok(Step::Done(Vec::new(), client))
     }
 }

@@ -1,17 +1,20 @@
 //! The name of a client, and what is known of it.
 
 use super::protocol::SecurityProtocol;
+use super::roles::Groups;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
 /// The type of principals that come from authentication.
 const USER: &str = "User";
+/// The type of principals that stand for the members of a group or [role](super::roles).
+pub(crate) const GROUP: &str = "Group";
 
 /// Somebody who may have rights: a type and a name, such as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Principal {
-    /// The type: `User`, unless somebody has written ACLs for another one.
+    /// The type: `User`, or in ACLs also `Group`. ACLs for other types have no effect.
     pub kind: String,
     /// The name.
     pub name: String,
@@ -22,6 +25,18 @@ impl Principal {
     #[must_use]
     pub fn user(name: impl Into<String>) -> Self {
         Self { kind: USER.to_owned(), name: name.into() }
+    }
+
+    /// Returns the principal of a group or role.
+    #[must_use]
+    pub fn group(name: impl Into<String>) -> Self {
+        Self { kind: GROUP.to_owned(), name: name.into() }
+    }
+
+    /// Returns true for a group or role.
+    #[must_use]
+    pub fn is_group(&self) -> bool {
+        self.kind == GROUP
     }
 
     /// Returns the principal of clients that have not authenticated.
@@ -59,13 +74,16 @@ pub struct Identity {
     pub protocol: SecurityProtocol,
     /// True if the client has authenticated with a delegation token. It may not ask for another one.
     pub by_token: bool,
+    /// The groups that its credential names, from [`Roles::groups_in`](super::roles::Roles::groups_in). Its roles are not
+    /// among them.
+    pub groups: Groups,
 }
 
 impl Identity {
     /// Returns the identity of a client that has not authenticated.
     #[must_use]
     pub fn anonymous(protocol: SecurityProtocol) -> Self {
-        Self { principal: Arc::new(Principal::anonymous()), protocol, by_token: false }
+        Self { principal: Arc::new(Principal::anonymous()), protocol, by_token: false, groups: Groups::default() }
     }
 }
 

@@ -1,7 +1,6 @@
 //! The server's side of SCRAM (RFC 5802, RFC 7677), with Kafka's extension for delegation tokens. The messages are
 //! described in `scram_message`.
 
-use super::principal::Principal;
 use super::protocol::ScramHash;
 use super::scram::ScramCredential;
 use super::scram_message::{CODED_HEADER, TOKEN_AUTH, extensions, take, take_nonce, unescape};
@@ -98,14 +97,12 @@ impl ScramExchange {
         // Made up for each client, so that an unknown user takes as long as a known one.
         let made_up = users.made_up(self.hash, &user);
         let (credential, client) = if by_token {
-            let of_token = |TokenCredential { credential, owner, expires_ms }| {
-                (credential, Authenticated { principal: owner, by_token, until_ms: Some(expires_ms) })
+            let of_token = |TokenCredential { credential, owner, groups, expires_ms }| {
+                (credential, Authenticated { principal: owner, by_token, until_ms: Some(expires_ms), groups })
             };
             users.token(self.hash, &user).map(of_token).unzip()
         } else {
-            let of_user = |credential| {
-                (credential, Authenticated { principal: Principal::user(&*user), by_token, until_ms: None })
-            };
+            let of_user = |credential| (credential, Authenticated::user(&*user));
             users.scram(self.hash, &user).map(of_user).unzip()
         };
         let credential = credential.unwrap_or(made_up);
@@ -159,6 +156,7 @@ impl Exchange for ScramExchange {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::Principal;
     use crate::client_login::ClientExchange;
     use crate::protocol::Mechanism;
     use crate::scram::salted_password;
@@ -232,7 +230,7 @@ pub(super) mod tests {
             let nonce = format!("{client_nonce}{server_nonce}");
             assert_eq!(first, Ok(Step::More(format!("r={nonce},s={salt},i=4096").into_bytes())));
             let last = server.next(format!("c=biws,r={nonce},p={proof}").as_bytes(), &users);
-            let user = Authenticated { principal: Principal::user("user"), by_token: false, until_ms: None };
+            let user = Authenticated::user("user");
             assert_eq!(last, Ok(Step::Done(format!("v={signature}").into_bytes(), user)));
         }
     }
@@ -279,7 +277,8 @@ pub(super) mod tests {
             let mut token = client(Mechanism::Scram(hash), "a-token", "an hmac");
             assert!(log_in(&mut login(), &token, &users, &nobody).is_err(), "no user has this password");
             token.by_token = true;
-            let expected = Authenticated { principal: Principal::user("alice"), by_token: true, until_ms: Some(77) };
+            let groups = ["staff"].iter().collect();
+            let expected = Authenticated { by_token: true, until_ms: Some(77), groups, ..Authenticated::user("alice") };
             assert_eq!(log_in(&mut login(), &token, &users, &nobody), Ok(expected));
             token.password = Secret::new("not a token");
             assert!(log_in(&mut login(), &token, &users, &nobody).is_err());

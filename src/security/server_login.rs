@@ -14,6 +14,7 @@ use super::oauth::{AccessToken, TokenRefusal};
 use super::plain::PlainExchange;
 use super::principal::Principal;
 use super::protocol::{Mechanism, ScramHash};
+use super::roles::{Groups, Roles};
 use super::scram::ScramCredential;
 use super::scram_server::ScramExchange;
 use super::secret::Secret;
@@ -32,6 +33,16 @@ pub struct Authenticated {
     pub by_token: bool,
     /// When the credential ends, in milliseconds since the Unix epoch; `None` for never.
     pub until_ms: Option<i64>,
+    /// The groups that the credential names.
+    pub groups: Groups,
+}
+
+impl Authenticated {
+    /// Returns a user whose credential says nothing else.
+    #[must_use]
+    pub fn user(name: impl Into<String>) -> Self {
+        Self { principal: Principal::user(name), by_token: false, until_ms: None, groups: Groups::default() }
+    }
 }
 
 /// The server's answer to a token.
@@ -99,6 +110,8 @@ pub struct TokenCredential {
     pub credential: ScramCredential,
     /// Whose rights the token gives.
     pub owner: Principal,
+    /// The groups that it has taken over from the owner's access token.
+    pub groups: Groups,
     /// When the token ends, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
 }
@@ -120,6 +133,10 @@ pub trait Credentials {
     /// The token is not valid.
     fn access_token(&self, _token: &str) -> Result<AccessToken, TokenRefusal> {
         Err(TokenRefusal::because("there is no identity provider"))
+    }
+    /// Returns the cluster's settings about groups.
+    fn roles(&self) -> Roles {
+        Roles::default()
     }
     /// Begins to check the Kerberos ticket of a client; `None` if there is no key for that.
     fn kerberos(&self) -> Option<GssapiServer> {
@@ -403,7 +420,12 @@ pub(super) mod tests {
 
         fn token(&self, hash: ScramHash, id: &str) -> Option<TokenCredential> {
             let credential = (self.token.0 == id).then(|| credential(hash, &self.token.1))?;
-            Some(TokenCredential { credential, owner: Principal::user("alice"), expires_ms: 77 })
+            Some(TokenCredential {
+                credential,
+                owner: Principal::user("alice"),
+                groups: ["staff"].iter().collect(),
+                expires_ms: 77,
+            })
         }
 
         /// Accepts `token-of-NAME`, but for two names.
@@ -412,7 +434,10 @@ pub(super) mod tests {
             match token.strip_prefix("token-of-") {
                 None | Some("nobody") => Err(refusal),
                 Some("guest") => Err(TokenRefusal { scope: Some("[a]".to_owned()), ..refusal }),
-                Some(user) => Ok(AccessToken { user: user.to_owned(), expires_ms: 99 }),
+                Some(user) => {
+                    let claims = [("groups".to_owned(), "staff".into())].into_iter().collect();
+                    Ok(AccessToken { user: user.to_owned(), expires_ms: 99, claims })
+                }
             }
         }
 

@@ -4,6 +4,7 @@ use coreline_broker::security::issuer_keys::IssuerKeys;
 use coreline_client::now_ms;
 use coreline_config::{BrokerConfig, HttpListener};
 use coreline_io::Blocking;
+use coreline_security::oauth::AccessToken;
 use coreline_security::settings::TokenCheck;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -26,7 +27,7 @@ struct Validator {
 }
 
 impl Validator {
-    async fn user_of(&self, token: &str) -> Result<String, Rejection> {
+    async fn user_of(&self, token: &str) -> Result<AccessToken, Rejection> {
         let checked = match &self.check {
             TokenCheck::Unsecured(rules) => rules.check(token, now_ms()),
             TokenCheck::Signed { source, rules } => {
@@ -36,7 +37,7 @@ impl Validator {
                 rules.check(token, &keys, now_ms())
             }
         };
-        checked.map(|token| token.user).map_err(|refusal| Rejection::Invalid(refusal.why))
+        checked.map_err(|refusal| Rejection::Invalid(refusal.why))
     }
 }
 
@@ -54,8 +55,8 @@ impl BearerTokens {
         Self(checks.map(|check| Validator { check, keys: OnceCell::new() }).collect())
     }
 
-    /// Returns the name of the user whose token this is.
-    pub(super) async fn user_of(&self, token: &str) -> Result<String, Rejection> {
+    /// Returns what a valid token says about its user.
+    pub(super) async fn user_of(&self, token: &str) -> Result<AccessToken, Rejection> {
         let mut rejection = Rejection::Invalid("no listener accepts signed OAUTHBEARER tokens".to_owned());
         for validator in &self.0 {
             match (validator.user_of(token).await, &rejection) {

@@ -1,7 +1,7 @@
 //! Changes of ACLs, credentials and quotas in words, for the log. Secrets are not among them.
 
 use coreline_cluster::controller::Outcome;
-use coreline_cluster::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
+use coreline_cluster::controller::commands::{QuotaAlteration, RoleAlteration, ScramAlteration, SecurityCommand};
 use coreline_security::Acl;
 use coreline_security::protocol::Mechanism;
 
@@ -16,6 +16,13 @@ pub(super) fn in_words(command: &SecurityCommand) -> Option<(&'static str, Vec<W
         SecurityCommand::DeleteAcls(_) => Some(("ACL deleted", Vec::new())),
         SecurityCommand::AlterScram(all) => Some(("credential changed", all.iter().map(of_credential).collect())),
         SecurityCommand::AlterQuotas(all) => Some(("quota changed", all.iter().map(of_quota).collect())),
+        SecurityCommand::AlterRole(RoleAlteration { role, users, are_members }) => {
+            let done = if *are_members { "added" } else { "removed" };
+            Some((
+                "role changed",
+                users.iter().map(|user| (format!("role {role}"), format!("User:{user} {done}"))).collect(),
+            ))
+        }
         SecurityCommand::StoreToken(_)
         | SecurityCommand::SetTokenEnd { .. }
         | SecurityCommand::RemoveTokens(_)

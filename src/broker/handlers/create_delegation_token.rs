@@ -78,7 +78,11 @@ async fn create<R: Runtime>(
         bytes.chunks_exact_mut(8).for_each(|half| half.copy_from_slice(&node.runtime.next_u64().to_ne_bytes()));
         bytes
     };
-    let token = rules.create(new_id(random), wanted, node.runtime.wall_ms());
+    let mut token = rules.create(new_id(random), wanted, node.runtime.wall_ms());
+    // Below this level, groups cannot be enabled, and older nodes could not read the token.
+    if token.owner == token.requester && node.image().features.has_recorded_decisions() {
+        token.groups = node.identity.groups.clone();
+    }
     change(node, SecurityCommand::StoreToken(token.clone())).await?;
     let hmac = token.hmac(&rules.secret_key);
     Ok((token, hmac))

@@ -24,6 +24,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_roles;
 mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
 mod compact_topic;
@@ -54,6 +55,7 @@ mod describe_objective;
 mod describe_producers;
 mod describe_quorum;
 mod describe_racks;
+mod describe_roles;
 mod describe_topic_partitions;
 mod describe_traffic;
 mod describe_transactions;
@@ -457,6 +459,8 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeConnections => {
                 call.respond(describe_connections::handle(shard, context, call.decode().await?).await)
             }
+            ApiKey::DescribeRoles => call.respond(describe_roles::handle(node, call.decode().await?).await),
+            ApiKey::AlterRoles => call.respond(alter_roles::handle(node, call.decode().await?).await),
             ApiKey::DescribeRacks => call.respond(describe_racks::handle(node, call.decode().await?).await),
             ApiKey::DescribeHealth => call.respond(describe_health::handle(shard, context, call.decode().await?).await),
             ApiKey::DescribeLatency => {

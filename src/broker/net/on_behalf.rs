@@ -11,7 +11,7 @@ use coreline_config::ListenerId;
 use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame};
 use coreline_monitoring::latency::Timeline;
-use coreline_security::{Identity, Principal, Rights, SecurityProtocol};
+use coreline_security::{Groups, Identity, Principal, Rights, SecurityProtocol};
 use futures_util::future::LocalBoxFuture;
 use std::cell::RefCell;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,20 +29,22 @@ pub enum Asker {
         principal: Arc<Principal>,
         /// The address of the user's browser or program.
         address: SocketAddr,
+        /// The groups that the user's credential names.
+        groups: Groups,
     },
 }
 
 impl Asker {
     pub(crate) fn session(&self, listener: ListenerId) -> Session {
-        let (principal, address) = match self {
+        let (principal, address, groups) = match self {
             Self::Node => {
                 let own = Principal { kind: NODE.to_owned(), name: "http".to_owned() };
-                (Arc::new(own), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
+                (Arc::new(own), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), Groups::default())
             }
-            Self::User { principal, address } => (Arc::clone(principal), *address),
+            Self::User { principal, address, groups } => (Arc::clone(principal), *address, groups.clone()),
         };
         // As behind a delegation token: nobody gets further ones this way.
-        let identity = Identity { principal, protocol: SecurityProtocol::SaslPlaintext, by_token: true };
+        let identity = Identity { principal, protocol: SecurityProtocol::SaslPlaintext, by_token: true, groups };
         Session { gives_way: true, ..Session::new(address, identity, listener, None) }
     }
 }

@@ -15,6 +15,7 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_security::gssapi::GssapiServer;
 use coreline_security::oauth::{AccessToken, KeySet, TokenRefusal};
 use coreline_security::protocol::ScramHash;
+use coreline_security::roles::Roles;
 use coreline_security::scram::ScramCredential;
 use coreline_security::server_login::{
     Asked, Authenticated, Credentials, Expected, LOGGED_CHARS, Login, Refusal, Step, TokenCredential, Turn,
@@ -160,7 +161,12 @@ impl Credentials for Users {
         let token = self.image.tokens.get(id).filter(|token| !token.has_ended(self.now_ms))?;
         // Clients are told the salt. It looks like that of a token that does not exist.
         let credential = self.logins.of_token(hash, token, key, self.made_up(hash, id).salt);
-        Some(TokenCredential { credential, owner: token.owner.clone(), expires_ms: token.expires_ms })
+        Some(TokenCredential {
+            credential,
+            owner: token.owner.clone(),
+            groups: token.groups.clone(),
+            expires_ms: token.expires_ms,
+        })
     }
 
     fn access_token(&self, token: &str) -> Result<AccessToken, TokenRefusal> {
@@ -171,6 +177,10 @@ impl Credentials for Users {
                 "the identity provider's keys are not available: see the earlier error in the log",
             )),
         }
+    }
+
+    fn roles(&self) -> Roles {
+        self.image.acls.roles().clone()
     }
 
     fn kerberos(&self) -> Option<GssapiServer> {
@@ -426,14 +436,14 @@ impl Gate {
             Step::More(token) => return Ok(Progress { token, client: None, lifetime: None }),
             Step::Done(token, proved) => (token, proved),
         };
-        let Authenticated { principal, by_token, until_ms } = proved;
+        let Authenticated { principal, by_token, until_ms, groups } = proved;
         let mechanism = self.login.borrow().proved().expect("the client has just authenticated");
         let left =
             until_ms.map(|until| Duration::from_millis(until.saturating_sub(runtime.wall_ms()).max(0).unsigned_abs()));
         let lifetime = [left, self.sasl().reauth_within(mechanism)].into_iter().flatten().min();
         let until = lifetime.map(|lifetime| runtime.now().plus(lifetime));
         self.until.set(until);
-        let identity = Identity { principal: Arc::new(principal), protocol: self.listener.protocol, by_token };
+        let identity = Identity { principal: Arc::new(principal), protocol: self.listener.protocol, by_token, groups };
         Ok(Progress { token, client: Some((identity, LoggedIn { mechanism, until })), lifetime })
     }
 

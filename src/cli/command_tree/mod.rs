@@ -21,7 +21,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Operate the cluster",
         &["cluster", "broker", "rack", "disk", "setting", "feature", "reassignment", "quorum", "partition"],
     ),
-    ("Secure it", &["tls", "user", "acl", "quota", "audit"]),
+    ("Secure it", &["tls", "user", "role", "acl", "quota", "audit"]),
     ("Monitor and repair it", &["status", "top", "latency", "log-level", "debug-bundle", "log"]),
     ("Migrate, tier and restore", &["import", "mirror", "tier", "backup", "restore"]),
     ("Measure", &["self-test", "bench"]),

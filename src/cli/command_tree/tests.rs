@@ -11,13 +11,14 @@ const READ_ONLY: &str = "acl list, audit, backup list, backup verify, bench page
     reassignment list, reassignment plan, schema check, schema list, schema show, setting list, status, \
     storage feature-dependencies, storage info, storage random-uuid, storage version-mapping, tier set-aside, tier status, \
     tier verify, top, topic describe, topic list, topic trash, transaction describe, transaction find-hanging, \
-    transaction list, transaction producers, user list";
+    transaction list, transaction producers, user list, role list";
 /// Servers, and commands that only write their result to files.
 const WITHOUT_PREVIEW: [&str; 5] = ["start", "demo", "registry", "debug-bundle", "manual"];
 /// The commands whose dry runs the brokers validate in full.
 const VALIDATED: &str = "broker decommission, broker maintenance, broker recommission, cluster balance, feature downgrade, \
     feature upgrade, log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, \
-    setting set, rack lower, rack restore, topic create, topic purge, topic undelete";
+    setting set, rack lower, rack restore, topic create, topic purge, topic undelete, role add, role delete, \
+    role remove";
 
 /// Returns all commands that do something, each with the words that name it.
 fn commands() -> Vec<(String, Command)> {

@@ -233,10 +233,11 @@ impl Survey {
         let _ = write!(
             text,
             "\n{}\nNode {node} downloads {} before it can start. Records in tiered storage are read on demand.\n\
-             Also restored: settings, group offsets, {}{}, {} and {}.\n",
+             Also restored: settings, group offsets, {}{}{}, {} and {}.\n",
             table(&headings, 2.., &rows.iter().map(cells).collect::<Vec<_>>()),
             bytes(rows.iter().map(|row| row.bytes_here).sum()),
             if new.topic(schema_ids::TOPIC).is_some() { "schemas, " } else { "" },
+            if security.acls.roles().user_count() > 0 { "roles, " } else { "" },
             counted(security.scram.len(), "SCRAM credential"),
             counted(security.acls.iter().count(), "ACL"),
             counted(security.quotas.iter().count(), "quota"),

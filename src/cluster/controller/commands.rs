@@ -64,7 +64,9 @@ mod stepwise_evaluation;
 mod undelete_and_purge;
 mod voter_updates;
 
-pub use acls_scram_quotas_and_tokens::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
+pub use acls_scram_quotas_and_tokens::{
+    QuotaAlteration, RoleAlteration, ScramAlteration, SecurityCommand, delete_acls,
+};
 pub use audit_log::AuditLogSettings;
 pub use balancer_runs_and_moves::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};

@@ -629,6 +629,9 @@ impl ClusterImage {
                 if settings.is_empty() {
                     self.broker_configs.remove(id);
                 }
+                if id.is_none() {
+                    self.security.apply_default(name, value);
+                }
             }
             ConfigResource::Group(name) | ConfigResource::ClientMetrics(name) => {
                 let is_group = matches!(resource, ConfigResource::Group(_));

@@ -1,5 +1,5 @@
-//! What the metadata hold about security: ACLs, credentials of SCRAM, quotas and delegation tokens. A cluster that uses none
-//! of them has no record of this file in its log.
+//! What the metadata hold about security: ACLs, roles, credentials of SCRAM, quotas and delegation tokens. A cluster that uses
+//! none of them has no record of this file in its log.
 //!
 //! With the first user of SCRAM comes a random secret. From it, all nodes make up the same answers about users who do
 //! not exist: otherwise, asking two nodes would tell them from real ones.
@@ -12,7 +12,7 @@ use coreline_security::delegation_token::DelegationToken;
 use coreline_security::protocol::ScramHash;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit, Quotas};
 use coreline_security::scram::ScramCredential;
-use coreline_security::{Acl, Acls, Principal, Secret};
+use coreline_security::{Acl, Acls, Groups, Principal, Secret, roles};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -53,18 +53,34 @@ pub enum SecurityChange {
     },
     /// The cluster got its secret about users who do not exist.
     UnknownUsersSecret(Secret),
+    /// A user has joined or left a role, from level 1 of [`FORMAT_VERSION`](super::features::FORMAT_VERSION) on.
+    Membership {
+        /// The role.
+        role: String,
+        /// The user's name.
+        user: String,
+        /// Whether the user is a member from now on.
+        exists: bool,
+    },
 }
+
+/// The kind of [`SecurityChange::Membership`].
+const MEMBERSHIP: u8 = 57;
+/// The kind of a [`SecurityChange::Token`] with groups, from the same level on.
+const TOKEN_WITH_GROUPS: u8 = 58;
 
 impl SecurityChange {
     /// The numbers of the kinds of records.
-    pub(super) const KINDS: std::ops::RangeInclusive<u8> = 16..=21;
+    pub(super) const KINDS: &[u8] = &[16, 17, 18, 19, 20, 21, MEMBERSHIP, TOKEN_WITH_GROUPS];
 
     pub(super) const fn kind(&self) -> u8 {
         match self {
             Self::Acl { .. } => 16,
             Self::Scram { .. } => 17,
             Self::Quota { .. } => 18,
-            Self::Token(_) => 19,
+            Self::Token(token) if token.groups.is_empty() => 19,
+            Self::Token(_) => TOKEN_WITH_GROUPS,
+            Self::Membership { .. } => MEMBERSHIP,
             Self::TokenRemoved { .. } => 20,
             Self::UnknownUsersSecret(_) => 21,
         }
@@ -105,6 +121,15 @@ impl SecurityChange {
                 b.put_u32(u32::try_from(token.renewers.len()).expect("renewers come in one request"));
                 token.renewers.iter().for_each(|renewer| put_principal(b, renewer));
                 [token.issued_ms, token.expires_ms, token.max_ms].into_iter().for_each(|time| b.put_i64(time));
+                if !token.groups.is_empty() {
+                    b.put_u32(u32::try_from(token.groups.names().len()).expect("groups come in one request"));
+                    token.groups.names().for_each(|name| put_string(b, name));
+                }
+            }
+            Self::Membership { role, user, exists } => {
+                put_string(b, role);
+                put_string(b, user);
+                b.put_u8(u8::from(*exists));
             }
             Self::TokenRemoved { id } => put_string(b, id),
             Self::UnknownUsersSecret(secret) => put_bytes(b, secret.expose()),
@@ -136,13 +161,16 @@ impl SecurityChange {
                 let Some(key) = QuotaKey::parse(&d.string()?) else { return d.fail_newer("a known quota") };
                 Self::Quota { entity, key, limit: QuotaLimit::new(f64::from_bits(d.u64()?)) }
             }
-            19 => {
+            19 | TOKEN_WITH_GROUPS => {
                 let (id, owner, requester) = (d.string()?, principal(d)?, principal(d)?);
                 let count = d.count(8)?;
                 let renewers = (0..count).map(|_| principal(d)).collect::<Result<_, _>>()?;
                 let (issued_ms, expires_ms, max_ms) = (d.i64()?, d.i64()?, d.i64()?);
-                Self::Token(DelegationToken { id, owner, requester, renewers, issued_ms, expires_ms, max_ms })
+                let count = if kind == TOKEN_WITH_GROUPS { d.count(4)? } else { 0 };
+                let groups = (0..count).map(|_| d.string()).collect::<Result<Groups, _>>()?;
+                Self::Token(DelegationToken { id, owner, requester, renewers, issued_ms, expires_ms, max_ms, groups })
             }
+            MEMBERSHIP => Self::Membership { role: d.string()?, user: d.string()?, exists: d.boolean()? },
             20 => Self::TokenRemoved { id: d.string()? },
             21 => Self::UnknownUsersSecret(Secret::new(d.bytes()?.to_vec())),
             _ => return d.fail_newer("a known kind of metadata record; the log was written by a newer Coreline"),
@@ -199,7 +227,7 @@ pub type ScramUsers = BTreeMap<(String, ScramHash), ScramCredential>;
 /// The part of the metadata that is about security. Clones share what does not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityImage {
-    /// The ACLs.
+    /// The ACLs and the roles.
     pub acls: Arc<Acls>,
     /// Who may log in by SCRAM.
     pub scram: Arc<ScramUsers>,
@@ -228,6 +256,17 @@ impl SecurityImage {
             SecurityChange::Token(token) => drop(self.tokens.insert(token.id.clone(), token.clone())),
             SecurityChange::TokenRemoved { id } => drop(self.tokens.remove(id)),
             SecurityChange::UnknownUsersSecret(secret) => self.unknown_users_secret = Some(secret.clone()),
+            SecurityChange::Membership { role, user, exists } => {
+                Arc::make_mut(&mut self.acls).roles_mut().set(role, user, *exists);
+            }
+        }
+    }
+
+    /// Takes note of a changed default of the cluster. Those about groups are kept beside the ACLs, too, where each decision
+    /// finds them without a lookup.
+    pub(super) fn apply_default(&mut self, name: &str, value: Option<&str>) {
+        if roles::SETTINGS.contains(&name) {
+            Arc::make_mut(&mut self.acls).roles_mut().configure(name, value);
         }
     }
 
@@ -249,7 +288,12 @@ impl SecurityImage {
         });
         let tokens = self.tokens.iter().map(|(_, token)| SecurityChange::Token(token.clone()));
         let secret = self.unknown_users_secret.iter().cloned().map(SecurityChange::UnknownUsersSecret);
-        acls.chain(scram).chain(quotas).chain(tokens).chain(secret).collect()
+        let members = self.acls.roles().memberships().map(|(role, user)| SecurityChange::Membership {
+            role: role.to_owned(),
+            user: user.to_owned(),
+            exists: true,
+        });
+        acls.chain(members).chain(scram).chain(quotas).chain(tokens).chain(secret).collect()
     }
 }
 
@@ -303,8 +347,9 @@ pub(super) mod tests {
 
     fn any_token() -> impl Strategy<Value = DelegationToken> {
         let renewers = prop::collection::vec(any_principal(), 0..3);
-        (text(), any_principal(), any_principal(), renewers, any::<[i64; 3]>()).prop_map(
-            |(id, owner, requester, renewers, [issued_ms, expires_ms, max_ms])| DelegationToken {
+        (text(), any_principal(), any_principal(), renewers, any::<[i64; 3]>(), prop::collection::vec(text(), 0..3))
+            .prop_map(|(id, owner, requester, renewers, [issued_ms, expires_ms, max_ms], groups)| DelegationToken {
+                groups: groups.into(),
                 id,
                 owner,
                 requester,
@@ -312,8 +357,7 @@ pub(super) mod tests {
                 issued_ms,
                 expires_ms,
                 max_ms,
-            },
-        )
+            })
     }
 
     pub(in super::super) fn change() -> impl Strategy<Value = SecurityChange> {
@@ -325,6 +369,11 @@ pub(super) mod tests {
                 .prop_map(|(user, hash, credential)| SecurityChange::Scram { user, hash, credential }),
             (any_entity(), prop::sample::select(QuotaKey::ALL.to_vec()), limit)
                 .prop_map(|(entity, key, limit)| SecurityChange::Quota { entity, key, limit }),
+            (text(), text(), any::<bool>()).prop_map(|(role, user, exists)| SecurityChange::Membership {
+                role,
+                user,
+                exists
+            }),
             any_token().prop_map(SecurityChange::Token),
             text().prop_map(|id| SecurityChange::TokenRemoved { id }),
             text().prop_map(|secret| SecurityChange::UnknownUsersSecret(Secret::new(secret))),
@@ -352,6 +401,7 @@ pub(super) mod tests {
             issued_ms: 0,
             expires_ms: 1,
             max_ms: 1,
+            groups: Groups::default(),
         };
         let mut before = SecurityImage::default();
         (0..2000).for_each(|id| before.apply(&SecurityChange::Token(token(id))));

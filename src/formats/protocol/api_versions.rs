@@ -144,6 +144,10 @@ pub enum ApiKey {
     ManageTrash = OWN_KEYS_FROM + 30,
     /// Coreline's own API, see [`super::describe_racks`].
     DescribeRacks = OWN_KEYS_FROM + 31,
+    /// Coreline's own API, see [`super::roles`].
+    DescribeRoles = OWN_KEYS_FROM + 32,
+    /// Coreline's own API, see [`super::roles`].
+    AlterRoles = OWN_KEYS_FROM + 33,
 }
 
 impl ApiKey {
@@ -257,6 +261,8 @@ impl ApiKey {
             Self::RedriveRecords => "RedriveRecords",
             Self::ManageTrash => "ManageTrash",
             Self::DescribeRacks => "DescribeRacks",
+            Self::DescribeRoles => "DescribeRoles",
+            Self::AlterRoles => "AlterRoles",
         }
     }
 
@@ -390,7 +396,7 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeNode, 0, 0, 1, schema::DESCRIBE_NODE),
     api(ApiKey::NodeCall, 0, 0, 1, schema::NODE_CALL),
     api(ApiKey::ReplicaFetch, 0, 1, 2, schema::REPLICA_FETCH),
-    api(ApiKey::Forward, 0, 0, 1, schema::FORWARD),
+    api(ApiKey::Forward, 0, 1, 2, schema::FORWARD),
     api(ApiKey::DescribeLoad, 0, 0, 1, schema::DESCRIBE_LOAD),
     api(ApiKey::DescribeHealth, 0, 0, 1, schema::DESCRIBE_HEALTH),
     api(ApiKey::DescribeObjective, 0, 0, 1, schema::DESCRIBE_OBJECTIVE),
@@ -411,6 +417,8 @@ static APIS: &[Api] = &[
     api(ApiKey::RedriveRecords, 0, 0, 1, schema::share_groups::REDRIVE_RECORDS),
     api(ApiKey::ManageTrash, 0, 0, 1, schema::MANAGE_TRASH),
     api(ApiKey::DescribeRacks, 0, 0, 1, schema::DESCRIBE_RACKS),
+    api(ApiKey::DescribeRoles, 0, 0, 1, schema::DESCRIBE_ROLES),
+    api(ApiKey::AlterRoles, 0, 0, 1, schema::ALTER_ROLES),
 ];
 
 impl Api {

@@ -4,12 +4,16 @@
 //!
 //! ```text
 //! request  v0:  principal nullable string (null: the sending broker itself), address string, request bytes
+//! request  v1:  the same, groups bytes
 //! response v0:  error code int16, error message nullable string, response bytes
 //! ```
 //! The request and the response inside are whole frames with their sizes.
 
-use super::own_api_codec::{encoded_as_fields, own_api};
+use super::own_api_codec::{Appended, encoded_as_fields, own_api};
 use bytes::Bytes;
+
+/// The version of a request with groups. A broker that does not know it closes the connection, and so cannot ignore them.
+pub const WITH_GROUPS: i16 = 1;
 
 /// Passes on a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +24,9 @@ pub struct ForwardRequest {
     pub address: String,
     /// The request.
     pub request: Bytes,
+    /// The groups that the user's credential names, as a JSON array; empty for none. Version 0 sends the empty field, too,
+    /// which older brokers skip like all bytes after their last field.
+    pub groups: Appended<Bytes>,
 }
 
 /// The answer.
@@ -33,7 +40,7 @@ pub struct ForwardResponse {
     pub response: Bytes,
 }
 
-encoded_as_fields!(ForwardRequest { principal, address, request });
+encoded_as_fields!(ForwardRequest { principal, address, request, groups });
 encoded_as_fields!(ForwardResponse { error_code, error_message, response });
 own_api!(Forward: ForwardRequest => ForwardResponse);
 
@@ -47,8 +54,16 @@ mod tests {
     #[test]
     fn bytes_on_the_wire() {
         let principal = Some("User:a".to_owned());
-        let request = ForwardRequest { principal, address: "::1:5".into(), request: Bytes::from_static(b"hi") };
-        assert_eq!(encoded(&request)[..], *b"\0\x06User:a\0\x05::1:5\0\0\0\x02hi");
+        let request = ForwardRequest {
+            principal,
+            address: "::1:5".into(),
+            request: Bytes::from_static(b"hi"),
+            groups: Appended::default(),
+        };
+        let released = b"\0\x06User:a\0\x05::1:5\0\0\0\x02hi";
+        assert_eq!(encoded(&request)[..], [&released[..], &[0; 4]].concat()[..]);
+        assert_eq!(ForwardRequest::decode(&mut Bytes::from_static(released), 0).ok().as_ref(), Some(&request));
+        let request = ForwardRequest { groups: Appended(Bytes::from_static(b"[]")), ..request };
         assert_eq!(round_trip(&request), request);
         let response = ForwardResponse { error_code: 31, error_message: None, response: Bytes::new() };
         assert_eq!(encoded(&response)[..], *b"\0\x1f\xff\xff\0\0\0\0");

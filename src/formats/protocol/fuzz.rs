@@ -130,6 +130,8 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::ReplicaFetch => by_codec::<super::replica_fetch::ReplicaFetchRequest>(request, body),
         ApiKey::Forward => by_codec::<super::forward::ForwardRequest>(request, body),
         ApiKey::DescribeLoad => by_codec::<super::describe_load::DescribeLoadRequest>(request, body),
+        ApiKey::DescribeRoles => by_codec::<super::roles::DescribeRolesRequest>(request, body),
+        ApiKey::AlterRoles => by_codec::<super::roles::AlterRolesRequest>(request, body),
         ApiKey::DescribeRacks => by_codec::<super::describe_racks::DescribeRacksRequest>(request, body),
         ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
         ApiKey::DescribeConnections => {

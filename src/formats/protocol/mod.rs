@@ -41,6 +41,7 @@ pub mod refusal;
 pub mod replica_fetch;
 pub mod replica_loads;
 pub mod retriable_errors;
+pub mod roles;
 pub mod schema;
 pub mod self_test;
 pub mod share;

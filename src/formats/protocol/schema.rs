@@ -583,7 +583,13 @@ pub(super) const REPLICA_FETCH: Schema = &[
     structs("dropped", &[uuid("topic"), int32("index")]),
 ];
 
-pub(super) const FORWARD: Schema = &[text("principal"), text("address"), field("request", Kind::Blob)];
+pub(super) const FORWARD: Schema =
+    &[text("principal"), text("address"), field("request", Kind::Blob), field("groups", Kind::Blob).from(1)];
+
+pub(super) const DESCRIBE_ROLES: Schema = &[text("role"), text("user")];
+
+pub(super) const ALTER_ROLES: Schema =
+    &[text("role"), field("users", Kind::Texts), int8("are_members"), int8("validate_only")];
 
 pub(super) const DESCRIBE_CONNECTIONS: Schema = &[text("filter")];
 

@@ -9,6 +9,7 @@ use super::topic_and_settings_sync::Leftovers;
 use crate::acl_lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed, withheld};
 use crate::first_few;
+use crate::group_acls::{self, Differences, SourceGroups};
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::Selection;
@@ -30,7 +31,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<H: MirrorHost> Mirrors<H> {
-    /// Returns the ACLs and quotas of the source, and which of them came from here. If only the quotas cannot be read, that is
+    /// Returns the ACLs and quotas of the source, which of them came from here, and how those for groups differ in their
+    /// effect. If only the quotas cannot be read, that is
     /// added to `failures`, because revocations must still arrive.
     async fn read_rights(
         &self,
@@ -38,9 +40,9 @@ impl<H: MirrorHost> Mirrors<H> {
         source: &Source<H>,
         cluster: &Cluster,
         failures: &mut Vec<SourceError>,
-    ) -> Result<SourceSecurity, SourceError> {
+    ) -> Result<(SourceSecurity, Differences), SourceError> {
         if !link.extras.acls && !link.extras.quotas {
-            return Ok(SourceSecurity::default());
+            return Ok(Default::default());
         }
         let (own_id, selection) = (self.host.image().cluster_id.clone(), Selection::of(link)?);
         // Any topic tells whether the source is Coreline, but the mirror needs permissions only for those that it selects.
@@ -61,7 +63,13 @@ impl<H: MirrorHost> Mirrors<H> {
             Err(why) => failures.push(why),
         }
         before.add_to(&mut security);
-        copies().await?.add_to(&mut security);
+        let mut after = copies().await?;
+        let groups = match after.roles.take() {
+            Some(roles) => SourceGroups::Enabled(roles),
+            None if source.is_known_as_coreline() => SourceGroups::Disabled,
+            None => SourceGroups::Unknown,
+        };
+        after.add_to(&mut security);
         let image = self.host.image();
         if !security.handed_over.is_empty() {
             let here = image.topics().map(|topic| &*topic.name).collect();
@@ -93,7 +101,9 @@ impl<H: MirrorHost> Mirrors<H> {
             closing.extend(guard.closing_acls(&image.security.acls, &after, &writable));
             security.acls.iter_mut().for_each(|acls| acls.extend(closing.iter().cloned()));
         }
-        Ok(security)
+        let differences =
+            security.acls.as_ref().map(|acls| group_acls::compare(acls, &groups, image.security.acls.roles()));
+        Ok((security, differences.unwrap_or_default()))
     }
 
     pub(super) async fn follow_rights(
@@ -102,7 +112,10 @@ impl<H: MirrorHost> Mirrors<H> {
         (source, cluster): (&Source<H>, &Cluster),
         left: &mut Leftovers,
     ) -> Result<(), SourceError> {
-        let mut security = self.read_rights((name, link), source, cluster, &mut left.failures).await?;
+        let (mut security, groups) = self.read_rights((name, link), source, cluster, &mut left.failures).await?;
+        left.notes.extend(groups.note);
+        // As a failure, it also stops a promotion.
+        left.failures.extend(groups.lost_denial.map(|why| SourceError { why, is_forbidden: true }));
         let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
         if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
             left.notes.push(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
@@ -130,8 +143,8 @@ impl<H: MirrorHost> Mirrors<H> {
         operator: &Rights,
     ) -> Result<Vec<String>, CommandError> {
         let refuse = |why: String| Err(invalid(format!("The mirror is refused, because {why}, or use --no-acls.")));
-        let security = match self.read_rights(("", link), source, cluster, &mut Vec::new()).await {
-            Ok(security) if security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) => security,
+        let (security, groups) = match self.read_rights(("", link), source, cluster, &mut Vec::new()).await {
+            Ok(found) if found.0.acls.as_ref().is_some_and(|acls| !acls.is_empty()) => found,
             Err(why) if link.extras.acls => return refuse(format!("{why}. Correct that and try again")),
             _ => return Ok(Vec::new()),
         };
@@ -149,16 +162,17 @@ impl<H: MirrorHost> Mirrors<H> {
         let loses_alter = !operator.with_acls(&after).sees(Operation::Alter, Resource::Cluster);
         let harm =
             guard.locked_out(&image, &after).or_else(|| loses_alter.then(|| lockout_message("you", Operation::Alter)));
-        if let Some(why) = harm.or_else(|| guard.closed_topics(&image, &after)) {
+        if let Some(why) = harm.or_else(|| guard.closed_topics(&image, &after)).or(groups.lost_denial) {
             return refuse(why);
         }
         let names =
             Selection::of(link).map_err(invalid)?.topics(cluster).map(|(name, _)| name.clone()).collect::<Vec<_>>();
         let open: Vec<String> = names.into_iter().filter(|name| guard.is_open(&after, name)).collect();
-        Ok(Vec::from_iter((!open.is_empty()).then(|| {
+        let open = (!open.is_empty()).then(|| {
             let topics = first_few(&open, ", ");
             format!("Warning: allow.everyone.if.no.acl.found lets any client here use these topics, which have no ACL: {topics}")
-        })))
+        });
+        Ok(open.into_iter().chain(groups.note.map(|note| format!("Warning: {note}."))).collect())
     }
 
     /// A broker without an authorizer says so to anyone. One that does not respond is taken to be like this one.

@@ -4,7 +4,7 @@
 use super::key_set::KeySet;
 use super::signed_token::{Claims, SignedToken, time_ms};
 use crate::server_login::LOGGED_CHARS;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// When a token ends.
 const EXPIRES: &str = "exp";
@@ -20,6 +20,8 @@ pub struct AccessToken {
     pub user: String,
     /// When the token ends, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
+    /// All that it says, for [`Roles::groups_in`](crate::roles::Roles::groups_in).
+    pub claims: Map<String, Value>,
 }
 
 /// Why a token is not accepted.
@@ -89,7 +91,8 @@ impl SignedRules {
         require(!scopes.iter().any(is_empty), "one of its scopes is empty")?;
         let user = text(&claims, &self.user_claim).map(str::trim).filter(|user| !user.is_empty());
         let missing = || TokenRefusal::because(format!("it has no claim {} with the client's name", self.user_claim));
-        Ok(AccessToken { user: user.ok_or_else(missing)?.to_owned(), expires_ms })
+        let user = user.ok_or_else(missing)?.to_owned();
+        Ok(AccessToken { user, expires_ms, claims })
     }
 
     /// Checks that the token is valid now. Returns when it ends.
@@ -156,7 +159,7 @@ impl UnsecuredRules {
         require(now_ms.saturating_sub(self.clock_skew_ms) < expires_ms, "it has expired")?;
         let found: Vec<&str> = scopes(&claims, &self.scope_claim).into_iter().map(str::trim).collect();
         if self.scopes.iter().all(|needed| found.contains(&needed.as_str())) {
-            return Ok(AccessToken { user, expires_ms });
+            return Ok(AccessToken { user, expires_ms, claims });
         }
         let scope = format!("[{}]", self.scopes.join(", "));
         Err(TokenRefusal { why: format!("it lacks some of the scopes {scope}"), scope: Some(scope) })

@@ -1,5 +1,6 @@
 //! The server's side of OAUTHBEARER.
 
+use super::TokenRefusal;
 use super::message::{ClientMessage, refusal};
 use crate::principal::Principal;
 use crate::server_login::{Authenticated, Credentials, Exchange, Refusal, Step};
@@ -19,8 +20,12 @@ impl Exchange for TokenExchange {
         }
         let malformed = || Refusal::because("the first message of OAUTHBEARER is malformed");
         let ClientMessage { authorization, token } = ClientMessage::read(message).ok_or_else(malformed)?;
-        let client = match users.access_token(token) {
-            Ok(client) => client,
+        let checked = users.access_token(token).and_then(|client| {
+            let groups = users.roles().groups_in(&client.claims).map_err(TokenRefusal::because)?;
+            Ok((client, groups))
+        });
+        let (client, groups) = match checked {
+            Ok(found) => found,
             Err(reason) => {
                 let told = refusal(reason.scope.as_deref());
                 let why = format!("the access token was rejected: {}", reason.why);
@@ -37,7 +42,7 @@ impl Exchange for TokenExchange {
             return Err(Refusal { told: message, ..refusal }.of(&client.user));
         }
         let (principal, until_ms) = (Principal::user(client.user), Some(client.expires_ms));
-        Ok(Step::Done(Vec::new(), Authenticated { principal, by_token: false, until_ms }))
+        Ok(Step::Done(Vec::new(), Authenticated { principal, by_token: false, until_ms, groups }))
     }
 
     fn access_token<'a>(&self, message: &'a [u8]) -> Option<&'a str> {
@@ -58,7 +63,8 @@ mod tests {
             exchange.next(message.as_bytes(), &Users::new(&[]))
         };
         let message = |authorization: &str, user: &str| format!("n,{authorization},^auth=Bearer token-of-{user}^^");
-        let alice = Authenticated { principal: Principal::user("alice"), by_token: false, until_ms: Some(99) };
+        let groups = ["staff"].iter().collect();
+        let alice = Authenticated { until_ms: Some(99), groups, ..Authenticated::user("alice") };
         for authorization in ["", "a=alice"] {
             let done = next(&mut TokenExchange::default(), &message(authorization, "alice"));
             assert_eq!(done, Ok(Step::Done(Vec::new(), alice.clone())));

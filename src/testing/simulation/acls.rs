@@ -1,4 +1,5 @@
-//! ACLs in a random run. An administrator allows a user one topic name after another, and revokes most of them again.
+//! ACLs in a random run. An administrator allows a user one topic name after another, and revokes most of them again:
+//! by the user's own ACLs, and by roles once the cluster has the feature level for them.
 //!
 //! - No broker allows a name before it was granted.
 //! - A broker that has refused a revoked name never allows it again, neither on that connection nor after a restart.
@@ -6,7 +7,7 @@
 
 use crate::client::{Connection, PLAIN_USER};
 use crate::coverage::Reach;
-use crate::rights::{allow, forbid, look};
+use crate::rights::{Way, look};
 use crate::small_cluster::lost;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
@@ -56,9 +57,13 @@ async fn administer(world: &World, grants: &Grants) {
         world.pause(&rng).await;
         let Ok(admin) = Connection::open(world, "admin").await else { continue };
         let number = grants.borrow().len();
+        let way = if world.metadata.image().features.has_recorded_decisions() { Way::of(number) } else { Way::OwnAcl };
+        if way.prepare(&admin, &name(number)).await != Ok(true) {
+            continue;
+        }
         grants.borrow_mut().push(None);
         // Not repeated: a delayed copy could take effect after the revocation.
-        if allow(&admin, &name(number)).await != Ok(true) {
+        if way.grant(&admin, &name(number)).await != Ok(true) {
             continue;
         }
         let stays = rng.one_in(4);
@@ -68,7 +73,7 @@ async fn administer(world: &World, grants: &Grants) {
         }
         let revoke = async || {
             let admin = Connection::open(world, "admin").await.map_err(lost)?;
-            let is_done = stays || forbid(&admin, &name(number)).await.map_err(lost)?;
+            let is_done = stays || way.revoke(&admin, &name(number)).await.map_err(lost)?;
             if is_done { Ok(()) } else { Err(format!("{} cannot be revoked", name(number))) }
         };
         world.retry(WHO, revoke).await;

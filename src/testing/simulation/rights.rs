@@ -1,6 +1,7 @@
 //! Rights that change while clients work, and servers fail: what an administrator has taken away is refused by every
 //! server soon after the answer, also by one that has just started again.
 
+use crate::admin::raise_level;
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost, PLAIN_USER};
 use crate::cluster::ClusterPlan;
@@ -12,16 +13,21 @@ use crate::scenario::Scenario;
 use crate::small_cluster;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
+use coreline::controller::features::FORMAT_VERSION;
 use coreline::error_code::ErrorCode;
+use coreline::protocol::roles::AlterRolesRequest;
+use coreline::security::roles::ENABLE;
 use coreline_io::sim::SimRng;
 use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, MetadataRequest, ProduceRequest, TopicName,
+    CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+    ProduceRequest, TopicName,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -42,8 +48,71 @@ const ANSWERS: u32 = 10;
 const TOPICS: i8 = 2;
 const LITERAL: i8 = 3;
 const ALL: i8 = 2;
+const DENIED: i8 = 2;
 const ALLOWED: i8 = 3;
 const ANY: i8 = 1;
+/// The number of brokers as resources with settings.
+const BROKERS: i8 = 4;
+
+/// How the user gets a right on a topic, and loses it again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// By an ACL of its own.
+    OwnAcl,
+    /// It joins and leaves a role that has the right.
+    Role,
+    /// It keeps its own ACL, and joins a role that is denied the right.
+    DeniedRole,
+}
+
+impl Way {
+    /// Returns each way in turn.
+    pub(crate) const fn of(number: usize) -> Self {
+        [Self::OwnAcl, Self::Role, Self::DeniedRole][number % 3]
+    }
+
+    /// Sets up what has no effect on the user yet. It may be repeated.
+    pub(crate) async fn prepare(self, admin: &Connection, topic: &str) -> Result<bool, Lost> {
+        let permission = match self {
+            Self::OwnAcl => return Ok(true),
+            Self::Role => ALLOWED,
+            Self::DeniedRole => DENIED,
+        };
+        let principal = format!("Group:{}", self.role(topic));
+        Ok(enable_groups(admin).await? && create_acl(admin, &principal, permission, topic).await?)
+    }
+
+    pub(crate) async fn grant(self, admin: &Connection, topic: &str) -> Result<bool, Lost> {
+        match self {
+            Self::OwnAcl | Self::DeniedRole => create_acl(admin, "User:alice", ALLOWED, topic).await,
+            Self::Role => self.set_member(admin, topic, true).await,
+        }
+    }
+
+    pub(crate) async fn revoke(self, admin: &Connection, topic: &str) -> Result<bool, Lost> {
+        match self {
+            Self::OwnAcl => delete_acls(admin, topic).await,
+            Self::Role | Self::DeniedRole => self.set_member(admin, topic, self == Self::DeniedRole).await,
+        }
+    }
+
+    fn role(self, topic: &str) -> String {
+        format!("{self:?} of {topic}")
+    }
+
+    async fn set_member(self, admin: &Connection, topic: &str, are_members: bool) -> Result<bool, Lost> {
+        let users = vec![PLAIN_USER.to_owned()];
+        let request = AlterRolesRequest { role: self.role(topic), users, are_members, validate_only: false };
+        Ok(admin.call(0, &request, REQUEST_TIMEOUT).await?.error_code == 0)
+    }
+}
+
+async fn enable_groups(admin: &Connection) -> Result<bool, Lost> {
+    let setting = AlterableConfig::default().with_name(text(ENABLE)).with_value(Some(text("true")));
+    let defaults = AlterConfigsResource::default().with_resource_type(BROKERS).with_configs(vec![setting]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![defaults]);
+    Ok(admin.call(1, &request, REQUEST_TIMEOUT).await?.responses[0].error_code == 0)
+}
 
 /// What the user has been allowed or refused.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,20 +206,20 @@ async fn create_topic(admin: &Connection) -> Result<bool, Lost> {
     Ok([ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()].contains(&code))
 }
 
-pub(crate) async fn allow(admin: &Connection, topic: &str) -> Result<bool, Lost> {
+async fn create_acl(admin: &Connection, principal: &str, permission: i8, topic: &str) -> Result<bool, Lost> {
     let acl = AclCreation::default()
         .with_resource_type(TOPICS)
         .with_resource_name(text(topic))
         .with_resource_pattern_type(LITERAL)
-        .with_principal(text("User:alice"))
+        .with_principal(text(principal))
         .with_host(text("*"))
         .with_operation(ALL)
-        .with_permission_type(ALLOWED);
+        .with_permission_type(permission);
     let request = CreateAclsRequest::default().with_creations(vec![acl]);
     Ok(admin.call(3, &request, REQUEST_TIMEOUT).await?.results[0].error_code == 0)
 }
 
-pub(crate) async fn forbid(admin: &Connection, topic: &str) -> Result<bool, Lost> {
+async fn delete_acls(admin: &Connection, topic: &str) -> Result<bool, Lost> {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPICS)
         .with_resource_name_filter(Some(text(topic)))
@@ -194,11 +263,13 @@ async fn change_rights(world: &Rc<World>, hosts: &mut Hosts, rng: &SimRng) {
         let client = work(world.clone(), rights.clone(), *server);
         drop(world.client.spawn(TaskGroup::Requests, "alice", client));
     }
-    for _ in 0..4 {
+    // The denial comes last, because it stays.
+    for way in [Way::OwnAcl, Way::Role, Way::OwnAcl, Way::DeniedRole] {
+        administer(world, hosts, "prepare the role", async |admin| way.prepare(admin, TOPIC).await).await;
         rights.change(None);
-        administer(world, hosts, "create the ACL", async |admin| allow(admin, TOPIC).await).await;
+        administer(world, hosts, "grant it", async |admin| way.grant(admin, TOPIC).await).await;
         until_done(world, hosts, "all servers allow it", async || rights.are_known_to(&servers)).await;
-        administer(world, hosts, "delete the ACL", async |admin| forbid(admin, TOPIC).await).await;
+        administer(world, hosts, "revoke it", async |admin| way.revoke(admin, TOPIC).await).await;
         rights.change(Some(world.handle.now()));
         until_done(world, hosts, "all servers refuse it", async || rights.are_known_to(&servers)).await;
         // What a server has known, it must know in its next life, from the first request on.
@@ -223,6 +294,8 @@ fn what_was_taken_away_is_refused_by_every_server() {
             hosts.start(&rng);
             hosts.wait_until_ready().await;
             administer(&world, &mut hosts, "create the topic", create_topic).await;
+            let raise = async || raise_level(&world, FORMAT_VERSION, 1).await.is_ok();
+            until_done(&world, &mut hosts, "raise the feature level", raise).await;
             change_rights(&world, &mut hosts, &rng).await;
         });
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! /console/security          SCRAM users
+//! /console/security/roles    the members of roles
 //! /console/security/acls     ACLs
 //! /console/security/quotas   client quotas
 //! /console/security/check    whether a user may do something, and by which ACL
@@ -12,7 +13,7 @@ pub(super) mod acls;
 pub(super) mod quotas;
 
 use super::actions::{Offer, users};
-use super::page_elements::{address, filter, pager, rows_of_page, table};
+use super::page_elements::{Mood, address, filter, notice, pager, rows_of_page, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::App;
@@ -25,9 +26,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(5);
+const GROUPS_DISABLED: &str = "ACLs for roles and groups have no effect, because coreline.acl.groups.enable is false.";
 /// The end of each page's path, its title and the permission on the cluster that it needs.
-const PAGES: [(&[&str], &str, Operation); 4] = [
+const PAGES: [(&[&str], &str, Operation); 5] = [
     (&[], "Users", Operation::Describe),
+    (&["roles"], "Roles", Operation::Describe),
     (&["acls"], "ACLs", Operation::Describe),
     (&["quotas"], "Quotas", Operation::DescribeConfigs),
     (&["check"], "Check access", Operation::Describe),
@@ -50,6 +53,7 @@ pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page
         }
         @match rest {
             [] => (user_list(security, query, offer)),
+            ["roles"] => (role_list(security, query)),
             ["acls"] => (acls::list(&security.acls, authorizer.is_some(), query, offer)),
             ["quotas"] => (quotas::list(&security.quotas, query, offer)),
             _ => (acl_check::content(&security.acls, authorizer.as_ref(), query)),
@@ -57,6 +61,25 @@ pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page
     };
     let refresh = (rest != ["check"]).then_some(REFRESH);
     Ok(Page { title: (*title).to_owned(), tab: Tab::Security, above: None, content, refresh })
+}
+
+fn role_list(security: &SecurityImage, query: &Params) -> Markup {
+    let (roles, wanted) = (security.acls.roles(), query.get("q").unwrap_or_default());
+    let mut found: Vec<_> =
+        roles.memberships().filter(|(role, user)| role.contains(wanted) || user.contains(wanted)).collect();
+    found.sort_unstable();
+    let shown = rows_of_page(query, found.len());
+    let rows = found.iter().skip(shown.start).take(shown.len()).map(|(role, user)| {
+        let acls = address(&["console", "security", "acls"], &[("q", &format!("Group:{role}"))]);
+        [html! { (role) }, html! { (user) }, html! { a href=(acls) { "ACLs" } }]
+    });
+    html! {
+        @if !roles.are_enabled() { (notice(Mood::Plain, GROUPS_DISABLED)) }
+        (filter(query, "Filter by role or user"))
+        (table(["Role", "User", "Permissions"], rows))
+        (pager(query, &shown, found.len()))
+        p.muted { "Change the members with " code { "coreline role" } ". Groups from access tokens are not listed." }
+    }
 }
 
 fn user_list(security: &SecurityImage, query: &Params, offer: Offer<'_>) -> Markup {

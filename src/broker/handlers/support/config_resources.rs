@@ -12,8 +12,8 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
-use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
+use coreline_security::{Resource, roles};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Types of resources, as in `ConfigResource.Type` of Kafka's clients.
@@ -169,6 +169,25 @@ fn no_topic(name: &str) -> String {
     format!("The topic '{name}' does not exist.")
 }
 
+/// Checks a change of the settings about the groups of users. They decide whom ACLs are for, so they need the permission that
+/// ACLs need, and all nodes must follow them alike.
+fn check_group_settings<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    image: &ClusterImage,
+    resource: &ResourceRef,
+    values: &[(String, Option<String>)],
+) -> Result<(), CommandError> {
+    for (key, value) in values.iter().filter(|(key, _)| roles::SETTINGS.contains(&key.as_str())) {
+        match resource {
+            ResourceRef::Broker(None) => node.rights.check_cluster(Operation::Alter)?,
+            _ if value.is_none() => {}
+            _ => return refuse(ErrorCode::InvalidConfig, format!("{key} can be set only for all brokers.")),
+        }
+        value.iter().try_for_each(|_| image.features.require_recorded_decisions(key))?;
+    }
+    Ok(())
+}
+
 /// Checks that the settings after a change are consistent with each other and with the broker's. `own` are the settings of the
 /// resource that stay unless they are in `values`.
 pub(in crate::handlers) fn validate_change<R: Runtime>(
@@ -178,6 +197,7 @@ pub(in crate::handlers) fn validate_change<R: Runtime>(
     mut own: BTreeMap<String, String>,
     values: Vec<(String, Option<String>)>,
 ) -> Result<(), CommandError> {
+    check_group_settings(node, image, resource, &values)?;
     for (key, value) in values {
         match value {
             Some(value) => drop(own.insert(key, value)),

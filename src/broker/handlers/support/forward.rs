@@ -9,7 +9,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec;
 use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
 use coreline_security::acl_binding::Operation;
-use coreline_security::{Identity, Principal, Resource};
+use coreline_security::{Groups, Identity, Principal, Resource};
 use std::sync::Arc;
 
 fn refused(code: ErrorCode, why: impl Into<String>) -> ForwardResponse {
@@ -23,7 +23,7 @@ fn asker(request: &ForwardRequest) -> Result<Asker, String> {
     let principal = parsed.ok_or_else(|| format!("{principal:?}: expected a principal such as User:alice"))?;
     let address = &request.address;
     let address = address.parse().map_err(|_| format!("{address:?}: expected an address such as 10.0.0.1:5000"))?;
-    Ok(Asker::User { principal, address })
+    Ok(Asker::User { principal, address, groups: Groups::decode(&request.groups.0)? })
 }
 
 pub(in crate::handlers) async fn handle<V: Service>(

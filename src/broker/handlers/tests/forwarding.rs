@@ -52,7 +52,8 @@ fn read(frame: &Bytes) -> (i32, Vec<String>) {
 
 async fn forward(client: &mut Client, principal: Option<&str>, request: Bytes) -> ForwardResponse {
     let principal = principal.map(str::to_owned);
-    let forward = ForwardRequest { principal, address: "10.0.0.9:5000".to_owned(), request };
+    let forward =
+        ForwardRequest { principal, address: "10.0.0.9:5000".to_owned(), request, ..ForwardRequest::default() };
     let mut body = BytesMut::new();
     forward.encode(&mut body, 0).expect("encodes");
     let mut answer = client.ask_bytes(ApiKey::Forward, 0, &body).await.expect("a response");
@@ -79,7 +80,7 @@ fn a_forwarded_request_has_the_rights_of_its_user() {
                 (0, topics.iter().map(|t| (*t).to_owned()).collect())
             );
         }
-        let inside = ForwardRequest { principal: None, address: String::new(), request: metadata() };
+        let inside = ForwardRequest { request: metadata(), ..ForwardRequest::default() };
         let nested = encode_request(&text("a page"), 7, 0, &inside).expect("encodes");
         let longest = "b".repeat(i16::MAX as usize);
         for (principal, request) in [
@@ -104,7 +105,7 @@ fn requests_of_the_http_side_reach_the_broker_that_must_answer() {
         }
         let (handlers, memory) = (Rc::clone(&nodes[0].handlers.borrow()[1]), RequestMemory::new(1 << 20));
         let address = SocketAddr::from(([10, 0, 0, 9], 5000));
-        let asker = Asker::User { principal: Arc::new(Principal::anonymous()), address };
+        let asker = Asker::User { principal: Arc::new(Principal::anonymous()), address, groups: Default::default() };
         for (to, id) in [("anything".to_owned(), 1), (format!("{}:9092", nodes[1].node.ip()), 2)] {
             let request = LocalRequest { asker: asker.clone(), to, frame: metadata(), within: Duration::from_secs(5) };
             let answer = answer_one(&handlers, &nodes[0].security, &memory, request).await.expect("an answer");

@@ -1,4 +1,4 @@
-//! Commands about ACLs, credentials of SCRAM, quotas and delegation tokens. The handler of the request has checked the
+//! Commands about ACLs, roles, credentials of SCRAM, quotas and delegation tokens. The handler of the request has checked the
 //! form; what depends on the metadata is checked here.
 
 use super::{CommandError, Evaluated, Outcome};
@@ -6,9 +6,11 @@ use crate::controller::image::ClusterImage;
 use crate::controller::records::MetadataRecord;
 use crate::controller::security::SecurityChange;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::roles::USERS_MAX;
 use coreline_security::delegation_token::DelegationToken;
 use coreline_security::protocol::ScramHash;
 use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::roles::{GROUPS_MAX, check_membership};
 use coreline_security::scram::ScramCredential;
 use coreline_security::{Acl, AclFilter, Secret};
 use serde::{Deserialize, Serialize};
@@ -37,6 +39,44 @@ pub struct QuotaAlteration {
     pub limits: Vec<(QuotaKey, Option<QuotaLimit>)>,
 }
 
+/// A change of the members of one role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoleAlteration {
+    /// The role.
+    pub role: String,
+    /// The names of the users.
+    pub users: Vec<String>,
+    /// True to add them, false to remove them.
+    pub are_members: bool,
+}
+
+impl RoleAlteration {
+    /// Checks that the change can be made for all its users.
+    ///
+    /// # Errors
+    /// A name is invalid, a limit would be exceeded, or the feature level is too low.
+    pub fn check(&self, image: &ClusterImage) -> Result<(), CommandError> {
+        image.features.require_recorded_decisions("A role")?;
+        let invalid = |message| CommandError::new(ErrorCode::InvalidRequest, message);
+        if !(1..=USERS_MAX).contains(&self.users.len()) {
+            return Err(invalid(format!(
+                "Expected 1 to {USERS_MAX} users in a request, but got {}.",
+                self.users.len()
+            )));
+        }
+        for user in &self.users {
+            check_membership(&self.role, user).map_err(invalid)?;
+            let roles = image.security.acls.roles().of_user(user);
+            if self.are_members && roles.names().len() >= GROUPS_MAX && !roles.contains(&self.role) {
+                let message =
+                    format!("User {user} has {GROUPS_MAX} roles, which is the limit. Remove it from one first.");
+                return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+            }
+        }
+        Ok(())
+    }
+}
+
 /// A command about security.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SecurityCommand {
@@ -48,6 +88,8 @@ pub enum SecurityCommand {
     AlterScram(Vec<ScramAlteration>),
     /// Change quotas. What is so already stays.
     AlterQuotas(Vec<QuotaAlteration>),
+    /// Add users to a role or remove them, all or none. What is so already stays.
+    AlterRole(RoleAlteration),
     /// Store a new delegation token.
     StoreToken(DelegationToken),
     /// Change when a delegation token ends. One that was removed meanwhile does not come back.
@@ -93,6 +135,18 @@ pub(super) fn evaluate(image: &ClusterImage, command: &SecurityCommand) -> Evalu
                 })
             });
             all(changes.collect(), alterations.len())
+        }
+        SecurityCommand::AlterRole(alteration @ RoleAlteration { role, users, are_members }) => {
+            if let Err(error) = alteration.check(image) {
+                return (Vec::new(), Outcome::Items(vec![Err(error); users.len().max(1)]));
+            }
+            let is_new = |user: &&String| security.acls.roles().of_user(user).contains(role) != *are_members;
+            let change = |user: &String| SecurityChange::Membership {
+                role: role.clone(),
+                user: user.clone(),
+                exists: *are_members,
+            };
+            all(users.iter().filter(is_new).map(change).collect(), users.len())
         }
         SecurityCommand::StoreToken(token) => all(vec![SecurityChange::Token(token.clone())], 1),
         SecurityCommand::SetTokenEnd { id, expires_ms } => match security.tokens.get(id) {
@@ -213,6 +267,33 @@ mod tests {
     }
 
     #[test]
+    fn a_role_changes_for_all_named_users_or_for_none() {
+        let mut image = ClusterImage::default();
+        let alter = |image: &mut ClusterImage, role: &str, users: &[&str], are_members| {
+            let (role, users) = (role.to_owned(), users.iter().map(|user| (*user).to_owned()).collect());
+            let (records, outcome) =
+                evaluate(image, &SecurityCommand::AlterRole(RoleAlteration { role, users, are_members }));
+            records.iter().for_each(|record| image.apply(record));
+            let Outcome::Items(results) = outcome else { panic!("{outcome:?}") };
+            (records.len(), results[0].clone().map_err(|error| error.code))
+        };
+        assert_eq!(alter(&mut image, "r", &["a"], true), (0, Err(ErrorCode::UnsupportedVersion)));
+        image.features = crate::controller::features::FeatureLevels::newest();
+        assert_eq!(alter(&mut image, "r", &["a", "*"], true), (0, Err(ErrorCode::InvalidRequest)));
+        assert_eq!(alter(&mut image, "r", &[], true), (0, Err(ErrorCode::InvalidRequest)));
+        assert_eq!(alter(&mut image, "r", &["a"], true), (1, Ok(())));
+        assert_eq!(alter(&mut image, "r", &["a", "b"], true), (1, Ok(())));
+        (1..GROUPS_MAX).for_each(|role| assert_eq!(alter(&mut image, &role.to_string(), &["a"], true), (1, Ok(()))));
+        assert_eq!(alter(&mut image, "s", &["b", "a"], true), (0, Err(ErrorCode::PolicyViolation)));
+        assert_eq!(alter(&mut image, "r", &["a", "c"], false), (1, Ok(())));
+        let (resource, name) =
+            (crate::controller::ConfigResource::Broker(None), coreline_security::roles::ENABLE.to_owned());
+        image.apply(&MetadataRecord::ConfigChanged { resource, name, value: Some("true".to_owned()) });
+        let restored = ClusterImage::from_snapshot(image.index, image.to_records());
+        assert!(restored.security == image.security && restored.security.acls.roles().are_enabled());
+    }
+
+    #[test]
     fn a_token_that_was_removed_does_not_come_back() {
         let alice = Principal::user("alice");
         let token = |id: &str, expires_ms| DelegationToken {
@@ -220,6 +301,7 @@ mod tests {
             owner: alice.clone(),
             requester: alice.clone(),
             renewers: Vec::new(),
+            groups: Default::default(),
             issued_ms: 0,
             expires_ms,
             max_ms: 100,

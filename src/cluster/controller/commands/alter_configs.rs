@@ -73,6 +73,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let is_guard = |key: &str| {
         deletion::GUARDS.contains(&key)
             || policy::is_key(key)
+            || coreline_security::roles::SETTINGS.contains(&key)
             || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP].contains(&key)
     };
     let is_kept = |key: &String| !change.replace || is_guard(key);

@@ -55,14 +55,14 @@ def authenticate(sock, token):
     return answer[at + 4:at + 4 + size]
 
 
-def log_in(sock, user, password):
+def log_in(sock, user, password, extensions=b""):
     """Logs in (RFC 5802). The broker must prove that it knows the user's credential, too."""
     name = b"SCRAM-SHA-256"
     answer = ask(sock, 17, 1, struct.pack(">h", len(name)) + name)
     if struct.unpack_from(">h", answer)[0] != 0:
         raise Refused(f"SaslHandshake: error {struct.unpack_from('>h', answer)[0]}")
     nonce = base64.b64encode(os.urandom(18))
-    first = b"n=" + user.replace("=", "=3D").replace(",", "=2C").encode() + b",r=" + nonce
+    first = b"n=" + user.replace("=", "=3D").replace(",", "=2C").encode() + b",r=" + nonce + extensions
     challenge = authenticate(sock, b"n,," + first)
     parts = dict(part.split(b"=", 1) for part in challenge.split(b","))
     assert parts[b"r"].startswith(nonce) and len(parts[b"r"]) > len(nonce), "the broker must add to the nonce"

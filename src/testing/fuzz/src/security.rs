@@ -19,10 +19,11 @@ use coreline::security::oauth::{KeySet, expiry_ms};
 use coreline::security::principal_mapping::PrincipalMapping;
 use coreline::security::protocol::ScramHash;
 use coreline::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline::security::roles::Roles;
 use coreline::security::scram::ScramCredential;
 use coreline::security::settings::TlsSettings;
 use coreline::security::tls_config::{StoreFiles, client_config};
-use coreline::security::{Principal, Secret};
+use coreline::security::{Groups, Principal, Secret};
 use std::time::{Duration, SystemTime};
 
 /// Reads `sasl.jaas.config`, a principal, and `ssl.principal.mapping.rules` with the subject of a certificate on the next
@@ -102,7 +103,8 @@ pub(crate) fn access_tokens(data: &[u8]) {
         scopes: Vec::new(),
         clock_skew_ms: 0,
     };
-    let _ = unsecured.check(token, SIGNED_MS);
+    let _ = unsecured.check(token, SIGNED_MS).map(|token| Roles::default().groups_in(&token.claims));
+    let _ = Groups::decode(data);
     let rules = SignedRules {
         audiences: Vec::new(),
         any_audience: false,
@@ -211,12 +213,15 @@ pub(crate) fn records() -> Vec<MetadataRecord> {
         issued_ms: 1,
         expires_ms: 2,
         max_ms: 3,
+        groups: ["staff"].iter().collect(),
     };
     let changes = [
         SecurityChange::Acl { acl: acl(), exists: true },
         SecurityChange::Scram { user: "alice".to_owned(), hash: ScramHash::Sha256, credential: Some(credential()) },
         SecurityChange::Quota { entity: entity(), key, limit },
+        SecurityChange::Token(DelegationToken { groups: Groups::default(), ..token.clone() }),
         SecurityChange::Token(token),
+        SecurityChange::Membership { role: "staff".to_owned(), user: "alice".to_owned(), exists: true },
         SecurityChange::TokenRemoved { id: "u".to_owned() },
         SecurityChange::UnknownUsersSecret(Secret::new("s")),
     ];

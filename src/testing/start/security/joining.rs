@@ -103,7 +103,8 @@ fn a_client_cannot_pass_for_a_broker() {
     // Brokers pass on what users have sent. Others cannot ask in the name of somebody else.
     let stolen = request(7, &new_topic("stolen"));
     let principal = Some("User:admin".to_owned());
-    let forward = ForwardRequest { principal, address: "127.0.0.1:1".to_owned(), request: stolen };
+    let forward =
+        ForwardRequest { principal, address: "127.0.0.1:1".to_owned(), request: stolen, ..ForwardRequest::default() };
     let answer = alice.ask(0, &forward).expect("she has logged in");
     let refused = ErrorCode::ClusterAuthorizationFailed.code();
     assert_eq!((answer.error_code, answer.response.len()), (refused, 0), "{answer:?}");

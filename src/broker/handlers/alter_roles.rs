@@ -1,0 +1,32 @@
+//! AlterRoles, an API of Coreline: adds users to a role, or removes them.
+
+use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{RoleAlteration, SecurityCommand};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::protocol::roles::{AlterRolesRequest, AlterRolesResponse};
+use coreline_io::Runtime;
+use coreline_security::acl_binding::Operation;
+
+pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, request: AlterRolesRequest) -> AlterRolesResponse {
+    match alter(node, request).await {
+        Ok(()) => AlterRolesResponse::default(),
+        Err(CommandError { code, message }) => {
+            AlterRolesResponse { error_code: code.code(), error_message: Some(message) }
+        }
+    }
+}
+
+async fn alter<R: Runtime>(node: &MetadataAccess<'_, R>, request: AlterRolesRequest) -> Result<(), CommandError> {
+    node.rights.check_cluster(Operation::Alter)?;
+    let AlterRolesRequest { role, users, are_members, validate_only } = request;
+    let alteration = RoleAlteration { role, users, are_members };
+    // Checked here, too, because an active controller of an older version could not decode the command.
+    alteration.check(&node.image())?;
+    if validate_only {
+        return Ok(());
+    }
+    match node.controller.submit(Command::Security(SecurityCommand::AlterRole(alteration))).await? {
+        Outcome::Items(results) => results.into_iter().collect(),
+        other => unreachable!("expected a result for each user, got {other:?}"),
+    }
+}
