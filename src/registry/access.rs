@@ -1,6 +1,13 @@
-//! Which rights a request of the REST interface needs. They are those of topics: who may write to a topic may register
-//! schemas for its records, and who may read it may see them. Everything else needs the same right on the topic
-//! `_schemas` itself. The context of a subject makes no difference.
+//! Which rights a request of the REST interface needs. They are rights on topics, because Kafka's tools know no other
+//! kind of resource that fits:
+//!
+//! ```text
+//! orders-key, orders-value    the topic orders
+//! com.example.Order           the name _schemas:com.example.Order, which no topic can have
+//! everything                  the topic _schemas, whose rights are also enough for each subject
+//! ```
+//!
+//! The context of a subject makes no difference.
 
 use super::rest::{RestMethod, RestRequest};
 use super::schema::{Reference, SchemaId};
@@ -12,16 +19,24 @@ use uuid::Uuid;
 /// The topic that has everything.
 pub const TOPIC: &str = coreline_formats::log::schema_ids::TOPIC;
 
+/// Begins the names under which subjects without a topic have their ACLs. Only ACLs whose own names begin with it may
+/// allow something there: one for all topics was not written for these subjects.
+pub const SUBJECT_PREFIX: &str = "_schemas:";
+
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// It only reads.
     Read,
-    /// It registers, changes or deletes something.
+    /// It registers a schema. Whoever may do that may also read, because serializers look schemas up.
     Write,
+    /// It deletes something.
+    Delete,
+    /// It changes a setting or a mode, or evades the compatibility level.
+    Configure,
 }
 
-/// Tells whether a user may read or write a topic.
+/// Tells whether a user has a permission on a topic, or on a name with the [`SUBJECT_PREFIX`].
 pub type Permissions<'a> = &'a dyn Fn(Access, &str) -> bool;
 
 /// A permission that a user lacks.
@@ -42,6 +57,8 @@ pub enum About {
     Nothing,
     /// One subject.
     Subject(String),
+    /// The version of a subject that a schema refers to.
+    Reference(Reference),
     /// The names of subjects. Those that the user may not see are left out of the answer.
     Names,
     /// A schema by its id. One of its subjects must be allowed.
@@ -58,6 +75,12 @@ impl About {
     pub fn topic(subject: &str) -> Option<&str> {
         topic_of(subject).map(|(topic, _)| topic)
     }
+
+    /// Returns the name in the ACLs of a subject: that of its topic, or its own.
+    #[must_use]
+    pub fn acl_name(subject: &str) -> String {
+        Self::topic(subject).map_or_else(|| format!("{SUBJECT_PREFIX}{}", subject::split(subject).1), str::to_owned)
+    }
 }
 
 /// Returns what a [qualified](RestRequest::qualified) request does, and what it is about. An unknown path is about everything:
@@ -68,7 +91,9 @@ pub fn needed(request: &RestRequest) -> (Access, About) {
     let access = match request.method {
         RestMethod::Get => Access::Read,
         RestMethod::Post if is_question => Access::Read,
-        RestMethod::Post | RestMethod::Put | RestMethod::Delete => Access::Write,
+        _ if matches!(request.parts()[..], ["config" | "mode", ..]) => Access::Configure,
+        RestMethod::Post | RestMethod::Put => Access::Write,
+        RestMethod::Delete => Access::Delete,
     };
     let about = match request.parts()[..] {
         [] | ["schemas", "types"] | ["contexts"] | ["v1", "metadata", ..] => About::Nothing,
@@ -92,6 +117,17 @@ pub fn needed(request: &RestRequest) -> (Access, About) {
     (access, about)
 }
 
+/// Returns true for the requests with which serializers get, look up or register a schema that another one imports. Each
+/// answers with one version.
+#[must_use]
+pub fn is_for_one_version(request: &RestRequest) -> bool {
+    matches!(
+        (request.method, &request.parts()[..]),
+        (RestMethod::Get, ["subjects", _, "versions", _])
+            | (RestMethod::Post, ["subjects", _] | ["subjects", _, "versions"])
+    )
+}
+
 /// Returns the request without the parts whose answer would depend on subjects that its sender may not see. Lists are
 /// cut into pages after these were left out, and nobody learns whether a schema is in such a subject.
 #[must_use]
@@ -111,7 +147,7 @@ pub fn without_hidden(request: &RestRequest, about: &About, sees: impl Fn(&str) 
 
 /// Returns what the body of a request needs besides [`needed`]. Whoever sends a schema must be allowed to read what it refers
 /// to: the answer may say what is in there. An id of the sender's choice could be that of a deleted schema in any subject, or
-/// the last one that there is.
+/// the last one that there is. A registration with `force` is like one at the compatibility level `NONE`.
 #[must_use]
 pub fn needed_by_body(request: &RestRequest) -> Vec<(Access, About)> {
     #[derive(Deserialize)]
@@ -127,9 +163,12 @@ pub fn needed_by_body(request: &RestRequest) -> Vec<(Access, About)> {
     let is_registration = matches!(request.parts()[..], ["subjects", _, "versions"]);
     // Java's client sends -1 if it wants none.
     let chosen = id.filter(|id| is_registration && *id >= 0).map(|_| (Access::Write, About::Everything));
-    let references = references.unwrap_or_default().into_iter();
-    let read = references.map(|to| (Access::Read, About::Subject(subject::plain(&to.subject).to_owned())));
-    read.chain(chosen).collect()
+    let (_, about) = needed(request);
+    let within = if let About::Subject(subject) = &about { subject.as_str() } else { subject::DEFAULT };
+    let qualified = |to: Reference| Reference { subject: subject::qualify(within, &to.subject), ..to };
+    let read = references.unwrap_or_default().into_iter().map(|to| (Access::Read, About::Reference(qualified(to))));
+    let forced = (is_registration && request.flag("force")).then(|| (Access::Configure, about.clone()));
+    read.chain(chosen).chain(forced).collect()
 }
 
 #[cfg(test)]
@@ -152,12 +191,12 @@ mod tests {
             (Get, "schemas", (Access::Read, About::Everything)),
             (Post, "subjects/t-value", (Access::Read, subject("t-value"))),
             (Post, "subjects/t-value/versions", (Access::Write, subject("t-value"))),
-            (Delete, "subjects/t-value/versions/1", (Access::Write, subject("t-value"))),
+            (Delete, "subjects/t-value/versions/1", (Access::Delete, subject("t-value"))),
             (Post, "compatibility/subjects/a/versions/latest", (Access::Read, subject("a"))),
-            (Put, "config", (Access::Write, About::Everything)),
-            (Put, "mode/a", (Access::Write, subject("a"))),
-            (Put, "mode/:.:a", (Access::Write, subject("a"))),
-            (Put, "mode/:.:", (Access::Write, About::Everything)),
+            (Put, "config", (Access::Configure, About::Everything)),
+            (Delete, "mode/a", (Access::Configure, subject("a"))),
+            (Put, "mode/:.:a", (Access::Configure, subject("a"))),
+            (Put, "mode/:.:", (Access::Configure, About::Everything)),
             (Get, "secret", (Access::Read, About::Everything)),
         ] {
             let parts = path.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
@@ -165,6 +204,8 @@ mod tests {
             assert_eq!(needed(&request), expected, "{method:?} {path}");
         }
         assert_eq!((About::topic("t-value"), About::topic("com.example.A")), (Some("t"), None));
+        assert_eq!([":.eu:t-key", ":.eu:a.proto"].map(About::acl_name), ["t", "_schemas:a.proto"]);
+        assert_eq!(SUBJECT_PREFIX.strip_suffix(':'), Some(TOPIC));
     }
 
     #[test]
@@ -190,7 +231,8 @@ mod tests {
         };
         let refers =
             r#"{"schema": "…", "references": [{"name": "A", "subject": ":.:t-value", "version": -1}], "id": -1}"#;
-        let reads = (Access::Read, About::Subject("t-value".to_owned()));
+        let reference = Reference { name: "A".to_owned(), subject: "t-value".to_owned(), version: -1 };
+        let reads = (Access::Read, About::Reference(reference));
         assert_eq!(needed(RestMethod::Post, "subjects/a", refers), [reads]);
         let chooses = r#"{"schema": "…", "id": 0}"#;
         assert_eq!(needed(RestMethod::Post, "subjects/a/versions", chooses), [(Access::Write, About::Everything)]);

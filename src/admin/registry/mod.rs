@@ -28,7 +28,7 @@ use super::server::Site;
 use coreline_client::ClusterAccess;
 use coreline_config::PAGE_RECORD_BYTES;
 use coreline_formats::log::schema_ids::KnownSchemas;
-use coreline_registry::access::{self, Access, Denied};
+use coreline_registry::access::{self, About, Access, Denied};
 use coreline_registry::formats::Parsed;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::wire::{self, Identifier};
@@ -333,11 +333,26 @@ const fn operation(wanted: Access) -> Operation {
     match wanted {
         Access::Read => Operation::Read,
         Access::Write => Operation::Write,
+        Access::Delete => Operation::Delete,
+        Access::Configure => Operation::AlterConfigs,
     }
 }
 
 fn may(user: &User, wanted: Access, topic: &str) -> bool {
-    user.may(operation(wanted), Resource::Topic(topic))
+    may_on_name(user, operation(wanted), topic)
+}
+
+fn may_on_name(user: &User, operation: Operation, name: &str) -> bool {
+    if name.starts_with(access::SUBJECT_PREFIX) {
+        user.may_within(access::SUBJECT_PREFIX, operation, Resource::Topic(name))
+    } else {
+        user.may(operation, Resource::Topic(name))
+    }
+}
+
+/// Returns true if the ACLs of a subject, or of its topic, allow a user an operation.
+pub(crate) fn may_on_subject(user: &User, operation: Operation, subject: &str) -> bool {
+    may_on_name(user, operation, &About::acl_name(subject))
 }
 
 fn answer(answer: impl Into<RestAnswer>) -> Answer {

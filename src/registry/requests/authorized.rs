@@ -3,14 +3,24 @@
 
 use super::{Decision, target};
 use crate::access::{self, About, Access, Denied, Permissions};
-use crate::rest::RestRequest;
-use crate::state::{Registry, SchemaKey};
+use crate::records::SubjectVersion;
+use crate::rest::{RestAnswer, RestRequest};
+use crate::state::{Registry, SchemaKey, Which};
+use crate::subject;
 use crate::wire::Identifier;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
-/// Returns true if a user may do something with a subject: by a permission on its topic, or on the topic with all schemas.
+/// The version of a reference that always means the latest one.
+const LATEST: i32 = -1;
+
+fn has(may: Permissions<'_>, wanted: Access, name: &str) -> bool {
+    may(wanted, name) || wanted == Access::Read && may(Access::Write, name)
+}
+
+/// Returns true if a user may do something with a subject: by a permission for it, or on the topic with all schemas.
 fn may_use(may: Permissions<'_>, wanted: Access, subject: &str) -> bool {
-    About::topic(subject).is_some_and(|topic| may(wanted, topic)) || may(wanted, access::TOPIC)
+    has(may, wanted, &About::acl_name(subject)) || has(may, wanted, access::TOPIC)
 }
 
 impl Registry {
@@ -22,14 +32,19 @@ impl Registry {
         let named = request.qualified();
         let resolved = target::resolved(self, &named);
         let (wanted, about) = access::needed(&resolved);
-        let of_alias = (named.path != resolved.path).then(|| access::needed(&named));
-        for (wanted, about) in of_alias.into_iter().chain([(wanted, about.clone())]) {
+        if named.path != resolved.path {
+            let (wanted, about) = access::needed(&named);
             self.authorize(&resolved, wanted, &about, may)?;
+        }
+        match (self.authorize(&resolved, wanted, &about, may), &about) {
+            (Err(denied), About::Subject(subject)) if access::is_for_one_version(&resolved) => {
+                let answer = self.answer_about_import(&resolved, subject, may);
+                return answer.map(Decision::Answer).ok_or(Denied { depends_on_schemas: true, ..denied });
+            }
+            (checked, _) => checked?,
         }
         // The body is parsed only for a user who may use the route.
-        for (wanted, about) in access::needed_by_body(&resolved) {
-            self.authorize(&resolved, wanted, &about, may)?;
-        }
+        self.authorize_body(&resolved, may)?;
         let sees = |subject: &str| may_use(may, wanted, subject);
         let decided = self.route(&access::without_hidden(&resolved, &about, sees)).and_then(|mut decision| {
             if let (About::Names, Decision::Answer(answer)) = (&about, &mut decision)
@@ -43,11 +58,58 @@ impl Registry {
         Ok(decided.unwrap_or_else(|error| Decision::Answer(error.into())))
     }
 
-    /// Returns true if a user may read a schema: by a permission for one of its subjects, even for a deleted one.
+    /// Returns true if a user may read a schema: by a permission for one of its subjects, even for a deleted one, or because
+    /// a schema that the user may read imports it.
     #[must_use]
     pub fn may_read(&self, key: &SchemaKey, may: Permissions<'_>) -> bool {
-        let mut versions = self.schemas.get(&key.context, key.id).into_iter().flat_map(|schema| &schema.versions);
-        may(Access::Read, access::TOPIC) || versions.any(|of| may_use(may, Access::Read, &of.subject))
+        has(may, Access::Read, access::TOPIC)
+            || self.versions_with(key).any(|of| may_use(may, Access::Read, &of.subject))
+            || self.is_imported(self.versions_with(key).cloned().collect(), may)
+    }
+
+    fn versions_with<'a>(&'a self, key: &'a SchemaKey) -> impl Iterator<Item = &'a SubjectVersion> {
+        self.schemas.get(&key.context, key.id).into_iter().flat_map(|schema| &schema.versions)
+    }
+
+    /// Returns true if a schema that the user may read refers to one of these versions, directly or not. Nobody gains access by
+    /// adding a reference, because that needs the permission to read its target.
+    fn is_imported(&self, mut open: Vec<SubjectVersion>, may: Permissions<'_>) -> bool {
+        let mut seen = BTreeSet::new();
+        while let Some(of) = open.pop() {
+            let is_latest = self.latest(&of.subject).is_some_and(|(number, _)| number == of.version);
+            let latest = is_latest.then(|| SubjectVersion::new(&of.subject, LATEST));
+            for key in latest.iter().chain([&of]).flat_map(|target| self.schemas.referring_to(target)) {
+                for user in self.versions_with(key).filter(|user| seen.insert(SubjectVersion::clone(user))) {
+                    if may_use(may, Access::Read, &user.subject) {
+                        return true;
+                    }
+                    open.push(user.clone());
+                }
+            }
+        }
+        false
+    }
+
+    /// Answers a request for which the user lacks the permission on the subject, if it changes nothing and names an import that
+    /// the user may read. Serializers with `auto.register.schemas` register each import again, although it exists.
+    fn answer_about_import(&self, request: &RestRequest, name: &str, may: Permissions<'_>) -> Option<RestAnswer> {
+        let is_shared = About::topic(name).is_none() && may_use(may, Access::Read, name);
+        let all = self.versions(name, Which::All).map(|(number, _)| SubjectVersion::new(name, number));
+        if !is_shared && !self.is_imported(all.collect(), may) {
+            return None;
+        }
+        self.authorize_body(request, may).ok()?;
+        let Ok(Decision::Answer(answer)) = self.route(request) else { return None };
+        // A lookup may have found the schema in another context.
+        let found = subject::plain(answer.body["subject"].as_str().unwrap_or(name));
+        let version = SubjectVersion::new(found, i32::try_from(answer.body["version"].as_i64()?).ok()?);
+        (is_shared || self.is_imported(vec![version], may)).then_some(answer)
+    }
+
+    fn authorize_body(&self, request: &RestRequest, may: Permissions<'_>) -> Result<(), Denied> {
+        access::needed_by_body(request)
+            .iter()
+            .try_for_each(|(wanted, about)| self.authorize(request, *wanted, about, may))
     }
 
     fn authorize(
@@ -61,18 +123,24 @@ impl Registry {
         let is_allowed = match about {
             About::Nothing | About::Names => true,
             About::Subject(subject) => may_use(may, wanted, subject),
+            About::Reference(to) => {
+                let target =
+                    self.referenced(subject::DEFAULT, to).map(|(number, _)| SubjectVersion::new(&to.subject, number));
+                may_use(may, wanted, &to.subject) || self.is_imported(Vec::from_iter(target), may)
+            }
             About::Schema(id) => may_read(&SchemaKey::new(request.parameter("subject").unwrap_or_default(), *id)),
             About::Guid(guid) => self.identified(Identifier::Guid(*guid), None).iter().any(may_read),
             About::Everything => false,
         };
-        if is_allowed || may(wanted, access::TOPIC) {
+        if is_allowed || has(may, wanted, access::TOPIC) {
             return Ok(());
         }
         let topic = match about {
-            About::Subject(subject) => About::topic(subject).unwrap_or(access::TOPIC),
-            _ => access::TOPIC,
+            About::Subject(subject) => About::acl_name(subject),
+            About::Reference(to) => About::acl_name(&to.subject),
+            _ => access::TOPIC.to_owned(),
         };
-        let depends_on_schemas = matches!(about, About::Schema(_) | About::Guid(_));
-        Err(Denied { access: wanted, topic: topic.to_owned(), depends_on_schemas })
+        let depends_on_schemas = matches!(about, About::Schema(_) | About::Guid(_) | About::Reference(_));
+        Err(Denied { access: wanted, topic, depends_on_schemas })
     }
 }

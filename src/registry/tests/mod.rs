@@ -5,6 +5,7 @@ mod contracts;
 mod local_log;
 mod replay;
 mod requests;
+mod rights;
 mod topics;
 
 use super::formats::Parsed;

@@ -16,9 +16,9 @@ find_binary() { # exports CORELINE_BIN; by default it is a release build
 # For scripts/cluster, whose controllers listen 1000 higher, that is the distance.
 reserve_ports() { python3 -I -B "$top/src/testing/nodes/ports.py" $$ "$@"; }
 
-python_clients() { # puts confluent-kafka with its Avro serializers, and requests, on PYTHONPATH
+python_clients() { # puts confluent-kafka with its Avro and Protobuf serializers, and requests, on PYTHONPATH
   local packages=$top/target/case-python
-  [ -d "$packages/fastavro" ] || PIP_ROOT_USER_ACTION=ignore python3 -m pip install -q --disable-pip-version-check \
-    --no-compile --target "$packages" 'confluent-kafka[avro]==2.16.1' requests
+  [ -d "$packages/google/protobuf" ] || PIP_ROOT_USER_ACTION=ignore python3 -m pip install -q --disable-pip-version-check \
+    --no-compile --target "$packages" 'confluent-kafka[avro,protobuf]==2.16.1' requests
   PYTHONPATH=$PYTHONPATH:$packages
 }

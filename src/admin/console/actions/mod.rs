@@ -37,6 +37,7 @@ use super::{Page, Tab};
 use crate::User;
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
+use crate::registry::may_on_subject;
 use crate::request::{Asked, Params};
 use coreline_client::Trouble;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
@@ -126,8 +127,8 @@ pub(super) enum Needs {
     TopicOrCluster(Operation),
     /// On the group in the parameter `group`.
     Group(Operation),
-    /// To write the schemas of the parameter `subject`.
-    Subject,
+    /// On the schemas of the parameter `subject`.
+    Subject(Operation),
 }
 
 impl Needs {
@@ -145,9 +146,14 @@ impl Needs {
                 on(operation, Resource::Cluster).and(on_topic(operation, values.get("topic")))
             }
             Self::Group(operation) => on(operation, Resource::Group(values.get("group").unwrap_or("*"))),
-            Self::Subject => {
+            Self::Subject(operation)
+                if values.get("subject").is_some_and(|name| may_on_subject(user, operation, name)) =>
+            {
+                None
+            }
+            Self::Subject(operation) => {
                 let topic = values.get("subject").map(|subject| topic_of(subject).map_or(SCHEMAS, |(topic, _)| topic));
-                on(Operation::Write, Resource::Topic(SCHEMAS)).and(on_topic(Operation::Write, topic))
+                on(operation, Resource::Topic(SCHEMAS)).and(on_topic(operation, topic))
             }
         }
     }

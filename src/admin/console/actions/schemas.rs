@@ -7,7 +7,7 @@ use crate::console::Tab;
 use crate::console::page_elements::address;
 use crate::console::schemas::{address_of, ask, body_of};
 use coreline_registry::rest::{RestMethod, RestRequest};
-use hyper::StatusCode;
+use coreline_security::acl_binding::Operation;
 use maud::html;
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ pub(in crate::console) static REGISTER: Action = Action {
     title: "Register schema",
     done: "The schema is registered.",
     tab: Tab::Schemas,
-    needs: Needs::Subject,
+    needs: Needs::Subject(Operation::Write),
     fields: &[
         Field("subject", "Subject", Line("TOPIC-value or TOPIC-key")),
         Field("type", "Type", Choice(&["AVRO", "JSON", "PROTOBUF"])),
@@ -34,7 +34,7 @@ pub(in crate::console) static SET_LEVEL: Action = Action {
     title: "Set compatibility level",
     done: "The compatibility level was set.",
     tab: Tab::Schemas,
-    needs: Needs::Subject,
+    needs: Needs::Subject(Operation::AlterConfigs),
     fields: &[
         Field("subject", "Subject", Line("the default of all subjects")),
         Field("level", "Level", Choice(&LEVELS)),
@@ -47,7 +47,7 @@ pub(in crate::console) static DELETE: Action = Action {
     title: "Delete schema",
     done: "The schema was deleted.",
     tab: Tab::Schemas,
-    needs: Needs::Subject,
+    needs: Needs::Subject(Operation::Delete),
     fields: &[Field("subject", "Subject", Given), Field("version", "Version", Line("all versions"))],
     plan: |input| Box::pin(delete(input)),
 };
@@ -92,8 +92,6 @@ async fn register(input: Input) -> Result<Plan, Refusal> {
                 problems.join("; ")
             )));
         }
-        // A check in advance needs the Read permission; the registration makes its own.
-        Err(refusal) if refusal.status == StatusCode::FORBIDDEN => "It will be checked when it is registered.",
         Err(refusal) => return Err(refusal),
     };
     let effect = html! { p { "This " (kind) " schema will become the latest version of " strong.wrap { (subject) } ". " (verdict) } };

@@ -22,7 +22,7 @@ fn rights_on_a_topic_are_those_on_its_schemas() {
     admin.ok(&node, &["topic", "create", "orders"]);
     let mut allow = coreline();
     allow.arg0("kafka-acls").args(["--add", "--allow-principal", "User:alice", "--topic", "orders"]);
-    allow.args(["--operation", "Read", "--operation", "Write"]);
+    allow.args(["--operation", "Read", "--operation", "Write", "--operation", "AlterConfigs"]);
     allow.args(["--bootstrap-server", &node.address, "--command-config"]).arg(&admin.0);
     let allowed = allow.output().expect("the binary runs");
     assert!(allowed.status.success(), "{}", text(&allowed.stderr));
