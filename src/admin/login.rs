@@ -342,7 +342,7 @@ impl Logins {
     }
 
     async fn check_token(&self, head: &Head, token: &str, known: &SecurityImage) -> Result<(String, Groups), Refusal> {
-        let checked = self.tokens.user_of(token).await.and_then(|token| {
+        let checked = self.tokens.user_of(token, head.is_forwarded()).await.and_then(|token| {
             let groups = known.acls.roles().groups_in(&token.claims).map_err(Rejection::Invalid)?;
             Ok((token.user, groups))
         });
@@ -622,16 +622,21 @@ mod tests {
         let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
                       unsecuredValidatorPrincipalClaimName=\"sub\";";
         // Only the settings are read: nothing listens.
-        let gets_in = |address| {
+        let gets_in = |(address, proxies, more): (&str, &str, &'static str)| {
             let logins = Logins::new(&BrokerConfig::of(&[
                 ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
                 ("coreline.http.listener", address),
+                ("coreline.http.trusted.proxies", proxies),
                 ("sasl.enabled.mechanisms", "OAUTHBEARER"),
                 ("listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", module),
             ]));
-            log_in(&logins, &SecurityImage::default(), Some(&header)).is_ok()
+            let request = head(Method::GET, "/", &[("authorization", header.as_str()), (more, "192.0.2.7")]);
+            run(logins.log_in(&request, &SecurityImage::default())).is_ok()
         };
-        assert_eq!(["127.0.0.1:0", "0.0.0.0:0"].map(gets_in), [true, false]);
+        let (local, other) = ("127.0.0.1:0", "x-other");
+        let ways =
+            [(local, "", other), ("0.0.0.0:0", "", other), (local, "::1", other), (local, "", "x-forwarded-for")];
+        assert_eq!(ways.map(gets_in), [true, false, false, false]);
     }
 
     #[test]

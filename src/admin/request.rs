@@ -151,9 +151,15 @@ impl Head {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// Returns the path under which a reverse proxy publishes this server. The server has rejected invalid ones.
+    /// Returns the path under which a reverse proxy publishes this server.
     pub(super) fn prefix(&self) -> Prefix {
-        Prefix::of(&self.headers).unwrap_or_default()
+        Prefix::of(&self.headers)
+    }
+
+    /// Returns true if the request says that it has passed a proxy, trusted or not.
+    pub(super) fn is_forwarded(&self) -> bool {
+        let is_of_proxy = |name: &str| name.starts_with("x-forwarded-") || ["forwarded", "x-real-ip"].contains(&name);
+        self.headers.keys().any(|name| is_of_proxy(name.as_str()))
     }
 
     /// Checks that a request which changes something does not come from the page of somebody else: a browser sends the

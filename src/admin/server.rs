@@ -342,8 +342,7 @@ impl Server {
             Err(refusal) => return self.site.refused(&[], refusal),
         };
         let (began, prefix) = (Instant::now(), Prefix::of(&parts.headers));
-        let client = reverse_proxy::client(&self.trusted_proxies, peer.address, &parts.headers);
-        let answered = match prefix.as_ref().map_err(Refusal::clone).and(client) {
+        let answered = match reverse_proxy::client(&self.trusted_proxies, peer.address, &parts.headers) {
             Ok(client) => {
                 let (method, path, certified_user) = (parts.method, path.clone(), peer.certified_user.clone());
                 self.answer(
@@ -359,7 +358,7 @@ impl Server {
         if self.is_measured {
             metrics::note_response(&path, answer.status, began.elapsed());
         }
-        prefix.unwrap_or_default().add_to(answer)
+        prefix.add_to(answer)
     }
 
     async fn answer(&self, head: Head, body: Incoming, slot: &Slot) -> Result<Answer, Refusal> {

@@ -51,6 +51,13 @@ pub(super) const HTTP_KEYS: &[Definition] = &[
         "Whether coreline.http.listener also serves the REST API for producing and consuming records. See rest-proxy.md.",
     ),
     key(
+        "coreline.http.proxy.avro.decimal.strings",
+        Kind::String,
+        "auto",
+        Rule::OneOf(&["auto", "bytes"]),
+        "How the REST proxy reads a string for an Avro decimal. auto: a printed number is that number, and is rejected if it is also valid as bytes. bytes: always as Avro's JSON encoding, without a check of the precision.",
+    ),
+    key(
         "coreline.http.proxy.buffer.bytes",
         Kind::Long,
         "67108864",

@@ -2,7 +2,7 @@
 
 use coreline_broker::security::issuer_keys::IssuerKeys;
 use coreline_client::now_ms;
-use coreline_config::{BrokerConfig, HttpListener};
+use coreline_config::BrokerConfig;
 use coreline_io::Blocking;
 use coreline_security::oauth::AccessToken;
 use coreline_security::settings::TokenCheck;
@@ -48,17 +48,18 @@ pub(super) struct BearerTokens(Vec<Validator>);
 impl BearerTokens {
     pub(super) fn new(config: &BrokerConfig) -> Self {
         // Anybody can make an unsigned token. A listener for local tests must not open the HTTP side to the network.
-        let is_local = config.http_listener.as_ref().is_some_and(HttpListener::is_loopback);
+        let is_local =
+            config.http_listener.as_ref().is_some_and(|http| http.is_loopback() && http.trusted_proxies.is_empty());
         let checks =
             config.listeners.iter().filter_map(|listener| listener.security.sasl.as_ref()?.access_tokens.clone());
         let checks = checks.filter(|check| is_local || matches!(check, TokenCheck::Signed { .. }));
         Self(checks.map(|check| Validator { check, keys: OnceCell::new() }).collect())
     }
 
-    /// Returns what a valid token says about its user.
-    pub(super) async fn user_of(&self, token: &str) -> Result<AccessToken, Rejection> {
+    /// Returns what a valid token says about its user. A request that a proxy has forwarded is not local.
+    pub(super) async fn user_of(&self, token: &str, is_forwarded: bool) -> Result<AccessToken, Rejection> {
         let mut rejection = Rejection::Invalid("no listener accepts signed OAUTHBEARER tokens".to_owned());
-        for validator in &self.0 {
+        for validator in self.0.iter().filter(|each| !is_forwarded || matches!(each.check, TokenCheck::Signed { .. })) {
             match (validator.user_of(token).await, &rejection) {
                 (Ok(user), _) => return Ok(user),
                 (Err(_), Rejection::NoKeys(_)) => {}

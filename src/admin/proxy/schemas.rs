@@ -5,6 +5,7 @@ use super::limits::Reserved;
 use super::schema_source::{Schema, Source};
 use bytes::Bytes;
 use coreline_registry::Counted;
+use coreline_registry::formats::Parsed;
 use coreline_registry::wire::{self, Identifier};
 use coreline_rest::page::Undecoded;
 use coreline_rest::{ApiError, Draft, Entry, Format, SchemaChoice, UsedSchema, code, compact};
@@ -28,6 +29,8 @@ const SIDES: [&str; 2] = ["key", "value"];
 /// The schemas of the key and the value of each entry.
 pub(super) type UsedSchemas = Vec<[Option<Arc<UsedSchema>>; 2]>;
 
+type Encode = fn(&Parsed, &Value) -> Result<Vec<u8>, String>;
+
 /// The result of each lookup, by side and choice.
 type Encoders = [BTreeMap<Arc<SchemaChoice>, Result<Schema, ApiError>>; 2];
 
@@ -49,12 +52,16 @@ pub(super) async fn encode(
             encoders[side].insert(Arc::clone(choice), source.chosen(choice, subject).await);
         }
     }
+    let encode: Encode = match caller.shared.app.config.text("coreline.http.proxy.avro.decimal.strings").as_str() {
+        "bytes" => Parsed::encode_strings_as_bytes,
+        _ => Parsed::encode,
+    };
     let work = move || {
         let (mut used, mut bytes, start) = (UsedSchemas::new(), 0, Instant::now());
         for entry in &mut entries {
             let mut schemas = [None, None];
             if let Ok(draft) = entry {
-                match encode_draft(draft, &encoders, &mut bytes) {
+                match encode_draft(draft, &encoders, encode, &mut bytes) {
                     Ok(found) => schemas = found,
                     Err(error) => *entry = Err(error),
                 }
@@ -78,26 +85,27 @@ pub(super) async fn encode(
 fn encode_draft(
     Draft { record, schemas, .. }: &mut Draft,
     encoders: &Encoders,
+    encode: Encode,
     total: &mut usize,
 ) -> Result<[Option<Arc<UsedSchema>>; 2], ApiError> {
     let mut used = [None, None];
     for (side, data) in [&mut record.key, &mut record.value].into_iter().enumerate() {
         let (Some(choice), Some(data)) = (&schemas[side], data) else { continue };
         let schema = encoders[side][choice].as_ref().map_err(|error| error.clone().at(SIDES[side]))?;
-        *data = encode_data(schema, data).map_err(|error| error.at(SIDES[side]))?;
+        *data = encode_data(schema, encode, data).map_err(|error| error.at(SIDES[side]))?;
         *total += data.len();
         used[side] = Some(Arc::clone(&schema.used));
     }
     Ok(used)
 }
 
-fn encode_data(Schema { used, parsed }: &Schema, json: &[u8]) -> Result<Bytes, ApiError> {
+fn encode_data(Schema { used, parsed }: &Schema, encode: Encode, json: &[u8]) -> Result<Bytes, ApiError> {
     if json.len() > JSON_BYTES_MAX {
         let message = format!("too large: the limit with a schema is {JSON_BYTES_MAX} bytes of JSON");
         return Err(ApiError::new(code::TOO_LARGE, message));
     }
     let encoded = serde_json::from_slice(json).map_err(|error| error.to_string());
-    let encoded = encoded.and_then(|value: Value| parsed.encode(&value));
+    let encoded = encoded.and_then(|value: Value| encode(parsed, &value));
     let mismatch = |why| ApiError::new(code::SCHEMA_MISMATCH, format!("does not match schema {}: {why}", used.id));
     let encoded = encoded.map_err(mismatch)?;
     // The client's own text has all digits of its numbers, and the order of its fields.

@@ -37,22 +37,18 @@ pub(super) fn client(proxies: &[Hosts], peer: SocketAddr, headers: &HeaderMap) -
 pub(crate) struct Prefix(String);
 
 impl Prefix {
-    /// Reads `X-Forwarded-Prefix`.
-    pub(crate) fn of(headers: &HeaderMap) -> Result<Self, Refusal> {
-        let Some(header) = headers.get("x-forwarded-prefix") else { return Ok(Self::default()) };
+    /// Reads `X-Forwarded-Prefix`. A value that cannot be used is ignored, because gateways send the header unasked, and most
+    /// responses have no link.
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
         // These need no escaping in HTML, in a URL or in a cookie, and cannot lead to another host.
         let is_plain = |part: &str| {
             !["", ".", ".."].contains(&part)
-                && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+                && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~@%".contains(&byte))
         };
-        let is_path =
-            |path: &&str| path.is_empty() || path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain));
-        let path = header.to_str().ok().map(|path| path.trim_end_matches('/'));
-        path.filter(is_path).filter(|path| path.len() <= PREFIX_BYTES_MAX).map(|path| Self(path.to_owned())).ok_or_else(|| {
-            Refusal::wrong(format!(
-                "X-Forwarded-Prefix: expected a path such as /kafka, of at most {PREFIX_BYTES_MAX} letters, digits and -._~/"
-            ))
-        })
+        let is_path = |path: &&str| path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain));
+        let path = headers.get("x-forwarded-prefix").and_then(|header| header.to_str().ok());
+        let path = path.map(|path| path.trim_end_matches('/')).filter(|path| path.len() <= PREFIX_BYTES_MAX);
+        Self(path.filter(is_path).unwrap_or_default().to_owned())
     }
 
     pub(crate) fn as_str(&self) -> &str {
@@ -107,7 +103,7 @@ mod tests {
         head(Method::GET, "/", &Vec::from_iter(lines.iter().map(|line| (name, *line)))).headers
     }
 
-    fn prefix(text: &str) -> Result<Prefix, Refusal> {
+    fn prefix(text: &str) -> Prefix {
         Prefix::of(&headers("x-forwarded-prefix", &[text]))
     }
 
@@ -131,7 +127,7 @@ mod tests {
 
     #[test]
     fn links_redirects_and_cookies_get_the_prefix_but_texts_do_not() {
-        let prefix = prefix("/a/b/").expect("a path");
+        let prefix = prefix("/a/b/");
         let page = html! { a href="/c" { "href=\"/c" } a href="?c" {} form action="/c" {} };
         let AnswerBody::Whole(page) = prefix.add_to(Answer::html(StatusCode::OK, page)).body else {
             panic!("a stream")
@@ -148,11 +144,9 @@ mod tests {
     proptest! {
         #[test]
         fn a_prefix_stays_on_this_host_and_within_its_attribute(text in r#"[/a.\\"<;: ]{0,6}"#) {
-            if let Ok(Prefix(path)) = prefix(&text) {
-                let link = format!("{path}/x");
-                prop_assert!(link.starts_with('/') && !link.contains("//") && !link.contains("/../"));
-                prop_assert!(!link.contains(['\\', '"', '<', ';', ':', ' ']));
-            }
+            let link = format!("{}/x", prefix(&text).as_str());
+            prop_assert!(link.starts_with('/') && !link.contains("//") && !link.contains("/../"));
+            prop_assert!(!link.contains(['\\', '"', '<', ';', ':', ' ']));
         }
     }
 }

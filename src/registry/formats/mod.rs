@@ -224,6 +224,17 @@ impl Parsed {
         self.encode_in(value, Style::Standard)
     }
 
+    /// As [`encode`](Self::encode), but a string for an Avro decimal always has its bytes, even if it looks like a number.
+    ///
+    /// # Errors
+    /// As [`encode`](Self::encode).
+    pub fn encode_strings_as_bytes(&self, value: &Value) -> Result<Vec<u8>, String> {
+        match self {
+            Self::Avro(schema) => schema.encode_strings_as_bytes(value).map_err(|error| error.to_string()),
+            Self::Json(_) | Self::Protobuf(_) => self.encode(value),
+        }
+    }
+
     /// As [`encode`](Self::encode), but from the JSON for people that [`decode`](Self::decode) returns. A union of Avro needs a
     /// tag only if the value fits several of its branches.
     ///

@@ -111,6 +111,10 @@ class Users(unittest.TestCase):
         for response in responses[:held]:
             greedy.ok("DELETE", f"/consumers/greedy/instances/{response.json['instance_id']}")
 
+    def test_a_prefix_that_cannot_be_used_is_ignored(self):
+        link = lambda prefix: self.admin.send("GET", "/v3/clusters", headers={"X-Forwarded-Prefix": prefix}).json["metadata"]["self"]
+        self.assertEqual([link("/a@b/"), link("/a,/b")], [f"http://{self.admin.address}{prefix}/v3/clusters" for prefix in ("/a@b", "")])
+
     def test_acls_see_the_address_that_a_trusted_proxy_tells(self):
         self.admin.create_topic("office")
         self.command("acl add --allow-principal User:reader --allow-host 192.0.2.7 --operation Write --topic office")

@@ -79,6 +79,13 @@ class Schemas(unittest.TestCase):
         self.assertEqual(json.loads(self.node.run("consume", "keys", "--exit", "--json"))["key"], "order-é")
         self.assertLessEqual(record.items(), self.http.read(self.http.consumer("keys", ["keys"], {"format": "avro"}), 1)[0].items())
 
+    def test_a_setting_makes_every_decimal_string_bytes(self):
+        node = Node({"coreline.http.proxy.avro.decimal.strings": "bytes"})
+        self.addCleanup(node.close)
+        body = {"value_schema": json.dumps({"type": "bytes", "logicalType": "decimal", "precision": 10}), "records": [{"value": "5"}]}
+        self.assertEqual([http.send("POST", "/topics/decimal", body, media_type("avro")).status for http in (self.http, node.start().http)], [422, 200])
+        self.assertEqual(node.run("consume", "decimal", "--exit", "--decode").strip(' "\n'), "53")
+
     def test_the_console_produces_by_schema(self):
         for kind, schema in [("AVRO", AVRO), ("JSON", JSON_SCHEMA), ("PROTOBUF", PROTOBUF)]:
             topic = f"console-{kind}"

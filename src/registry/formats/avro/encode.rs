@@ -13,9 +13,16 @@ use std::collections::HashSet;
 /// The most names of symbols or branches that an error lists.
 const LISTED_MAX: usize = 10;
 
-/// Returns the binary encoding of a value.
-pub(super) fn encode(value: &Value, root: &Type, types: &[NamedType], style: Style) -> Result<Vec<u8>, RecordError> {
-    let mut encoder = Encoder { types, out: Vec::new(), budget: Budget::default(), style, is_in_default: false };
+/// Returns the binary encoding of a value. With `strings_are_bytes`, a string is never a decimal, UUID or duration in words.
+pub(super) fn encode(
+    value: &Value,
+    root: &Type,
+    types: &[NamedType],
+    style: Style,
+    strings_are_bytes: bool,
+) -> Result<Vec<u8>, RecordError> {
+    let mut encoder =
+        Encoder { types, out: Vec::new(), budget: Budget::default(), style, strings_are_bytes, is_in_default: false };
     // Confluent's serializers write a schema that is just `bytes` without the length.
     if matches!(root.shape, Shape::Primitive("bytes")) {
         return encoder.binary(value, &root.properties, None);
@@ -29,6 +36,7 @@ struct Encoder<'a> {
     out: Vec<u8>,
     budget: Budget,
     style: Style,
+    strings_are_bytes: bool,
     /// True within the default of a field, where unions have no tags.
     is_in_default: bool,
 }
@@ -95,7 +103,7 @@ impl Encoder<'_> {
         properties: &[(String, Json)],
         size: Option<usize>,
     ) -> Result<Vec<u8>, RecordError> {
-        if self.is_in_default {
+        if self.is_in_default || self.strings_are_bytes && value.is_string() {
             return bytes_of(value);
         }
         logical_types::binary(value, properties, size, self.style).unwrap_or_else(|| match self.style {

@@ -140,7 +140,12 @@ impl Decimal {
                 match bytes.filter(|bytes| self.holds(bytes)) {
                     Some(bytes) if is_number => return Some(Err(self.ambiguous(text, &bytes))),
                     Some(bytes) => Some(bytes),
-                    None => self.encode_text(text),
+                    None if is_number => self.encode_text(text),
+                    // If "12345" were a number, its sender would expect "1234" to be one.
+                    None if split_number(text).is_some() => {
+                        return Some(Err(RecordError::expected("a decimal with its point, or a JSON number", value)));
+                    }
+                    None => None,
                 }
             }
             _ => None,

@@ -89,7 +89,11 @@ impl AvroSchema {
     }
 
     pub(super) fn encode(&self, value: &Value, style: Style) -> Result<Vec<u8>, RecordError> {
-        encode::encode(value, &self.root, &self.types, style)
+        encode::encode(value, &self.root, &self.types, style, false)
+    }
+
+    pub(super) fn encode_strings_as_bytes(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
+        encode::encode(value, &self.root, &self.types, Style::Standard, true)
     }
 
     pub(super) fn text_in_order(&self, value: &Value) -> String {

@@ -38,6 +38,7 @@ fn logical_types_are_read_in_words() {
         (decimal(10, 2, None), json!("12.5"), Err("the bytes of 8253722.13")),
         (decimal(18, 2, None), json!("123.45"), Err("the bytes of 540916767918.61")),
         (decimal(10, 0, None), json!("5"), Err("ambiguous")),
+        (decimal(10, 2, None), json!("12345"), Err("with its point")),
         (decimal(10, 2, None), json!("$12.00"), Err("at most 10 digits")),
         (decimal(10, 2, None), json!("123.456"), Err("at most 2 after the point")),
         (decimal(4, 2, None), json!(100), Err("at most 4 digits")),
@@ -60,6 +61,13 @@ fn logical_types_are_read_in_words() {
             (found, _) => panic!("{of} {value}: {found:?}"),
         }
     }
+}
+
+#[test]
+fn strings_can_be_declared_to_be_bytes() {
+    let schema = with_field(&decimal(10, 0, None));
+    let encoded = |value: Value| schema.encode_strings_as_bytes(&json!({ "a": value }));
+    assert_eq!([encoded(json!("5")), encoded(json!(5))], [Ok(vec![2, b'5']), Ok(vec![2, 5])]);
 }
 
 #[test]
