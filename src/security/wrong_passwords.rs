@@ -12,6 +12,7 @@
 //! failure, and go on. For the same reason, an attempt that gets no response changes nothing.
 //!
 //! A user who has authenticated from a source has a separate debt there, so guesses for other names do not slow that user.
+//! So have a few names that keep failing, so that an application with an old password does not slow the users who are new.
 
 use crate::server_login::LOGGED_CHARS;
 use ring::digest::{SHA256, digest};
@@ -33,6 +34,13 @@ const DEBTS_MAX: usize = 10_000;
 const KNOWN_MIN: usize = 50_000;
 /// The most wrong passwords that one debt remembers.
 const REPEATS_MAX: usize = 8;
+
+/// After this many failures from a source, a name gets a separate debt there.
+const SEPARATED_AFTER: usize = 3;
+/// The most names of a source that have a separate debt for that reason. Each raises the rate of guesses.
+const SEPARATED_MAX: usize = 4;
+/// The most failures whose names a source remembers.
+const NAMES_MAX: usize = 16;
 
 /// Identifies the name and the password of an attempt. The hash is cryptographic, so no new guess can pass for a repetition.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,6 +74,9 @@ pub enum Attempt {
 struct Debt {
     paid_at: Duration,
     guesses: VecDeque<Guess>,
+    /// Only in the debt of a whole source: the names of its last failures, and those that have a separate debt.
+    names: VecDeque<u64>,
+    separated: Vec<u64>,
 }
 
 /// See the [module](self). Times are those of any clock that never goes back.
@@ -97,7 +108,9 @@ impl WrongPasswords {
         // A refusal has only the beginning of a name.
         let name: String = user.chars().take(LOGGED_CHARS).collect();
         let (source, user) = (source_of(address), XxHash3_64::oneshot(name.as_bytes()));
-        let key = (source, self.known.iter().any(|known| known.contains(&(source, user))).then_some(user));
+        let is_separate = self.known.iter().any(|known| known.contains(&(source, user)))
+            || self.debts.get(&(source, None)).is_some_and(|all| all.separated.contains(&user));
+        let key = (source, is_separate.then_some(user));
         let debt = self.debts.get(&key);
         if matches!(attempt, Attempt::Wrong(Some(guess)) if debt.is_some_and(|debt| debt.guesses.contains(&guess))) {
             return Some(Duration::ZERO);
@@ -120,9 +133,32 @@ impl WrongPasswords {
                 if debt.guesses.len() > REPEATS_MAX {
                     debt.guesses.pop_front();
                 }
+                if !is_separate {
+                    self.note_name((now, interval), source, user);
+                }
             }
         }
         Some(wait)
+    }
+
+    /// Notes the name of a failure that was charged to the whole source, and gives it a separate debt if it keeps failing.
+    fn note_name(&mut self, (now, interval): (Duration, Duration), source: IpAddr, user: u64) {
+        let Some(mut all) = self.debts.remove(&(source, None)) else { return };
+        all.names.push_back(user);
+        if all.names.len() > NAMES_MAX {
+            all.names.pop_front();
+        }
+        if all.names.iter().filter(|name| **name == user).count() >= SEPARATED_AFTER {
+            let owes = |name: &u64| self.debts.get(&(source, Some(*name))).is_some_and(|debt| debt.paid_at > now);
+            all.separated.retain(owes);
+            if all.separated.len() < SEPARATED_MAX {
+                all.separated.push(user);
+                // Its place is kept until it has had time to fail again.
+                let debt = self.debts.entry((source, Some(user))).or_default();
+                debt.paid_at = debt.paid_at.max(now + interval);
+            }
+        }
+        self.debts.insert((source, None), all);
     }
 
     /// Forgets the debts that are paid. If most are not, it forgets all: whoever has so many addresses is not held back by
@@ -149,14 +185,15 @@ mod tests {
         all.judge(times, (from.parse().expect("an address"), user), attempt).map(|wait| wait.as_millis())
     }
 
-    fn flood(all: &mut WrongPasswords, from: &str, user: &str) -> Vec<Option<u128>> {
-        (0..28).map(|_| judge(all, 0, from, user, WRONG)).collect()
+    /// Tries one name after another.
+    fn flood(all: &mut WrongPasswords, from: &str) -> Vec<Option<u128>> {
+        (0..28).map(|user| judge(all, 0, from, &user.to_string(), WRONG)).collect()
     }
 
     #[test]
     fn responses_wait_longer_and_longer_whether_the_password_is_right_or_wrong() {
         let mut all = WrongPasswords::default();
-        let waits = flood(&mut all, "10.0.0.1", "alice");
+        let waits = flood(&mut all, "10.0.0.1");
         assert_eq!(waits[..21], [Some(0); 21]);
         assert_eq!(waits[21..], [Some(1000), Some(2000), Some(3000), Some(4000), Some(5000), None, None]);
         // The first one must not make the user known: the second one would then tell that it was right.
@@ -179,8 +216,8 @@ mod tests {
     fn other_sources_and_known_users_do_not_wait() {
         let mut all = WrongPasswords::default();
         judge(&mut all, 0, "10.0.0.1", "bob", Attempt::Right);
-        flood(&mut all, "10.0.0.1", "alice");
-        flood(&mut all, "2001:db8::1", "alice");
+        flood(&mut all, "10.0.0.1");
+        flood(&mut all, "2001:db8::1");
         let table = [
             ("10.0.0.2", "alice", Some(0)),
             ("10.0.0.1", "bob", Some(0)),
@@ -199,6 +236,18 @@ mod tests {
         let (mut all, old) = (WrongPasswords::default(), Attempt::Wrong(Some(Guess::of(b"old"))));
         assert!((0..1000).all(|_| judge(&mut all, 0, "10.0.0.1", "alice", old) == Some(0)));
         assert_eq!(judge(&mut all, 0, "10.0.0.1", "alice", Attempt::Right), Some(0));
+    }
+
+    #[test]
+    fn a_few_names_that_keep_failing_do_not_slow_new_users() {
+        let mut all = WrongPasswords::default();
+        let mut told = |names: usize, from: &str| {
+            let attempts = (0..names).flat_map(|name| std::iter::repeat_n(name.to_string(), 100));
+            let told = attempts.filter(|name| judge(&mut all, 0, from, name, WRONG).is_some()).count();
+            (told, judge(&mut all, 0, from, "new", Attempt::Right))
+        };
+        assert_eq!(told(SEPARATED_MAX, "10.0.0.1"), (SEPARATED_MAX * (SEPARATED_AFTER + 25), Some(0)));
+        assert_eq!(told(50, "10.0.0.2"), (SEPARATED_MAX * 25 + 26, None));
     }
 
     #[test]

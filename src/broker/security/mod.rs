@@ -81,6 +81,10 @@ pub struct ServerSecurity {
     authorizer: Option<Arc<AuthorizerRules>>,
     loaded: OnceLock<Loaded>,
     logins: Arc<Logins>,
+    /// By [`ListenerId`], so that clients cannot slow other brokers that have the same address.
+    passwords: Vec<PasswordGuard>,
+    /// That of the HTTP side, only for its numbers.
+    http_passwords: OnceLock<PasswordGuard>,
     /// Names clients whose connections were closed because of what they had sent.
     closed: LimitedLog,
     /// What the clients have used of their quotas.
@@ -97,11 +101,21 @@ impl ServerSecurity {
     /// Guards listeners, by their [`ListenerId`].
     #[must_use]
     pub fn new(listeners: Vec<ListenerSecurity>, authorizer: Option<AuthorizerRules>) -> Arc<Self> {
+        let passwords = listeners.iter().map(|_| PasswordGuard::default()).collect();
         let is_plain = listeners.iter().all(|listener| *listener == ListenerSecurity::default());
         let listeners = if is_plain { Vec::new() } else { listeners.into_iter().map(Arc::new).collect() };
         let (authorizer, loaded) = (authorizer.map(Arc::new), OnceLock::new());
         let closed = LimitedLog::of("connection closed");
-        Arc::new(Self { listeners, authorizer, loaded, logins: Arc::default(), closed, ledger: Arc::default() })
+        Arc::new(Self {
+            listeners,
+            authorizer,
+            loaded,
+            logins: Arc::default(),
+            passwords,
+            http_passwords: OnceLock::new(),
+            closed,
+            ledger: Arc::default(),
+        })
     }
 
     /// Sets the windows of quotas.
@@ -160,16 +174,13 @@ impl ServerSecurity {
 
     /// Includes the HTTP side in [`Self::password_counts`].
     pub fn count_http_passwords(&self, guard: &PasswordGuard) {
-        self.logins.http_passwords.get_or_init(|| guard.clone());
+        self.http_passwords.get_or_init(|| guard.clone());
     }
 
     /// Returns the numbers of wrong passwords at these listeners, and at the HTTP side.
     #[must_use]
     pub fn password_counts(&self) -> [PasswordCounts; 2] {
-        [
-            self.logins.passwords.counts(),
-            self.logins.http_passwords.get().map(PasswordGuard::counts).unwrap_or_default(),
-        ]
+        [PasswordGuard::counts(&self.passwords), PasswordGuard::counts(self.http_passwords.get())]
     }
 
     /// Lets clients of the only listener log in by Kerberos, with a key that a test has made.
@@ -232,7 +243,7 @@ impl ServerSecurity {
         let settings = self.of(listener).filter(|settings| settings.sasl.is_some())?;
         let issuer = self.loaded.get().and_then(|loaded| loaded.issuers.get(listener.0)?.clone());
         let tickets = self.loaded.get().and_then(|loaded| loaded.tickets.get(listener.0)?.clone());
-        Some(Gate::new(settings, &self.logins, issuer, tickets, before))
+        Some(Gate::new(settings, &self.logins, self.passwords[listener.0].clone(), issuer, tickets, before))
     }
 
     /// Returns the rights of a client for one request. `acls` returns the newest ACLs on this shard.

@@ -50,9 +50,12 @@ impl PasswordGuard {
         wait
     }
 
-    /// Returns the numbers of attempts.
-    #[must_use]
-    pub fn counts(&self) -> PasswordCounts {
-        self.lock().1
+    /// Returns the numbers of attempts at some guards together.
+    pub(super) fn counts<'a>(guards: impl IntoIterator<Item = &'a Self>) -> PasswordCounts {
+        guards.into_iter().map(|guard| guard.lock().1).fold(PasswordCounts::default(), |sum, one| PasswordCounts {
+            wrong: sum.wrong + one.wrong,
+            delayed: sum.delayed + one.delayed,
+            withheld: sum.withheld + one.withheld,
+        })
     }
 }

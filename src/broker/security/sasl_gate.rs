@@ -3,7 +3,7 @@
 
 use super::issuer_keys::IssuerKeys;
 use super::kerberos::TicketCheck;
-use super::password_guard::WITHHELD;
+use super::password_guard::{PasswordGuard, WITHHELD};
 use super::shared_authentication_state::{Logins, random};
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_cluster::controller::security::SecurityImage;
@@ -98,6 +98,8 @@ pub struct Gate {
     listener: Arc<ListenerSecurity>,
     /// Shared by all connections of the node.
     logins: Arc<Logins>,
+    /// Shared by all connections of the listener.
+    passwords: PasswordGuard,
     /// Checks signed access tokens.
     issuer: Option<Arc<IssuerKeys>>,
     /// Checks Kerberos tickets.
@@ -197,6 +199,7 @@ impl Gate {
     pub(super) fn new(
         listener: &Arc<ListenerSecurity>,
         logins: &Arc<Logins>,
+        passwords: PasswordGuard,
         issuer: Option<Arc<IssuerKeys>>,
         tickets: Option<Arc<TicketCheck>>,
         before: Option<LoggedIn>,
@@ -209,6 +212,7 @@ impl Gate {
         Self {
             listener: Arc::clone(listener),
             logins: Arc::clone(logins),
+            passwords,
             issuer,
             tickets,
             login: RefCell::new(login),
@@ -467,8 +471,7 @@ impl Gate {
         };
         // The right password of another user is refused without a name, and must not wait less than a wrong one.
         let client = (self.source, before.map_or(user, |before| before.name.as_str()));
-        let Some(wait) = self.logins.passwords.judge(runtime.now(), self.sasl().failure_interval, client, attempt)
-        else {
+        let Some(wait) = self.passwords.judge(runtime.now(), self.sasl().failure_interval, client, attempt) else {
             let user = Some(user.chars().take(LOGGED_CHARS).collect());
             return Err(Refusal { user, why: WITHHELD.to_owned(), is_transient: true, ..Refusal::default() });
         };

@@ -1,7 +1,6 @@
 //! What the logins of all connections of a node share.
 
 use super::limited_log::LimitedLog;
-use super::password_guard::PasswordGuard;
 use coreline_io::Runtime;
 use coreline_security::Secret;
 use coreline_security::delegation_token::DelegationToken;
@@ -23,23 +22,12 @@ pub(super) struct Logins {
     secret: OnceLock<Secret>,
     tokens: Mutex<Remembered>,
     pub(super) failures: LimitedLog,
-    pub(super) passwords: PasswordGuard,
-    /// That of the HTTP side, only for its numbers.
-    pub(super) http_passwords: OnceLock<PasswordGuard>,
 }
 
 impl Default for Logins {
     fn default() -> Self {
         let failures = LimitedLog::of("authentication failed");
-        let (passwords, http_passwords) = (PasswordGuard::default(), OnceLock::new());
-        Self {
-            helpers: OnceLock::new(),
-            secret: OnceLock::new(),
-            tokens: Mutex::default(),
-            failures,
-            passwords,
-            http_passwords,
-        }
+        Self { helpers: OnceLock::new(), secret: OnceLock::new(), tokens: Mutex::default(), failures }
     }
 }
 

@@ -177,20 +177,19 @@ fn update_topic(
     }
     let changed = source.configs.iter().filter(|(key, value)| local.configs.get(*key) != value.as_ref());
     let resource = ConfigResource::Topic(local.id);
-    let mut records: Vec<MetadataRecord> = changed
-        .map(|(key, value)| MetadataRecord::ConfigChanged {
-            resource: resource.clone(),
-            name: key.clone(),
-            value: value.clone(),
-        })
-        .collect();
-    let allowed = context.policies.check_settings(image, shape_of(local), &local.name, &records);
-    if usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()) {
+    let settings = changed.map(|(key, value)| {
+        let record =
+            MetadataRecord::ConfigChanged { resource: resource.clone(), name: key.clone(), value: value.clone() };
+        let allowed =
+            context.policies.check_settings(image, shape_of(local), &local.name, std::slice::from_ref(&record));
+        allowed.map(|()| record)
+    });
+    let partitions = usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()).then(|| {
         let more = MorePartitions { name: source.name.clone(), count: source.partitions, assignments: None };
-        // A refused setting must not keep the records of new partitions from being copied. The next round reports it.
-        records.retain(|_| allowed.is_ok());
-        records.push(add_partitions(image, &more, &mut Placer::new(image), context)?);
-        return Ok(records);
-    }
-    allowed.map(|()| records)
+        add_partitions(image, &more, &mut Placer::new(image), context)
+    });
+    // One refused change must not hold up the others, such as a longer retention. The next round reports it.
+    let changes: Vec<_> = settings.chain(partitions).collect();
+    let has_progress = changes.iter().any(Result::is_ok);
+    changes.into_iter().filter(|change| change.is_ok() || !has_progress).collect()
 }

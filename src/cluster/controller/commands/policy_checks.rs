@@ -7,6 +7,7 @@ use crate::controller::records::MetadataRecord;
 use coreline_config::policy::{self, Policy, Settings, Shape};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::schema_ids::is_registry_topic;
+use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use std::cell::{OnceCell, RefCell};
 
 /// The most rules in one error, and the most topics that one command names in the log.
@@ -71,7 +72,7 @@ impl PolicyCheck {
         after: Shape<'_>,
     ) -> Result<(), CommandError> {
         // The cluster does not work without them.
-        if INTERNAL_TOPICS.contains(&after.name) || is_registry_topic(after.name) || after.name == "__coreline_audit" {
+        if INTERNAL_TOPICS.contains(&after.name) || is_registry_topic(after.name) || after.name == AUDIT_TOPIC {
             return Ok(());
         }
         let all = self.policies.get_or_init(|| image.broker_configs.get(&None).map(policy::read).unwrap_or_default());

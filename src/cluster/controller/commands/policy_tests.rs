@@ -112,7 +112,7 @@ fn only_a_reassignment_that_changes_the_replication_factor_is_checked() {
 }
 
 #[test]
-fn a_mirror_gets_new_partitions_even_while_a_setting_is_refused() {
+fn a_refused_change_of_a_mirrored_topic_holds_up_no_other() {
     let image = &mut governed();
     let mirror = |command| Command::Mirror("m".into(), command);
     assert_eq!(result(image, &mirror(MirrorCommand::Create(Box::<Link>::default()))), Ok(()));
@@ -125,6 +125,12 @@ fn a_mirror_gets_new_partitions_even_while_a_setting_is_refused() {
     assert_eq!(results, [REFUSED, Ok(()), Ok(()), REFUSED, REFUSED]);
     let copy = image.topic("a").expect("created");
     assert_eq!((copy.partitions.len(), copy.configs["retention.ms"].as_str()), (2, "1"));
+    let configs = [("retention.ms", "-1"), ("cleanup.policy", "compact")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    let topics = vec![SourceTopic { name: "a".into(), partitions: 3, replicas: 1, configs, ..SourceTopic::default() }];
+    let command = mirror(MirrorCommand::FollowTopics { topics, now_ms: 0 });
+    assert_eq!([result(image, &command), result(image, &command)], [Ok(()), REFUSED]);
+    assert_eq!(image.topic("a").expect("created").configs["cleanup.policy"], "compact");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 """One address that keeps sending wrong passwords to a node learns few results, by Kafka's protocol and by HTTP. Users still get in.
 
-Expected: of 60 attempts at once, about 23 get a result, and the metrics count all. Meanwhile the same user gets in from another address,
+Expected: of 60 attempts at once, about 25 get a result, and the metrics count all. Meanwhile the same user gets in from another address,
 and so does another user who is known at that address. An application that repeats one old password is never slowed. With --control,
 the limit is off, and all attempts get a result.
 """
@@ -62,7 +62,7 @@ def check(protocol: str, login: Login) -> str:
         told = list(results).count(False)
     assert count("coreline_slowed_authentications_total", protocol, "withheld") == ATTEMPTS - told
     until("alice gets in from that address", lambda: login("127.0.0.2", "alice", "right"), 20)
-    if not (told == ATTEMPTS if CONTROL else 20 < told <= 21 + (5 + took_s) / INTERVAL_S):
+    if not (told == ATTEMPTS if CONTROL else 20 < told <= 24 + (5 + took_s) / INTERVAL_S):
         finish(False, f"{told} of {ATTEMPTS} attempts by {protocol} got a result within {took_s:.1f} s")
     return f"{told} of {ATTEMPTS} attempts by {protocol} got a result"
 
