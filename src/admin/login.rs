@@ -374,9 +374,12 @@ impl Logins {
             None => self.scram_proof(name, password, known).await,
             remembered => remembered,
         };
+        if proof.is_none() {
+            // Before the wait, during which the client may hang up.
+            audit::http::login_failed(head.peer, "password", Some(name), "unknown user or invalid password");
+        }
         self.slow_down(head, name, proof.is_none().then_some(password)).await?;
         if proof.is_none() {
-            audit::http::login_failed(head.peer, "password", Some(name), "unknown user or invalid password");
             self.fail(head, &wrong_login(name)).await;
         } else {
             audit::http::logged_in(head.peer, "password", name);
@@ -395,7 +398,9 @@ impl Logins {
             Some(Duration::ZERO) => {}
             Some(wait) => sleep(wait).await,
             None => {
-                audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
+                if wrong.is_none() {
+                    audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
+                }
                 self.fail(head, WITHHELD).await;
                 let why = "too many wrong passwords have come from this address: try again in a few seconds";
                 return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, why));

@@ -4,16 +4,18 @@
 //! partitions sends the same request every few seconds. So each connection has an allowance for each group:
 //!
 //! ```text
-//! time of the commit    0 s  1 s  2 s  3 s  4 s  5 s  …  59 s  60 s  61 s
-//! without leader epochs yes  yes  yes  yes  yes  no      no    yes   no
-//! with leader epochs    yes  no   no   no   no   no      no    no    no      as consumers send them
+//! time of the commit  0 s  1 s  2 s  3 s  4 s  5 s  …  59 s  60 s  61 s
+//! recorded            yes  yes  yes  yes  yes  no      no    yes   no
 //! ```
+//!
+//! A commit that fails renews the allowance, and one that goes back from the offsets of the one before needs none.
 
 use crate::changes::{Changes, listed};
 use crate::requests::{OFFSETS_RESET, overall};
+use coreline_security::Principal;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -26,15 +28,27 @@ const KNOWN_MAX: usize = 16_384;
 /// The allowances of the connections of one shard.
 #[derive(Debug, Default)]
 pub struct ResetFilter {
-    /// When each allowance is full again. The keys are hashes, because clients choose the length of group ids.
-    full_at: HashMap<u64, Duration>,
+    /// The keys are hashes, because clients choose the length of group ids.
+    known: HashMap<u64, Allowance>,
+}
+
+#[derive(Debug, Default)]
+struct Allowance {
+    full_at: Duration,
+    /// A hash of the partitions of the last commit, and the sum of its offsets.
+    last: (u64, i64),
 }
 
 /// A commit that counts as a reset.
 #[derive(Debug)]
 pub struct OffsetReset {
+    key: u64,
     group: String,
     offsets: String,
+}
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 impl ResetFilter {
@@ -42,37 +56,39 @@ impl ResetFilter {
     pub fn reset_of(
         &mut self,
         now: impl FnOnce() -> Duration,
-        peer: SocketAddr,
+        sender: (SocketAddr, &Principal),
         commit: &OffsetCommitRequest,
     ) -> Option<OffsetReset> {
         if commit.generation_id_or_member_epoch >= 0 {
             return None;
         }
-        let now = now();
         let partitions = || commit.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.name.as_str(), p)));
-        let has_epochs = partitions().any(|(_, partition)| partition.committed_leader_epoch >= 0);
-        let key = BuildHasherDefault::<DefaultHasher>::default().hash_one((peer, commit.group_id.as_str(), has_epochs));
-        let full_at = match self.full_at.get(&key) {
-            Some(full_at) if has_epochs || *full_at > now + REFILL * (BURST - 1) => return None,
-            Some(full_at) => now.max(*full_at),
-            None => now,
-        };
-        if self.full_at.len() >= KNOWN_MAX {
-            self.full_at.clear();
+        let (set, sum) = partitions().fold((0_u64, 0_i64), |(set, sum), (topic, p)| {
+            (set.wrapping_add(hash((topic, p.partition_index))), sum.saturating_add(p.committed_offset))
+        });
+        if self.known.len() >= KNOWN_MAX {
+            self.known.clear();
         }
-        self.full_at.insert(key, full_at + REFILL);
+        let (now, key) = (now(), hash((sender, commit.group_id.as_str())));
+        let allowance = self.known.entry(key).or_default();
+        let (last_set, last_sum) = std::mem::replace(&mut allowance.last, (set, sum));
+        if allowance.full_at <= now + REFILL * (BURST - 1) {
+            allowance.full_at = now.max(allowance.full_at) + REFILL;
+        } else if set != last_set || sum >= last_sum {
+            return None;
+        }
         let offsets = partitions().map(|(topic, p)| format!("{topic}-{} to {}", p.partition_index, p.committed_offset));
-        Some(OffsetReset { group: commit.group_id.as_str().to_owned(), offsets: listed(offsets) })
+        Some(OffsetReset { key, group: commit.group_id.as_str().to_owned(), offsets: listed(offsets) })
     }
-}
 
-impl OffsetReset {
-    /// Returns the change that the response tells of.
-    #[must_use]
-    pub fn changes(&self, response: &OffsetCommitResponse) -> Changes {
+    /// Returns the change that the response to a reset tells of.
+    pub fn end(&mut self, reset: &OffsetReset, response: &OffsetCommitResponse) -> Changes {
         let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
-        let mut changes = Changes::default();
-        changes.add_result(OFFSETS_RESET, &self.group, overall(0, codes), &self.offsets);
+        let (code, mut changes) = (overall(0, codes), Changes::default());
+        if code != 0 {
+            self.known.remove(&reset.key);
+        }
+        changes.add_result(OFFSETS_RESET, &reset.group, code, &reset.offsets);
         changes
     }
 }
@@ -80,29 +96,39 @@ impl OffsetReset {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_formats::error_code::ErrorCode;
     use coreline_formats::protocol::codec::text;
     use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+    use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 
-    fn commit(group: &str, generation: i32, epoch: i32) -> OffsetCommitRequest {
-        let partition =
-            OffsetCommitRequestPartition::default().with_committed_offset(7).with_committed_leader_epoch(epoch);
+    fn commit(filter: &mut ResetFilter, second: u64, user: &str, generation: i32, offset: i64) -> Option<OffsetReset> {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
         let topic = OffsetCommitRequestTopic::default().with_name(text("t").into()).with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default().with_group_id(text(group).into()).with_topics(vec![topic]);
-        request.with_generation_id_or_member_epoch(generation)
+        let request = OffsetCommitRequest::default().with_group_id(text("g").into()).with_topics(vec![topic]);
+        let (peer, user) = (SocketAddr::from(([10, 0, 0, 1], 0)), Principal::user(user));
+        let request = request.with_generation_id_or_member_epoch(generation);
+        filter.reset_of(|| Duration::from_secs(second), (peer, &user), &request)
     }
 
     #[test]
     fn tools_are_recorded_and_consumers_seldom() {
-        let (mut filter, peer) = (ResetFilter::default(), |port: u16| SocketAddr::from(([10, 0, 0, 1], port)));
-        let mut seconds = |port, commit: OffsetCommitRequest| -> Vec<u64> {
-            (0..100).filter(|at| filter.reset_of(|| Duration::from_secs(*at), peer(port), &commit).is_some()).collect()
-        };
-        assert_eq!(seconds(1, commit("g", -1, -1)), [0, 1, 2, 3, 4, 60]);
-        assert_eq!(seconds(1, commit("other", -1, -1))[0], 0);
-        assert_eq!(seconds(2, commit("g", -1, 3)), [0]);
-        assert_eq!(seconds(2, commit("g", -1, -1))[0], 0);
-        assert!(seconds(3, commit("g", 1, -1)).is_empty(), "a member");
-        let reset = filter.reset_of(|| Duration::ZERO, peer(4), &commit("g", -1, -1)).expect("the first");
-        assert_eq!((&*reset.group, &*reset.offsets), ("g", "t-0 to 7"));
+        let mut filter = ResetFilter::default();
+        let seconds: Vec<u64> = (0..100).filter(|at| commit(&mut filter, *at, "app", -1, 7).is_some()).collect();
+        assert_eq!(seconds, [0, 1, 2, 3, 4, 60]);
+        assert!(commit(&mut filter, 100, "other", -1, 7).is_some(), "another user behind the same proxy");
+        assert!(commit(&mut filter, 100, "member", 1, 7).is_none());
+        let reset = commit(&mut filter, 100, "app", -1, 3).expect("it goes back");
+        assert_eq!((&*reset.group, &*reset.offsets), ("g", "t-0 to 3"));
+    }
+
+    #[test]
+    fn failed_attempts_do_not_hide_the_one_that_succeeds() {
+        let refused = OffsetCommitResponsePartition::default().with_error_code(ErrorCode::UnknownMemberId.code());
+        let topic = OffsetCommitResponseTopic::default().with_partitions(vec![refused]);
+        let (mut filter, response) = (ResetFilter::default(), OffsetCommitResponse::default().with_topics(vec![topic]));
+        for _ in 0..20 {
+            let reset = commit(&mut filter, 0, "tool", -1, 7).expect("recorded");
+            assert!(filter.end(&reset, &response).all()[0].status.is_failure());
+        }
     }
 }

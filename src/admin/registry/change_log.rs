@@ -7,10 +7,33 @@ use coreline_broker::security::audit::http::{Changes, Status, schemas_changed};
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use hyper::StatusCode;
 
-/// Records a request that has led to a write, or to an attempt.
-pub(super) fn record(user: &User, request: &RestRequest, answer: &RestAnswer) {
-    if let Asker::User { principal, address, .. } = user.asker() {
-        schemas_changed(&principal, address, changes_of(request, answer));
+/// A change that is being made. If its client hangs up, this is dropped while the write goes on, and the outcome is recorded as
+/// unknown.
+pub(super) struct Attempt<'a> {
+    user: &'a User,
+    /// `None` once it is recorded.
+    request: Option<&'a RestRequest>,
+}
+
+impl<'a> Attempt<'a> {
+    pub(super) const fn begin(user: &'a User, request: &'a RestRequest) -> Self {
+        Self { user, request: Some(request) }
+    }
+
+    pub(super) fn end(mut self, answer: &RestAnswer) {
+        self.record(answer);
+    }
+
+    fn record(&mut self, answer: &RestAnswer) {
+        if let (Some(request), Asker::User { principal, address, .. }) = (self.request.take(), self.user.asker()) {
+            schemas_changed(&principal, address, changes_of(request, answer));
+        }
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        self.record(&RestAnswer { status: 500, body: serde_json::Value::Null });
     }
 }
 
@@ -25,9 +48,17 @@ fn changes_of(request: &RestRequest, RestAnswer { status, body }: &RestAnswer) -
         ["subjects", subject, "versions", version] if is_deletion => {
             (DELETED, subject, format!("version {version}{how}"))
         }
-        ["subjects", subject, "versions"] => (REGISTERED, subject, format!("id {}", body["id"])),
+        ["subjects", subject, "versions"] => {
+            (REGISTERED, subject, body.get("id").map(|id| format!("id {id}")).unwrap_or_default())
+        }
         [kind @ ("config" | "mode"), ..] => {
-            let details = if is_deletion { format!("{kind} removed") } else { body.to_string() };
+            let details = if is_deletion {
+                format!("{kind} removed")
+            } else if *status < 400 {
+                body.to_string()
+            } else {
+                (*kind).to_owned()
+            };
             (CONFIGURED, path.get(1).copied().unwrap_or_default(), details)
         }
         _ => (OTHER, "", format!("{:?} /{}", request.method, path.join("/"))),

@@ -231,9 +231,10 @@ impl SharedRegistry {
         };
         // The change decides again, on the newest schemas.
         let _memory = self.memory.reserve(request.request.body.len()).await?;
+        let attempt = change_log::Attempt::begin(&request.user, &request.request);
         let answer = Brokers::change(&self.replica, &Wanted::Request(Arc::clone(&request))).await;
         let answer = answer.unwrap_or_else(RestAnswer::from);
-        change_log::record(&request.user, &request.request, &answer);
+        attempt.end(&answer);
         Ok(answer)
     }
 

@@ -36,13 +36,14 @@ pub(super) async fn handle<R: Runtime>(
     context.timeline.mark_now(Stage::Parse, || shard.runtime.now().nanos);
     let image = shard.image();
     let mut commit = Box::pin(begin(groups, &context, &image, request)).await;
-    let reset = commit.reset.take().map(|reset| Box::new((reset, context.actor(), shard.audit.clone())));
+    let reset = commit.reset.take().map(|reset| Box::new((reset, context.actor(), Rc::clone(shard))));
     let RequestContext { request, mut timeline, .. } = context;
     let clock = shard.runtime.clone();
     Ok(Handled::Pending(Box::pin(async move {
         let response = commit.response(&mut timeline).await;
-        if let Some((reset, actor, recorder)) = reset.as_deref() {
-            audit::changed(recorder.as_ref(), actor, reset.changes(&response));
+        if let Some((reset, actor, shard)) = reset.as_deref() {
+            let changes = shard.offset_resets.borrow_mut().end(reset, &response);
+            audit::changed(shard.audit.as_ref(), actor, changes);
         }
         timeline.mark_now(Stage::Handle, || clock.now().nanos);
         Ok(TimedResponse { frame: codec::encode(&request, &response), timeline })
@@ -101,8 +102,11 @@ async fn begin<R: Runtime>(
     let call = if request.topics.is_empty() {
         None
     } else {
-        let (shard, peer) = (groups.shard(), context.session.borrow().peer);
-        reset = shard.offset_resets.borrow_mut().reset_of(|| shard.runtime.now().since_start(), peer, &request);
+        reset = {
+            let (shard, session) = (groups.shard(), context.session.borrow());
+            let (now, sender) = (|| shard.runtime.now().since_start(), (session.peer, &*session.identity.principal));
+            shard.offset_resets.borrow_mut().reset_of(now, sender, &request)
+        };
         let group = request.group_id.clone();
         record_shard(groups, context, &group);
         Some(groups.start_call(&group, &client(context), Request::OffsetCommit(request)).await)

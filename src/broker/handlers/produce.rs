@@ -194,7 +194,7 @@ impl<R: Runtime> ProduceHandler<R> {
             acks,
             transaction: check_transaction(&rights, transactional_id.as_deref(), &produce),
             admin: request.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
-            is_of_node: session.borrow().is_of_node(),
+            is_of_node: session.borrow().is_of_node,
         };
         let note_write = |topic: &TopicImage| {
             if let Some(audit) = &self.shard.audit {

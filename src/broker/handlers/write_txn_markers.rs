@@ -73,7 +73,8 @@ pub(super) async fn handle<R: Runtime>(
     let response = WriteTxnMarkersResponse::default().with_markers(markers.collect());
     let header = &context.request.header;
     let is_coordinator = header.api_version >= TRANSACTION_VERSION
-        && header.client_id.as_deref().is_some_and(|id| id.starts_with("broker-"));
+        && header.client_id.as_deref().is_some_and(|id| id.starts_with("broker-"))
+        && context.rights.sees(Operation::ClusterAction, Resource::Cluster);
     if !is_coordinator {
         let mut changes = Changes::default();
         record_markers(&response, &mut changes);

@@ -3,7 +3,7 @@
 use super::disconnect_detection::Presence;
 use super::request_memory::Reservation;
 use super::service::{Close, Handled, Service};
-use super::session::{NODE, RequestContext, Session};
+use super::session::{RequestContext, Session};
 use crate::security::audit;
 use crate::security::quota_usage::Usage;
 use bytes::{Buf, Bytes, BytesMut};
@@ -38,14 +38,14 @@ impl Asker {
     pub(crate) fn session(&self, listener: ListenerId) -> Session {
         let (principal, address, groups) = match self {
             Self::Node => {
-                let own = Principal { kind: NODE.to_owned(), name: "http".to_owned() };
+                let own = Principal { kind: "Node".to_owned(), name: "http".to_owned() };
                 (Arc::new(own), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), Groups::default())
             }
             Self::User { principal, address, groups } => (Arc::clone(principal), *address, groups.clone()),
         };
         // As behind a delegation token: nobody gets further ones this way.
         let identity = Identity { principal, protocol: SecurityProtocol::SaslPlaintext, by_token: true, groups };
-        Session { gives_way: true, ..Session::new(address, identity, listener, None) }
+        Session { gives_way: true, is_of_node: *self == Self::Node, ..Session::new(address, identity, listener, None) }
     }
 }
 

@@ -27,9 +27,6 @@ use std::time::Duration;
 /// Fetch sessions that a connection remembers.
 const FETCH_SESSIONS_MAX: usize = 8;
 
-/// The type of the principal of a node's own requests. No client can authenticate as one.
-pub(super) const NODE: &str = "Node";
-
 /// What a connection remembers between requests. It moves with the connection to another shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
@@ -55,6 +52,9 @@ pub struct Session {
     pub home: Option<ShardId>,
     /// True for the HTTP side, which may wait: work for it must not hold up clients.
     pub gives_way: bool,
+    /// True for the requests that a node makes in its own name, here or through Forward. The principal cannot tell that, because
+    /// a delegation token can have any owner.
+    pub is_of_node: bool,
     /// The fetch sessions that this connection uses, the newest last. A consumer has one.
     pub fetch_sessions: Vec<i32>,
     /// The share sessions that this connection has opened. They end with it.
@@ -92,6 +92,7 @@ impl Session {
             opened: None,
             home,
             gives_way,
+            is_of_node: false,
             fetch_sessions,
             share_sessions: Vec::new(),
             touched,
@@ -103,12 +104,6 @@ impl Session {
         }
     }
 
-    /// Returns true for the requests that a node makes in its own name, here or through Forward.
-    #[must_use]
-    pub fn is_of_node(&self) -> bool {
-        self.identity.principal.kind == NODE
-    }
-
     /// Returns the client of a request.
     #[must_use]
     pub fn client(&self, request: &Request) -> RequestClient {
@@ -118,7 +113,7 @@ impl Session {
 
     /// Audits the first read and the first write of a topic. Those of nodes are left out: each write of events would cause another.
     pub fn note_access(&mut self, audit: &Recorder, request: &Request, topic: &TopicImage, writes: bool) {
-        if self.used_topics.is_first(topic.id, writes) && !self.is_of_node() {
+        if self.used_topics.is_first(topic.id, writes) && !self.is_of_node {
             audit.accessed(&self.client(request).into(), &topic.name, writes);
         }
     }
