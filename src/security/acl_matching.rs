@@ -231,22 +231,27 @@ impl Acls {
     pub fn is_member(&self, client: Client<'_>, group: &Principal) -> bool {
         self.roles.are_enabled()
             && group.is_group()
-            && (client.groups.contains(&group.name) || self.roles.of(client.principal).contains(&group.name))
+            && (self.roles.current(client.groups).is_some_and(|groups| groups.contains(&group.name))
+                || self.roles.of(client.principal).contains(&group.name))
     }
 
     /// Returns the ACLs that are for a client's groups. `Group:*` is for each client that has one. Unless groups are
-    /// enabled and one of these rules is for a group, it returns `None` before it looks anything up.
+    /// enabled and one of these rules is for a group, it returns `None` before it looks anything up. A client whose groups
+    /// are unknown gets the denials of all groups.
     fn for_groups_of<'a>(&'a self, rules: &'a Rules, client: Client<'a>) -> Option<impl Iterator<Item = &'a Acl>> {
         if !self.roles.are_enabled() || rules.last()?.0 < GROUP_BIT {
             return None;
         }
         let of_groups = &rules[rules.partition_point(|(hash, _)| *hash < GROUP_BIT)..];
         let roles = self.roles.of(client.principal);
-        if roles.is_empty() && client.groups.is_empty() {
-            return None;
-        }
-        let every = with_hash(of_groups, hash_of(GROUP, WILDCARD)).filter(|rule| rule.acl.principal.name == WILDCARD);
-        let all = every.chain(for_groups(of_groups, client.groups)).chain(for_groups(of_groups, roles));
+        let (claimed, possible): (&Groups, &[HashedRule]) = match self.roles.current(client.groups) {
+            Some(claimed) => (claimed, &[]),
+            None => (&NO_GROUPS, of_groups),
+        };
+        let denials = possible.iter().map(|(_, rule)| rule).filter(|rule| rule.acl.permission == Permission::Deny);
+        let of_members: &[HashedRule] = if roles.is_empty() && claimed.is_empty() { &[] } else { of_groups };
+        let every = with_hash(of_members, hash_of(GROUP, WILDCARD)).filter(|rule| rule.acl.principal.name == WILDCARD);
+        let all = denials.chain(every).chain(for_groups(of_members, claimed)).chain(for_groups(of_members, roles));
         Some(all.filter(move |rule| rule.hosts.includes(client.address)).map(|rule| &rule.acl))
     }
 
@@ -396,8 +401,9 @@ impl Acls {
         let Some(of_kind) = self.kinds.get(&kind) else { return false };
         let mut principals = vec![client.principal.to_string(), format!("User:{WILDCARD}")];
         let roles = self.roles.of(client.principal);
-        if self.roles.are_enabled() && !(roles.is_empty() && client.groups.is_empty()) {
-            let groups = client.groups.names().chain(roles.names()).chain([WILDCARD]);
+        let claimed = self.roles.current(client.groups).unwrap_or(&NO_GROUPS);
+        if self.roles.are_enabled() && !(roles.is_empty() && claimed.is_empty()) {
+            let groups = claimed.names().chain(roles.names()).chain([WILDCARD]);
             principals.extend(groups.map(|name| format!("{GROUP}:{name}")));
         }
         let rules = principals.iter().filter_map(|principal| of_kind.by_principal.get(principal));
@@ -650,6 +656,31 @@ mod tests {
         assert_eq!(decide("User:carol", "10.0.0.2", Write, "cd"), Verdict::Denied, "from another host");
         let group = (ResourceKind::Group, "a");
         assert_eq!(acls.decide((&Principal::user("alice"), None), Read, group), Verdict::NoAcl);
+    }
+
+    #[test]
+    fn groups_from_another_claim_allow_nothing_and_escape_no_denial() {
+        let rules = [
+            "allow Group:staff READ a *",
+            "allow User:* READ b *",
+            "deny Group:interns READ b *",
+            "allow User:* READ c *",
+        ];
+        let (mut acls, alice) = (all(&rules.map(acl)), Principal::user("alice"));
+        acls.roles_mut().configure(crate::roles::ENABLE, Some("true"));
+        for (read_from, claim, expected) in [
+            ("teams", "teams", [true, true, true]),
+            ("groups", "teams", [false, false, true]),
+            ("", "teams", [false, false, true]),
+            ("groups", "", [false, true, true]),
+        ] {
+            acls.roles_mut().configure(crate::roles::CLAIM, Some(claim));
+            let groups = ["staff"].iter().collect::<Groups>().with_claim(Some(read_from));
+            let client = Client { principal: &alice, address: None, groups: &groups };
+            let may = |topic| acls.decide(client, Operation::Read, (ResourceKind::Topic, topic)) == Verdict::Allowed;
+            assert_eq!(["a", "b", "c"].map(may), expected, "{read_from:?} under {claim:?}");
+            assert_eq!(acls.is_member(client, &Principal::group("staff")), expected[0]);
+        }
     }
 
     #[test]

@@ -36,14 +36,23 @@ const USER_BYTES_MAX: usize = 4096;
 pub(crate) type HashedName = (u64, Arc<str>);
 
 /// A set of groups. Clones are cheap, and the empty set needs no memory.
-///
-/// Invariant: the slice is sorted, has no duplicates, and is not empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Vec<String>", into = "Vec<String>")]
-pub struct Groups(Option<Arc<[HashedName]>>);
+#[serde(from = "SerializedGroups", into = "SerializedGroups")]
+pub struct Groups {
+    /// The slice is sorted, has no duplicates, and is not empty.
+    names: Option<Arc<[HashedName]>>,
+    /// See [`Self::claim`].
+    claim: Option<Arc<str>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SerializedGroups {
+    names: Vec<String>,
+    claim: Option<String>,
+}
 
 /// The empty set, for references to it.
-pub(crate) static NO_GROUPS: Groups = Groups(None);
+pub(crate) static NO_GROUPS: Groups = Groups { names: None, claim: None };
 
 fn hashed(name: &str) -> HashedName {
     (hash_of(GROUP, name), name.into())
@@ -53,11 +62,31 @@ impl Groups {
     fn of_hashed(mut all: Vec<HashedName>) -> Self {
         all.sort();
         all.dedup();
-        Self((!all.is_empty()).then(|| all.into()))
+        Self { names: (!all.is_empty()).then(|| all.into()), claim: None }
     }
 
     pub(crate) fn hashed(&self) -> &[HashedName] {
-        self.0.as_deref().unwrap_or_default()
+        self.names.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the claim of an access token from which the set was read. It is empty if no claim could be read, and `None` if
+    /// the set is not from an access token.
+    #[must_use]
+    pub fn claim(&self) -> Option<&str> {
+        self.claim.as_deref()
+    }
+
+    /// Returns the same set as read from a [claim](Self::claim).
+    #[must_use]
+    pub fn with_claim(self, claim: Option<&str>) -> Self {
+        Self { claim: claim.map(Arc::from), ..self }
+    }
+
+    /// Returns true if there is nothing to store or to pass on. An empty set from a token is not blank: under another claim, the
+    /// token could have had groups.
+    #[must_use]
+    pub const fn is_blank(&self) -> bool {
+        self.is_empty() && self.claim.is_none()
     }
 
     /// Returns the names, in no particular order.
@@ -68,7 +97,7 @@ impl Groups {
     /// Returns true for the empty set.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.names.is_none()
     }
 
     /// Returns true if a group is in the set.
@@ -81,16 +110,16 @@ impl Groups {
         self.hashed().binary_search_by(|(known_hash, known)| (*known_hash, &**known).cmp(&(hash, name))).is_ok()
     }
 
-    /// Encodes the set for another node, as a JSON array.
+    /// Encodes the set for another node, as JSON.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("it is a list of strings")
+        serde_json::to_vec(self).expect("it has only strings")
     }
 
     /// Decodes what [`Self::encode`] has written. No bytes stand for the empty set.
     ///
     /// # Errors
-    /// The bytes are not a JSON array of strings.
+    /// The bytes have another form.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         if bytes.is_empty() {
             return Ok(Self::default());
@@ -111,9 +140,15 @@ impl From<Vec<String>> for Groups {
     }
 }
 
-impl From<Groups> for Vec<String> {
+impl From<SerializedGroups> for Groups {
+    fn from(SerializedGroups { names, claim }: SerializedGroups) -> Self {
+        Self::from(names).with_claim(claim.as_deref())
+    }
+}
+
+impl From<Groups> for SerializedGroups {
     fn from(groups: Groups) -> Self {
-        groups.names().map(str::to_owned).collect()
+        Self { names: groups.names().map(str::to_owned).collect(), claim: groups.claim().map(str::to_owned) }
     }
 }
 
@@ -208,7 +243,18 @@ impl Roles {
     pub fn groups_in(&self, claims: &Map<String, Value>) -> Result<Groups, String> {
         match read_claim(claims, self.claim()) {
             Err(why) if self.is_enabled => Err(format!("its claim {} ({CLAIM}) {why}", self.claim())),
-            read => Ok(read.unwrap_or_default()),
+            Err(_) => Ok(Groups::default().with_claim(Some(""))),
+            Ok(groups) => Ok(groups.with_claim(Some(self.claim()))),
+        }
+    }
+
+    /// Returns what counts of the groups of a credential. Connections and delegation tokens outlive a change of the claim, so
+    /// the result is `None` unless they were read from the present one: the user could then be in any group.
+    pub(crate) fn current<'a>(&self, groups: &'a Groups) -> Option<&'a Groups> {
+        match (groups.claim(), self.claim()) {
+            (None, _) => Some(groups),
+            (Some(_), "") => Some(&NO_GROUPS),
+            (Some(read), wanted) => (read == wanted).then_some(groups),
         }
     }
 }
@@ -294,7 +340,7 @@ mod tests {
             (Some("roles"), json!({ "roles": ["a"], "hasgroups": true }), &["a"]),
         ];
         for (claim, claims, expected) in table {
-            let expected: Groups = expected.iter().collect();
+            let expected = expected.iter().collect::<Groups>().with_claim(claim.or(Some(DEFAULT_CLAIM)));
             assert_eq!(
                 [true, false].map(|on| read(on, claim, &claims)),
                 [Ok(expected.clone()), Ok(expected)],
@@ -314,7 +360,7 @@ mod tests {
             (json!({ "hasgroups": true }), "too many groups"),
         ] {
             assert!(read(true, None, &claims).is_err_and(|why| why.contains(expected)), "{expected}");
-            assert_eq!(read(false, None, &claims), Ok(Groups::default()));
+            assert_eq!(read(false, None, &claims), Ok(Groups::default().with_claim(Some(""))));
         }
     }
 
@@ -342,8 +388,8 @@ mod tests {
         }
 
         #[test]
-        fn groups_survive_encoding(names in prop::collection::vec(".{0,9}", 0..5), bytes: Vec<u8>) {
-            let groups: Groups = names.iter().collect();
+        fn groups_survive_encoding(names in prop::collection::vec(".{0,9}", 0..5), claim: Option<String>, bytes: Vec<u8>) {
+            let groups = names.iter().collect::<Groups>().with_claim(claim.as_deref());
             prop_assert!(names.iter().all(|name| groups.contains(name)));
             prop_assert_eq!(Groups::decode(&groups.encode()), Ok(groups));
             let _ = Groups::decode(&bytes);

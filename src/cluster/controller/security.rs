@@ -4,7 +4,7 @@
 //! With the first user of SCRAM comes a random secret. From it, all nodes make up the same answers about users who do
 //! not exist: otherwise, asking two nodes would tell them from real ones.
 
-use super::encoding::{DecodeError, Decoder, put_bytes, put_string};
+use super::encoding::{DecodeError, Decoder, put_bytes, put_option, put_string};
 use bytes::{BufMut, BytesMut};
 use coreline_formats::cow_map::CowMap;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
@@ -78,7 +78,7 @@ impl SecurityChange {
             Self::Acl { .. } => 16,
             Self::Scram { .. } => 17,
             Self::Quota { .. } => 18,
-            Self::Token(token) if token.groups.is_empty() => 19,
+            Self::Token(token) if token.groups.is_blank() => 19,
             Self::Token(_) => TOKEN_WITH_GROUPS,
             Self::Membership { .. } => MEMBERSHIP,
             Self::TokenRemoved { .. } => 20,
@@ -121,9 +121,10 @@ impl SecurityChange {
                 b.put_u32(u32::try_from(token.renewers.len()).expect("renewers come in one request"));
                 token.renewers.iter().for_each(|renewer| put_principal(b, renewer));
                 [token.issued_ms, token.expires_ms, token.max_ms].into_iter().for_each(|time| b.put_i64(time));
-                if !token.groups.is_empty() {
+                if !token.groups.is_blank() {
                     b.put_u32(u32::try_from(token.groups.names().len()).expect("groups come in one request"));
                     token.groups.names().for_each(|name| put_string(b, name));
+                    put_option(b, token.groups.claim());
                 }
             }
             Self::Membership { role, user, exists } => {
@@ -166,8 +167,7 @@ impl SecurityChange {
                 let count = d.count(8)?;
                 let renewers = (0..count).map(|_| principal(d)).collect::<Result<_, _>>()?;
                 let (issued_ms, expires_ms, max_ms) = (d.i64()?, d.i64()?, d.i64()?);
-                let count = if kind == TOKEN_WITH_GROUPS { d.count(4)? } else { 0 };
-                let groups = (0..count).map(|_| d.string()).collect::<Result<Groups, _>>()?;
+                let groups = if kind == TOKEN_WITH_GROUPS { groups(d)? } else { Groups::default() };
                 Self::Token(DelegationToken { id, owner, requester, renewers, issued_ms, expires_ms, max_ms, groups })
             }
             MEMBERSHIP => Self::Membership { role: d.string()?, user: d.string()?, exists: d.boolean()? },
@@ -185,6 +185,11 @@ fn put_principal(b: &mut BytesMut, principal: &Principal) {
 
 fn principal(d: &mut Decoder) -> Result<Principal, DecodeError> {
     Ok(Principal { kind: d.string()?, name: d.string()? })
+}
+
+fn groups(d: &mut Decoder) -> Result<Groups, DecodeError> {
+    let names = (0..d.count(4)?).map(|_| d.string()).collect::<Result<Groups, _>>()?;
+    Ok(names.with_claim(d.option()?.as_deref()))
 }
 
 fn credential(d: &mut Decoder) -> Result<ScramCredential, DecodeError> {
@@ -349,7 +354,7 @@ pub(super) mod tests {
         let renewers = prop::collection::vec(any_principal(), 0..3);
         (text(), any_principal(), any_principal(), renewers, any::<[i64; 3]>(), prop::collection::vec(text(), 0..3))
             .prop_map(|(id, owner, requester, renewers, [issued_ms, expires_ms, max_ms], groups)| DelegationToken {
-                groups: groups.into(),
+                groups: groups.iter().skip(1).collect::<Groups>().with_claim(groups.first().map(String::as_str)),
                 id,
                 owner,
                 requester,

@@ -63,7 +63,7 @@ mod tests {
             exchange.next(message.as_bytes(), &Users::new(&[]))
         };
         let message = |authorization: &str, user: &str| format!("n,{authorization},^auth=Bearer token-of-{user}^^");
-        let groups = ["staff"].iter().collect();
+        let groups = ["staff"].iter().collect::<crate::Groups>().with_claim(Some("groups"));
         let alice = Authenticated { until_ms: Some(99), groups, ..Authenticated::user("alice") };
         for authorization in ["", "a=alice"] {
             let done = next(&mut TokenExchange::default(), &message(authorization, "alice"));

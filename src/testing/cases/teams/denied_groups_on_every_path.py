@@ -92,6 +92,9 @@ with secured(count=3) as cluster:
 
     cluster.run("setting", "set", "coreline.acl.groups.claim=realm_access.roles")
     expect("a nested claim", lambda: see(User(cluster, "max", i, realm_access={"roles": ["interns"]}) for i in cluster.ids), [False] * 3)
+    expect("groups from the former claim", lambda: see([other, delegates[2]]), [False] * 2)
+    cluster.run("setting", "reset", "coreline.acl.groups.claim")
+    expect("the same claim again", lambda: see([other, delegates[2]]), [True] * 2)
     cluster.run("role", "remove", "interns", "User:eve")
     expect("leaving the role", lambda: see([*by_role, delegates[0]]), [True] * 4)
     cluster.run("role", "add", "Group:interns", "eve")

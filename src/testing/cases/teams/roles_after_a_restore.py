@@ -15,4 +15,4 @@ with single(*BACKUPS, *AUTH) as cluster:
     restore(cluster)
     # The command says so if roles have no effect.
     _, listed = cli("role", "list", "--bootstrap-server", cluster.servers)
-finish(listed.split() == ["Role", "User", "interns", "eve"], f"the restored cluster lists {listed.split()}")
+finish(listed.split() == ["ROLE", "USER", "interns", "eve"], f"the restored cluster lists {listed.split()}")
