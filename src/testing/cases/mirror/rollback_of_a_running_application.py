@@ -1,6 +1,7 @@
 """`copy-back` must fail while a transaction is open or a producer writes, and change nothing in a dry run. Afterwards, the source has
 the committed records once, and a consumer group and a share group continue where they were. With --control, all has stopped."""
 
+import json
 import threading
 
 from confluent_kafka import Producer
@@ -35,7 +36,8 @@ with old, new:
     found["an open transaction is refused"] = CONTROL or "open transaction" in mirror(new, *FLAGS).stderr
     producer.abort_transaction(30), new.run("produce", "jobs", input="done\nwaiting\n")
     until("the marker is written", lambda: "waiting" in read(new), 30)
-    commit(new, "g", jobs=6, **{"in": 2}), new.run("group", "reset", "workers", "--topic", "jobs", "--to-offset", "6", "--execute")
+    waiting = json.loads(new.run("consume", "jobs", "--exit", "--json").splitlines()[-1])["offset"]
+    commit(new, "g", jobs=waiting, **{"in": 2}), new.run("group", "reset", "workers", "--topic", "jobs", "--to-offset", str(waiting), "--execute")
     found["the dry run changes nothing"] = "Would copy 2 records" in must(new, *FLAGS, "--dry-run") and len(read(old)) == 3
     if not CONTROL:
         stop = threading.Event()
