@@ -122,9 +122,9 @@ impl Formatter {
         json.to_string()
     }
 
-    /// Returns the first or the last event of the process.
+    /// Returns the event for the startup or the shutdown of the process.
     pub(crate) fn lifecycle(&mut self, is_start: bool, now_ms: i64) -> String {
-        let (activity, message) = if is_start { (START, "auditing started") } else { (STOP, "auditing stopped") };
+        let (activity, message) = if is_start { (START, "auditing started") } else { (STOP, "shutdown began") };
         let mut json = self.begin((APPLICATION_LIFECYCLE, activity), "node", now_ms, message);
         json["app"] = product();
         json.to_string()

@@ -132,6 +132,7 @@ struct Shared {
     /// The time of the first loss that is not reported; 0 if there is none.
     lost_since_ms: AtomicI64,
     stopped_shards: AtomicUsize,
+    is_flushed: AtomicBool,
     has_ended: AtomicBool,
 }
 
@@ -210,6 +211,16 @@ impl AuditLog {
     #[must_use]
     pub fn stopped_shards(&self) -> usize {
         self.0.stopped_shards.load(SeqCst)
+    }
+
+    pub(crate) fn note_flushed(&self) {
+        self.0.is_flushed.store(true, SeqCst);
+    }
+
+    /// Returns true once the writer has tried to write the events from before the shutdown.
+    #[must_use]
+    pub fn is_flushed(&self) -> bool {
+        self.0.is_flushed.load(SeqCst)
     }
 
     pub(crate) fn end(&self) {

@@ -100,17 +100,18 @@ impl<D: Destination> Writer<D> {
     }
 
     /// Writes events until the node has stopped serving clients, and then the last ones.
-    pub async fn run(mut self, has_stopped: impl Future<Output = ()>) {
-        let runtime = self.destination.runtime().clone();
+    ///
+    /// The broker may have the only replica that is left, which takes no events once the broker has handed over its partitions.
+    /// So all events are written when the shutdown begins, and the broker waits for that.
+    pub async fn run(mut self, is_stopping: impl Future<Output = ()>, has_stopped: impl Future<Output = ()>) {
+        select(pin!(is_stopping), pin!(self.write_for_ever())).await;
+        self.pending.push(self.formatter.lifecycle(false, self.destination.runtime().wall_ms()));
+        self.flush().await;
+        self.log.note_flushed();
         select(pin!(has_stopped), pin!(self.write_for_ever())).await;
-        self.end_windows(None).await;
-        let mut has_last = false;
-        select(pin!(self.write_last(&mut has_last)), pin!(runtime.sleep(LAST_WRITE_WITHIN))).await;
+        self.flush().await;
         while self.fill().await {
             self.pending.drain(..).for_each(|event| tracing::warn!("audit event was not written: {event}"));
-        }
-        if !has_last {
-            tracing::warn!("auditing stopped before all events were written to {AUDIT_TOPIC}");
         }
         self.log.end();
     }
@@ -133,20 +134,18 @@ impl<D: Destination> Writer<D> {
         }
     }
 
-    /// The last event says that none is missing before it.
-    async fn write_last(&mut self, has_last: &mut bool) {
-        loop {
-            if !self.fill().await {
-                if *has_last {
-                    return;
+    /// Tries for a short time to write all events, also the repeats so far.
+    async fn flush(&mut self) {
+        self.end_windows(None).await;
+        let runtime = self.destination.runtime().clone();
+        let write_all = async {
+            while self.fill().await {
+                if !self.write().await {
+                    self.destination.runtime().sleep(LAST_RETRY).await;
                 }
-                self.pending.push(self.formatter.lifecycle(false, self.destination.runtime().wall_ms()));
-                *has_last = true;
             }
-            if !self.write().await {
-                self.destination.runtime().sleep(LAST_RETRY).await;
-            }
-        }
+        };
+        select(pin!(write_all), pin!(runtime.sleep(LAST_WRITE_WITHIN))).await;
     }
 
     async fn end_windows(&self, now_ms: Option<i64>) {

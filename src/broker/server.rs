@@ -262,6 +262,7 @@ async fn serve_clients<R: Runtime>(
     rt.spawn(TaskGroup::Requests, "ready", async move { on_ready(&ready) });
     let leaving = async {
         ctx.shutdown.requested().await;
+        audit::flushed(rt, node.audit_log()).await;
         controller.broker().stop_serving().await;
     };
     futures_util::future::join(accept(ctx, node, handlers, listeners, arrivals), leaving).await;

@@ -57,12 +57,23 @@ pub(crate) async fn around<R: Runtime>(shard: &Rc<Shard<R>>, serving: impl Futur
             stopped.await;
             wait_until(&runtime, OTHERS_WITHIN, || log.stopped_shards() == shards).await;
         };
-        drop(shard.runtime.spawn(TaskGroup::Background, "audit log", Box::pin(writer.run(all_have_stopped))));
+        drop(shard.runtime.spawn(
+            TaskGroup::Background,
+            "audit log",
+            Box::pin(writer.run(shard.shutdown.requested(), all_have_stopped)),
+        ));
     }
     serving.await;
     log.note_stopped_shard();
     drop(stop);
     wait_until(&shard.runtime, 2 * OTHERS_WITHIN, || log.has_ended()).await;
+}
+
+/// Waits until the events from before the shutdown are written. The broker must not hand over its partitions earlier.
+pub(crate) async fn flushed<R: Runtime>(runtime: &R, log: Option<AuditLog>) {
+    if let Some(log) = log {
+        wait_until(runtime, OTHERS_WITHIN, || log.is_flushed()).await;
+    }
 }
 
 /// Writes the events of a dedicated controller until `stopped` is ready. `peers` lead to the brokers.
@@ -73,7 +84,7 @@ pub(crate) async fn run_on_controller<R: Runtime>(
     stopped: impl Future<Output = ()>,
 ) {
     let destination = ToLeader { runtime: runtime.clone(), controller, peers, shard: None };
-    Writer::new(log, destination, config, &Jobs::new(runtime.clone())).run(stopped).await;
+    Writer::new(log, destination, config, &Jobs::new(runtime.clone())).run(stopped, std::future::ready(())).await;
 }
 
 async fn wait_until<R: Runtime>(runtime: &R, within: Duration, is_true: impl Fn() -> bool) {

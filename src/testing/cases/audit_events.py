@@ -30,7 +30,8 @@ def read(server, *flags):
 
 
 def validate(events):
-    for event in events:
+    # A flood has thousands of events that differ only in their texts.
+    for event in {(*summary(event)[:4], *event): event for event in events}.values() if len(events) > 1000 else events:
         validator(event["metadata"]["version"], event["class_uid"]).validate(event)
         assert event["type_uid"] == 100 * event["class_uid"] + event["activity_id"], event
 

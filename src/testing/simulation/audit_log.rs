@@ -106,7 +106,7 @@ fn events_outlast_an_outage_of_the_topic_and_a_shutdown() {
             cluster.hosts.all[server].stop().await;
             cluster.start(&[server]);
             written(cluster, 1, "topic deleted", Some(&topic)).await;
-            written(cluster, server + 1, "auditing stopped", None).await;
+            written(cluster, server + 1, "shutdown began", None).await;
         }
     });
 }
