@@ -22,6 +22,11 @@ use uuid::Uuid;
 /// A source's leader epoch is outdone only up to here, so that a false one cannot use up the epochs.
 const SOURCE_EPOCH_MAX: i32 = 1 << 30;
 
+/// The settings that follow the source whatever the policies say. Otherwise the copy would delete after its promotion what
+/// the source keeps. Until then, only the source decides what expires, so a refusal would not save any space either.
+const EXPIRY: [&str; 5] =
+    ["cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"];
+
 /// A topic as the source describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceTopic {
@@ -180,16 +185,17 @@ fn update_topic(
     let settings = changed.map(|(key, value)| {
         let record =
             MetadataRecord::ConfigChanged { resource: resource.clone(), name: key.clone(), value: value.clone() };
-        let allowed =
-            context.policies.check_settings(image, shape_of(local), &local.name, std::slice::from_ref(&record));
-        allowed.map(|()| record)
+        if !EXPIRY.contains(&key.as_str()) {
+            context.policies.check_settings(image, shape_of(local), &local.name, std::slice::from_ref(&record))?;
+        }
+        Ok(record)
     });
     let partitions = usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()).then(|| {
         let more = MorePartitions { name: source.name.clone(), count: source.partitions, assignments: None };
         add_partitions(image, &more, &mut Placer::new(image), context)
     });
-    // One refused change must not hold up the others, such as a longer retention. The next round reports it.
-    let changes: Vec<_> = settings.chain(partitions).collect();
+    // One refused change must not hold up the others. The next round reports it.
+    let changes: Vec<Result<MetadataRecord, CommandError>> = settings.chain(partitions).collect();
     let has_progress = changes.iter().any(Result::is_ok);
     changes.into_iter().filter(|change| change.is_ok() || !has_progress).collect()
 }

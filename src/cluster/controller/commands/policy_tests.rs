@@ -116,21 +116,19 @@ fn a_refused_change_of_a_mirrored_topic_holds_up_no_other() {
     let image = &mut governed();
     let mirror = |command| Command::Mirror("m".into(), command);
     assert_eq!(result(image, &mirror(MirrorCommand::Create(Box::<Link>::default()))), Ok(()));
-    let mut follow = |partitions, retention_ms: &str| {
-        let configs = [("retention.ms".to_owned(), Some(retention_ms.to_owned()))].into();
+    assert_eq!(set(image, CLUSTER, &[("coreline.policy.p.segment.ms", "5000")], false), Ok(()));
+    let mut follow = |partitions, segment_ms: &str, retention_ms: &str| {
+        let configs = [("segment.ms", segment_ms), ("retention.ms", retention_ms)];
+        let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
         let topics = vec![SourceTopic { name: "a".into(), partitions, replicas: 1, configs, ..SourceTopic::default() }];
         result(image, &mirror(MirrorCommand::FollowTopics { topics, now_ms: 0 }))
     };
-    let results = [follow(3, "1"), follow(1, "1"), follow(2, "-1"), follow(2, "-1"), follow(3, "1")];
-    assert_eq!(results, [REFUSED, Ok(()), Ok(()), REFUSED, REFUSED]);
+    assert_eq!([follow(3, "5000", "1"), follow(1, "5000", "-1"), follow(1, "5000", "1")], [REFUSED, REFUSED, Ok(())]);
+    assert_eq!([follow(2, "6000", "1"), follow(2, "6000", "1")], [Ok(()), REFUSED]);
+    assert_eq!([follow(3, "6000", "-1"), follow(3, "5000", "-1")], [Ok(()), REFUSED], "expiry follows the source");
     let copy = image.topic("a").expect("created");
-    assert_eq!((copy.partitions.len(), copy.configs["retention.ms"].as_str()), (2, "1"));
-    let configs = [("retention.ms", "-1"), ("cleanup.policy", "compact")];
-    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
-    let topics = vec![SourceTopic { name: "a".into(), partitions: 3, replicas: 1, configs, ..SourceTopic::default() }];
-    let command = mirror(MirrorCommand::FollowTopics { topics, now_ms: 0 });
-    assert_eq!([result(image, &command), result(image, &command)], [Ok(()), REFUSED]);
-    assert_eq!(image.topic("a").expect("created").configs["cleanup.policy"], "compact");
+    let settings = ["segment.ms", "retention.ms"].map(|key| copy.configs[key].as_str());
+    assert_eq!((copy.partitions.len(), settings), (2, ["5000", "-1"]));
 }
 
 #[test]

@@ -11,7 +11,7 @@ import warnings
 from collections.abc import Callable
 
 import requests
-from confluent_kafka import KafkaException
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource
 from nodes import until
 from three_nodes import CONTROL, ONE, Cluster, finish
@@ -43,6 +43,7 @@ def create_automatically() -> str:
 
 def join_streams_group() -> str:
     """Returns the response to a StreamsGroupHeartbeat whose changelog has 1 replica."""
+    admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("app")])["app"].exception()  # creates the topic of the coordinators
     text = lambda value: bytes([len(value) + 1]) + value.encode()
     changelog = text("app-changelog") + struct.pack(">ih", 0, 1) + b"\1\0"
     topology = b"\1" + bytes(4) + b"\2" + text("0") + b"\2" + text("good") + b"\1\2" + changelog + b"\1\1\1\0\0"
