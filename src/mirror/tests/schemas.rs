@@ -66,7 +66,8 @@ fn another_mirror_continues_schemas_only_if_they_were_promoted_beside_a_local_lo
         assert!(!has_log || create_log(&mut bed, &own, 1));
         promote_schemas(&mut bed);
         let selection = Selection::of(&link()).expect("valid");
-        let survey = Surveyor::default().survey(&bed.image, "other", &selection, &source(&[TOPIC, &own]));
+        let there = if has_log { source(&[TOPIC, &own]) } else { source(&[TOPIC]) };
+        let survey = Surveyor::default().survey(&bed.image, "other", &selection, &there);
         assert_eq!([survey.changed.len(), survey.conflicts.len()], if has_log { [1, 0] } else { [0, 1] });
         let topics =
             vec![SourceTopic { name: TOPIC.to_owned(), id: Uuid::from_u128(1), partitions: 1, ..Default::default() }];
