@@ -107,8 +107,6 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("CreatePartitions", "partitions added", "orders", "topic alter orders --partitions 2")
     step("AlterBalance", "balancer", None, "broker maintenance 3 on", count=None)
     command("broker maintenance 3 off")
-    unregister = ["kafka-cluster", "unregister", "--id", "9", "--bootstrap-server", server, "--command-config", properties]
-    step("UnregisterBroker", "broker unregistered", "9", lambda: attempt(*unregister))
     step("RemoveRaftVoter", "voter removed", "3", "quorum remove 3")
     add = [BINARY, "quorum", "add", "--config", cluster[3].config, "--bootstrap-server", server]
     step("AddRaftVoter", "voter added", "3", lambda: until("node 3 has caught up", lambda: attempt(*add).returncode == 0), count=None)
@@ -116,9 +114,6 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("AlterMirror", "mirror changed", "old", f"mirror create old --from {source.address}", count=None)
     step("AlterMirror", "mirror changed", "old", "mirror delete old", count=None)
     source.kill()
-
-    rows = (SOURCE / "audit/testdata/apis.txt").read_text().splitlines()
-    wrong += [f"{api} has no step" for row in rows if row.startswith("change: ") for api in row.split()[1:] if api not in covered]
 
     def http(method, path, body=None, content_type="application/json"):
         def send():
@@ -172,6 +167,12 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     wrong += [f"{file} acts in the name of the node" for file in as_node - AS_NODE]
     page = requests.get(f"{url}/console/audit?resource=billing", auth=ADMIN).text
     wrong += ["the console does not find the deletion"] * ("group deleted" not in page or "topic created" in page)
+
+    cluster[3].stop()
+    unregister = ["kafka-cluster", "unregister", "--id", "3", "--bootstrap-server", server, "--command-config", properties]
+    step("UnregisterBroker", "broker unregistered", "3", lambda: until("it is removed", lambda: attempt(*unregister).returncode == 0), count=None)
+    rows = (SOURCE / "audit/testdata/apis.txt").read_text().splitlines()
+    wrong += [f"{api} has no step" for row in rows if row.startswith("change: ") for api in row.split()[1:] if api not in covered]
 
     events = read(server)
     validate(events)
