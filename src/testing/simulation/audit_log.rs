@@ -3,7 +3,7 @@
 
 use crate::admin::raise_level;
 use crate::client::Connection;
-use crate::cluster::ClusterPlan;
+use crate::cluster::{Beginning, ClusterPlan};
 use crate::groups::text;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
@@ -23,7 +23,9 @@ use std::collections::BTreeSet;
 /// Three brokers and a dedicated controller, at level 0 of `coreline.format.version`.
 fn with_audited_cluster(test: impl AsyncFnOnce(&mut Cluster)) {
     let mut scenario = scenario();
-    scenario.cluster = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
+    let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+    plan.beginning = Beginning::Formatted;
+    scenario.cluster = Some(plan);
     scenario.features.audit = true;
     with_cluster_of(scenario, &[], test);
 }
