@@ -44,6 +44,9 @@ pub(super) const CHECKS_MAX: usize = 2;
 /// Users whose password is remembered, so that not each request takes that long.
 const REMEMBERED_MAX: usize = 1000;
 
+const EXCLUDED_ADVICE: &str =
+    "to accept the users of the inter-broker listener, name it in coreline.http.plain.listeners";
+
 /// What a user may do.
 #[derive(Clone, Debug)]
 enum Granted {
@@ -220,6 +223,8 @@ pub(super) struct Logins {
     authorizer: Option<Arc<AuthorizerRules>>,
     /// The users of PLAIN at the listeners for clients.
     plain_users: Vec<(String, Secret)>,
+    /// The names of the other users of PLAIN, for the log.
+    excluded_users: Vec<String>,
     /// The hash functions of SCRAM whose credentials count.
     hashes: Vec<ScramHash>,
     /// Random: the passwords themselves are not kept. `None` if the system has no random numbers.
@@ -244,10 +249,26 @@ impl Logins {
         let plain_users = sasl.flat_map(|sasl| sasl.plain_users.clone());
         // As at the broker, nobody logs in without a name or a password: a variable in the settings may have been empty.
         let plain_users = plain_users.filter(|(name, password)| !name.is_empty() && !password.expose().is_empty());
+        let plain_users: Vec<(String, Secret)> = plain_users.collect();
+        let is_excluded = |name: &String| config.http_plain_listeners().all(|accepted| accepted.name != *name);
+        let excluded = config
+            .listeners
+            .iter()
+            .filter(|listener| is_excluded(&listener.name))
+            .filter_map(|listener| listener.security.sasl.as_ref());
+        let names = excluded.flat_map(|sasl| &sasl.plain_users).map(|(name, _)| name.clone());
+        let excluded_users: Vec<String> =
+            names.filter(|name| plain_users.iter().all(|(known, _)| known != name)).collect();
+        // Clients then probably share the inter-broker listener.
+        let has_sasl = config.http_plain_listeners().any(|listener| listener.security.sasl.is_some());
+        if config.http_listener.is_some() && !has_sasl && !excluded_users.is_empty() {
+            tracing::warn!("the HTTP listener accepts no PLAIN user: {EXCLUDED_ADVICE}");
+        }
         Self {
             needs_login: config.http_listener.as_ref().is_some_and(|http| http.needs_login),
             authorizer: config.authorizer().map(Arc::new),
-            plain_users: plain_users.collect(),
+            plain_users,
+            excluded_users,
             hashes: hashes_of(config),
             key: hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).ok(),
             remembered: Mutex::default(),
@@ -380,7 +401,11 @@ impl Logins {
         }
         self.slow_down(head, name, proof.is_none().then_some(password)).await?;
         if proof.is_none() {
-            self.fail(head, &wrong_login(name)).await;
+            let why = match self.excluded_users.iter().any(|user| user == name) {
+                true => format!("the PLAIN user {name:?} is not accepted by HTTP: {EXCLUDED_ADVICE}"),
+                false => wrong_login(name),
+            };
+            self.fail(head, &why).await;
         } else {
             audit::http::logged_in(head.peer, "password", name);
         }

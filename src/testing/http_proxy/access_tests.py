@@ -149,6 +149,7 @@ class Credentials(unittest.TestCase):
         self.addCleanup(node.close)
         address = node.start().http_address
         self.assertEqual([Http(address, user).send("GET", "/topics").status for user in ("ada", "broker")], [200, 401])
+        eventually("the remedy in the log", lambda: "coreline.http.plain.listeners" in node.log.read_text())
 
     def test_a_client_certificate_names_the_user(self):
         node = Node({"coreline.http.listener": "https://127.0.0.1:0", "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
