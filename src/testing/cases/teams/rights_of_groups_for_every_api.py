@@ -16,12 +16,13 @@ RIGHTS_DO_NOT_MATTER = {"NodeCall"}
 
 
 def ask_own(user, key, start):
-    """Sends a request of Coreline's own whose other fields are 0 or empty. Returns the start of the response, where its error code is."""
+    """Sends a request of Coreline's own whose other fields are 0 or empty. Returns the error code at the start of the response, and whether more follows."""
     if user.socket is None:
         user.open()
     answer = user.ask(struct.pack(">hhih", key, 0, 7, -1) + start + bytes(200))
     if isinstance(answer, rights.Reader):
-        return answer.i16()
+        # APIs without an error code refuse with an empty response.
+        return answer.i16(), any(answer.b[2:])
     user.socket.close()
     user.socket = None
     return answer

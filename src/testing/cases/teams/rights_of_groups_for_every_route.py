@@ -26,7 +26,9 @@ REGISTRY = """GET /subjects, GET /schemas/ids/1, GET /schemas/ids/1/schema, GET 
 PAGES = """, nodes, nodes/1, nodes/1/settings, clients, client-metrics, balancing, mirrors, security, security/roles, security/acls, security/quotas,
     security/check, topics, topics/N, topics/N/records, groups, groups/one?group=N, groups/reset?group=N, transactions, transactions/one?id=N,
     transactions/hanging, latency, load, schemas, schemas/subject?subject=N-value"""
-RIGHTS_DO_NOT_MATTER = set()
+# These name only brokers and the cluster, as Metadata does for everybody. The two pages leave out what a user may not see, and here they
+# have no finding that names a topic.
+RIGHTS_DO_NOT_MATTER = {"GET /brokers", "GET /openapi.json", "GET /v3/clusters", "GET /v3/clusters/{cluster_id}", "console/", "console/transactions/hanging"}
 PARTITION = {"topic": NAME, "partition": 0}
 SCHEMA = {"schema": '"string"'}
 PROXY_BODIES = {
@@ -45,6 +47,15 @@ PROXY_BODIES = {
     "/configs:alter": {"data": [{"name": "retention.ms", "value": "86400000"}]},
     "/configs/{config}": {"value": "86400000"},
 }
+
+
+def permissions_of(title):
+    """Returns the permissions to try one by one. Consumers and subjects are slow to set up, and need only a few."""
+    if " /consumers" in title:
+        return [("Topic", "Read"), ("Group", "Read")]
+    if re.search(" /(subjects|schemas|compatibility|config|mode|contexts)", title):
+        return [("Topic", operation) for operation in ("Read", "Write", "Delete", "AlterConfigs")]
+    return PERMISSIONS
 
 
 def seen(response):
@@ -82,7 +93,8 @@ with secured() as cluster:
     # Some routes are about all schemas, and one subject belongs to no topic.
     for principal in "User:all", "Group:all":
         cluster.run("acl", "add", "--allow-principal", principal, "--topic", "_schemas")
-    guid = table.admin.http("POST", f"/subjects/{NAME}-value/versions", json=SCHEMA).json()["guid"]
+    table.admin.http("POST", f"/subjects/{NAME}-value/versions", json=SCHEMA).raise_for_status()
+    guid = table.admin.http("GET", "/schemas/ids/1").json()["guid"]
     table.admin.http("POST", "/subjects/shared/versions", json={"schema": '"int"'}).raise_for_status()
     table.admin.http("POST", "/subjects/shared/versions?force=true", json=SCHEMA).raise_for_status()
     questions = {}
@@ -99,6 +111,6 @@ with secured() as cluster:
     for route, item in table.admin.http("GET", "/openapi.json").json()["paths"].items():
         for method in sorted(item.keys() - {"parameters"}):
             questions[f"{method.upper()} {route}"] = partial(ask_proxy, method=method.upper(), route=route)
-    results = {title: table.compare(title, PERMISSIONS, question) for title, question in questions.items()}
+    results = {title: table.compare(title, permissions_of(title), question) for title, question in questions.items()}
 wrong, unaffected = [line for lines, _ in results.values() for line in lines], {title for title, (_, matter) in results.items() if not matter}
 finish(not wrong and unaffected == RIGHTS_DO_NOT_MATTER, "\n".join([f"{len(results)} routes; rights made no difference for {sorted(unaffected)}", *wrong]))
