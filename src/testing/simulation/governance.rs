@@ -18,7 +18,7 @@ use std::rc::Rc;
 
 pub(crate) const TOPIC: &str = "governed";
 /// The encryption key of all servers.
-pub(crate) const KEY: &str = "a key of the simulation, long enough";
+pub(crate) const KEY: &str = "a key of the simulation; long enough";
 const FORBIDDEN: &str = "governed-forever";
 const RETENTION: &str = "retention.ms";
 
