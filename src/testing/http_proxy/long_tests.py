@@ -97,17 +97,16 @@ class Capped(unittest.TestCase):
             tail.request("GET", "/topics/t/events?from=earliest")
         consumer = self.http.consumer("g", ["t"])
         self.assertTrue(self.http.read(consumer, 1), "event streams leave room for consumers")
-
-        def is_full():
-            # The kernel's buffers take the first responses of a connection.
+        readers = [self.http.consumer("unread") for _ in range(80)]
+        for reader in readers:
+            self.http.ok("POST", f"{reader}/assignments", {"partitions": [{"topic": "t", "partition": partition} for partition in (0, 1)]})
+        for reader in readers:
             unread = self.http.connect()
             self.addCleanup(unread.close)
             unread.connect()
-            unread.sock.sendall(f"GET {consumer}/records?timeout=5000 HTTP/1.1\r\nHost: localhost\r\n\r\n".encode() * 10)
-            self.http.send("POST", f"{consumer}/positions/beginning", {"partitions": []})
-            return self.http.send("GET", f"{consumer}/records?timeout=0").status == 429
-
-        eventually("unread responses to fill the buffer", is_full)
+            # The kernel's buffers take the first responses of a connection.
+            unread.sock.sendall(f"GET {reader}/records?timeout=5000 HTTP/1.1\r\nHost: localhost\r\n\r\n".encode() * 15)
+        eventually("unread responses to fill the buffer", lambda: self.http.send("GET", f"{consumer}/records?timeout=0&max_bytes=1").status == 429)
         self.http.produce("t", ["producers have a buffer of their own"])
 
 
