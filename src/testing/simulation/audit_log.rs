@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 fn with_audited_cluster(test: impl AsyncFnOnce(&mut Cluster)) {
     let mut scenario = scenario();
     let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
-    plan.beginning = Beginning::Formatted;
+    (plan.beginning, plan.has_old_format) = (Beginning::Formatted, true);
     scenario.cluster = Some(plan);
     scenario.features.audit = true;
     with_cluster_of(scenario, &[], test);

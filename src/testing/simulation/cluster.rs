@@ -6,7 +6,7 @@ use crate::scenario::{Bias, Fault, Scenario, fault, faults, pick};
 use crate::topics::ServerNumber;
 use crate::transactions::LONG_MS;
 use crate::world::PORT;
-use coreline::controller::features::FeatureLevels;
+use coreline::controller::features::{FORMAT_VERSION, FeatureLevels};
 use coreline::controller::format::{NewDirectory, NewFile};
 use coreline::controller::meta_properties::new_id;
 use coreline::controller::voters::{Voter, Voters, voter_id};
@@ -143,6 +143,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) has_users: bool,
     /// `coreline.cluster.balance=on`.
     pub(crate) has_balancer: bool,
+    /// [`Beginning::Formatted`] chooses level 0 of `coreline.format.version`. A new cluster otherwise begins at the newest.
+    pub(crate) has_old_format: bool,
 }
 
 impl ClusterPlan {
@@ -179,6 +181,7 @@ impl ClusterPlan {
             frail: only_votes,
             has_users: false,
             has_balancer: false,
+            has_old_format: false,
         }
     }
 
@@ -196,6 +199,7 @@ impl ClusterPlan {
             frail: Some(2),
             has_users: false,
             has_balancer: false,
+            has_old_format: false,
         }
     }
 
@@ -304,7 +308,12 @@ impl ClusterPlan {
             let (host, port) = (host(number).to_string(), CONTROLLER_PORT);
             (id, Voter { id, node: BrokerId(node_id(number)), directory, host, port })
         };
-        new.first_voter(&self.voters().map(voter).collect::<Voters>(), &FeatureLevels::default())
+        let mut levels = FeatureLevels::default();
+        if self.has_old_format {
+            levels = FeatureLevels::newest();
+            levels.set(FORMAT_VERSION, 0);
+        }
+        new.first_voter(&self.voters().map(voter).collect::<Voters>(), &levels)
     }
 }
 
