@@ -6,10 +6,10 @@ all of Kafka's versions throughout, and the rest is left out.
 """
 
 import json
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from narrow_source import EVENT_HUBS, FETCH, KAFKA, METADATA, REDPANDA, SASL_AUTHENTICATE, NarrowSource
-from nodes import BINARY, attempt, run, wait_for
+from nodes import BINARY, attempt, run, until, wait_for
 from three_nodes import CONTROL, QUIET, finish
 from two_clusters import AUTH, has, pair
 
@@ -57,7 +57,16 @@ def produce(topic, count):
 
 def committed(settings, topic="orders", offset=None):
     consumer = Consumer({**settings, "group.id": "billing", "enable.auto.commit": False})
-    consumer.committed([TopicPartition(topic, 0)], timeout=30)
+
+    def has_coordinator():
+        try:
+            return consumer.committed([TopicPartition(topic, 0)], timeout=30)
+        except KafkaException as error:
+            # A new Kafka names the coordinator before that has its partition, and librdkafka does not retry.
+            if error.args[0].code() != KafkaError.NOT_COORDINATOR:
+                raise
+
+    until("the group has a coordinator", has_coordinator)
     if offset is not None:
         consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
     found = consumer.committed([TopicPartition(topic, 0)], timeout=30)[0].offset
