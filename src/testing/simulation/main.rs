@@ -175,12 +175,18 @@ fn the_same_seed_gives_the_same_run() {
     let run = |number| seed(number, false).expect("passes");
     // When the nodes of the last two seeds stop, several group members wait for another shard, or several fetches for
     // records. Their answers must come in the same order each time.
-    let runs = [(1, 1), (7, 1), (2000, 3), (970_916_000, 3)].map(|(number, again)| {
+    let repeat = |number, again| {
         let first = run(number);
         for _ in 0..again {
             assert_eq!(first, run(number), "seed {number}");
         }
         first
+    };
+    // This is the longest test, and begins among the last, so on one thread it would leave the other processors idle.
+    let runs = std::thread::scope(|scope| {
+        [(1, 1), (7, 1), (2000, 3), (970_916_000, 3)]
+            .map(|(number, again)| scope.spawn(move || repeat(number, again)))
+            .map(|thread| thread.join().expect("the runs of one seed are equal"))
     });
     assert_ne!(runs[0], runs[1]);
 }
