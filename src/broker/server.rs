@@ -39,6 +39,7 @@ pub use node::{MetadataHook, Node, Ready, StoreTuning};
 use super::controller::{Controller, ControllerHandle, ControllerHelpers};
 use super::cores::balancing;
 use super::cores::connection_hand_over::{Arrivals, ConnectionMover};
+use super::cores::connection_spreading::LoadBoard;
 use super::cores::connection_steering::SteeringRules;
 use super::cores::messages::{BrokerMesh, Event, Reply, Request};
 use super::disks;
@@ -402,6 +403,7 @@ fn connection_mover<R: Runtime>(
         return None;
     }
     let rules = node.steering.clone().unwrap_or_else(SteeringRules::never);
+    let board = node.steering.is_some().then(|| node.loads.get_or_init(|| LoadBoard::new(ctx.shards)).clone());
     let mesh = ctx.mesh.clone();
     let send = Box::new(move |to, connection| -> LocalBoxFuture<'static, ()> {
         let mesh = mesh.clone();
@@ -410,7 +412,7 @@ fn connection_mover<R: Runtime>(
             let _ = mesh.post(to, Event::Connection(connection)).await;
         })
     });
-    Some(ConnectionMover::new(ctx.shard, rules, ctx.runtime.now(), arrivals, send))
+    Some(ConnectionMover::new(ctx.shard, rules, board, ctx.runtime.now(), arrivals, send))
 }
 
 async fn close<R: Runtime>(shard: &Rc<Shard<R>>) -> Result<(), ServerError> {

@@ -782,7 +782,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some("on"),
         ON_OFF,
         false,
-        "Whether a connection is moved to the core that owns nearly all of the partitions it uses. The move is transparent to clients.",
+        "Whether a connection is moved to the core that owns nearly all of the partitions it uses, or, if it uses several cores, to one with little load. The move is transparent to clients.",
     ),
     key(
         "coreline.balance",

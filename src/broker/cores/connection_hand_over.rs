@@ -1,7 +1,8 @@
 //! Moves connections between shards.
 //!
 //! ```text
-//! shard A: a request is answered, and the rules say that the connection belongs to B   (connection_steering.rs)
+//! shard A: a request is answered, and the rules say that the connection belongs to B
+//!          (connection_steering.rs, connection_spreading.rs)
 //!          wait until all responses are written, end the writer: nothing else uses the stream
 //!          pack the stream, the unread bytes and the connection's state, and send Connection to B
 //! shard B: unpack, serve: the unread bytes first
@@ -10,6 +11,7 @@
 //! Nothing reads from the connection between the decision and the moment when B serves it: what the client sends waits in
 //! the kernel. If B stops accepting meanwhile, or the node stops, the connection is closed, like an idle connection.
 
+use super::connection_spreading::{LoadBoard, Spreader};
 use super::connection_steering::{LeaveBudget, Steering, SteeringRules, Touched};
 use crate::metrics::RoutingCounts;
 use bytes::BytesMut;
@@ -29,6 +31,8 @@ pub struct ConnectionMover {
     here: ShardId,
     rules: SteeringRules,
     budget: RefCell<LeaveBudget>,
+    /// `None` if connections are not placed by load.
+    spreader: Option<RefCell<Spreader>>,
     send: SendConnection,
     /// Connections that other shards have sent.
     pub arrivals: Rc<Arrivals>,
@@ -45,17 +49,19 @@ impl std::fmt::Debug for ConnectionMover {
 }
 
 impl ConnectionMover {
-    /// Creates the mover of the shard `here`.
+    /// Creates the mover of the shard `here`. Without a `board`, it does not place connections by load.
     #[must_use]
     pub fn new(
         here: ShardId,
         rules: SteeringRules,
+        board: Option<LoadBoard>,
         now: Monotonic,
         arrivals: Rc<Arrivals>,
         send: SendConnection,
     ) -> Rc<Self> {
         let budget = RefCell::new(LeaveBudget::new(&rules, now));
-        Rc::new(Self { here, rules, budget, send, arrivals, counts: Rc::default() })
+        let spreader = board.map(|board| RefCell::new(Spreader::new(here, board, rules.load_period)));
+        Rc::new(Self { here, rules, budget, spreader, send, arrivals, counts: Rc::default() })
     }
 
     /// Returns the counters, which this mover goes on updating.
@@ -64,10 +70,13 @@ impl ConnectionMover {
         Rc::clone(&self.counts)
     }
 
-    /// Returns true if a shard is the one whose connections this moves.
-    #[must_use]
-    pub fn is_here(&self, shard: ShardId) -> bool {
-        shard == self.here
+    /// Publishes the load of this shard in each period, also while it has no connection. Never returns.
+    pub async fn publish_load<R: Runtime>(&self, runtime: &R) {
+        let Some(spreader) = &self.spreader else { return std::future::pending().await };
+        loop {
+            let rest = spreader.borrow_mut().advance(runtime.now());
+            runtime.sleep(rest).await;
+        }
     }
 
     fn count(&self, change: impl FnOnce(&mut RoutingCounts)) {
@@ -82,14 +91,29 @@ impl ConnectionMover {
         Steering::new(&self.rules, now)
     }
 
-    /// Records a request. Returns the shard to which the connection should move, or `None` if it should stay.
-    pub fn after_request(&self, steering: &mut Steering, touched: &mut Touched, now: Monotonic) -> Option<ShardId> {
-        if touched.is_empty() {
-            return None;
+    /// Records a request. Returns the shard to which the connection must move, or `None` if it stays.
+    pub fn after_request(&self, steering: &mut Steering, served: Served<'_>, now: Monotonic) -> Option<ShardId> {
+        let Served { home, touched, bytes } = served;
+        if let Some(spreader) = &self.spreader {
+            spreader.borrow_mut().count(&mut steering.load, touched.shards(), bytes, now);
         }
+        let to = match home {
+            Some(home) => Some(home).filter(|home| *home != self.here),
+            // Followers and the internal APIs name no partitions here, so their connections stay.
+            None if touched.is_empty() => None,
+            None => self.steer(steering, touched, now).or_else(|| self.spread(steering, now)),
+        };
+        touched.clear();
+        if let (Some(_), Some(spreader)) = (to, &self.spreader) {
+            spreader.borrow_mut().leave(&steering.load);
+        }
+        to
+    }
+
+    /// Returns the other shard that has nearly all partitions of the connection.
+    fn steer(&self, steering: &mut Steering, touched: &Touched, now: Monotonic) -> Option<ShardId> {
         steering.record(&self.rules, touched);
         let remote = touched.includes_other_than(self.here);
-        touched.clear();
         self.count(|counts| if remote { counts.remote += 1 } else { counts.local += 1 });
         // A connection does not move right after a request that was local.
         if !remote {
@@ -97,6 +121,17 @@ impl ConnectionMover {
         }
         let to = steering.target(&self.rules, now, self.here)?;
         self.budget.borrow_mut().take(now).then_some(to)
+    }
+
+    /// Returns a shard with less load that expects the connection.
+    fn spread(&self, steering: &mut Steering, now: Monotonic) -> Option<ShardId> {
+        let spreader = self.spreader.as_ref()?.borrow();
+        if !(spreader.is_due(&mut steering.load, now) && steering.may_spread(&self.rules, now)) {
+            return None;
+        }
+        let to = spreader.target(&steering.load, |shard| steering.weight(shard))?;
+        let is_expected = self.budget.borrow_mut().take(now) && spreader.claim(to);
+        is_expected.then_some(to).inspect(|to| tracing::debug!(%to, "a connection leaves for a core with less load"))
     }
 
     /// Sends a connection to the shard that serves it from now on. No read or write of `stream` may be under way.
@@ -123,10 +158,24 @@ impl ConnectionMover {
         packed: HandOff,
     ) -> IoResult<MovingConnection<R::Stream, S>> {
         let Adopted { stream, unread, session } = packed.adopt::<R, (Steering, S)>(runtime)?;
-        let (steering, state) = session;
+        let (mut steering, state) = session;
+        if let Some(spreader) = &self.spreader {
+            spreader.borrow_mut().arrive(&mut steering.load, runtime.now());
+        }
         self.count(|counts| counts.moved_in += 1);
         Ok(MovingConnection { stream, unread, steering, state })
     }
+}
+
+/// A request that a connection has served.
+#[derive(Debug)]
+pub struct Served<'a> {
+    /// The shard that must serve the connection, if a follower has asked for one.
+    pub home: Option<ShardId>,
+    /// The shards whose partitions the request has used. The mover empties the list.
+    pub touched: &'a mut Touched,
+    /// The bytes of the requests and of the responses that were completed since the last call.
+    pub bytes: (u64, u64),
 }
 
 /// A connection on its way from one shard to another.

@@ -2,10 +2,11 @@
 //! module does no I/O; time is an argument.
 //!
 //! Each request counts once, divided among the shards whose partitions it uses. A connection moves when nearly all of its
-//! recent requests were for one other shard. A connection that uses several cores stays where it is: its requests would
-//! cross the mesh from any core. Each stay must be twice as long as the stay before, up to [`SteeringRules::stay_max`], so
-//! a client that alternates between cores moves a few times and then hardly ever.
+//! recent requests were for one other shard. The requests of a connection that uses several cores cross the mesh from
+//! any core, so `connection_spreading.rs` places it by load. Each stay must be twice as long as the stay before, up to
+//! [`SteeringRules::stay_max`], so a client that alternates between cores moves a few times and then hardly ever.
 
+use super::connection_spreading::ConnectionLoad;
 use coreline_io::Monotonic;
 use coreline_shards::ShardId;
 use std::time::Duration;
@@ -14,6 +15,9 @@ use std::time::Duration;
 const REQUEST: u32 = 1 << 10;
 /// The share of all weights that a shard must have, so that the connection moves there: 7/8.
 const SHARE: (u64, u64) = (7, 8);
+/// A connection is placed by load only while no shard has this share: 3/4. It is lower than [`SHARE`], so that a connection
+/// whose share varies a little is not moved back and forth by the two rules.
+const SPREAD_SHARE: (u64, u64) = (3, 4);
 
 /// When connections move between shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +32,8 @@ pub struct SteeringRules {
     pub stay_max: Duration,
     /// Connections that may leave a shard per second.
     pub leave_per_second: u32,
+    /// The period in which loads are measured. A connection stays for two of them before it is placed by load.
+    pub load_period: Duration,
 }
 
 impl SteeringRules {
@@ -46,6 +52,7 @@ impl Default for SteeringRules {
             stay_min: Duration::from_millis(100),
             stay_max: Duration::from_secs(60),
             leave_per_second: 256,
+            load_period: Duration::from_secs(1),
         }
     }
 }
@@ -62,6 +69,11 @@ impl Touched {
             Some((_, count)) => *count = count.saturating_add(partitions),
             None => self.0.push((shard, partitions)),
         }
+    }
+
+    /// Returns the shards.
+    pub fn shards(&self) -> impl ExactSizeIterator<Item = ShardId> {
+        self.0.iter().map(|(shard, _)| *shard)
     }
 
     /// Empties the list for the next request.
@@ -93,13 +105,15 @@ pub struct Steering {
     since: Monotonic,
     /// How long it must stay here.
     stay: Duration,
+    /// What the connection costs its shard.
+    pub(super) load: ConnectionLoad,
 }
 
 impl Steering {
     /// Creates the record of a connection that was just accepted.
     #[must_use]
     pub fn new(rules: &SteeringRules, now: Monotonic) -> Self {
-        Self { weights: Vec::new(), requests: 0, since: now, stay: rules.stay_min }
+        Self { weights: Vec::new(), requests: 0, since: now, stay: rules.stay_min, load: ConnectionLoad::default() }
     }
 
     /// Records a request.
@@ -138,10 +152,24 @@ impl Steering {
         stayed.then(|| ShardId(u16::try_from(place).expect("the place of a shard")))
     }
 
+    /// Returns true if the connection may be placed by load: it uses several shards, and has stayed long enough.
+    #[must_use]
+    pub fn may_spread(&self, rules: &SteeringRules, now: Monotonic) -> bool {
+        let most = self.weights.iter().copied().max().map_or(0, u64::from);
+        let stayed = now.since(self.since) >= self.stay.max(rules.load_period * 2);
+        stayed && most * SPREAD_SHARE.1 < self.total() * SPREAD_SHARE.0
+    }
+
+    /// Returns how much of the recent requests was for a shard.
+    #[must_use]
+    pub fn weight(&self, shard: ShardId) -> u32 {
+        self.weights.get(usize::from(shard.0)).copied().unwrap_or_default()
+    }
+
     /// Begins a new record on another shard, with a longer stay.
     pub fn restart(&mut self, rules: &SteeringRules, now: Monotonic) {
         let stay = (self.stay * 2).clamp(rules.stay_min, rules.stay_max.max(rules.stay_min));
-        *self = Self { weights: Vec::new(), requests: 0, since: now, stay };
+        *self = Self { weights: Vec::new(), requests: 0, since: now, stay, load: self.load };
     }
 
     fn total(&self) -> u64 {
@@ -265,6 +293,20 @@ mod tests {
         });
         let moves = moving.moves.len() - before;
         assert!(moves < 10 + 60, "{moves} moves, expected about one a minute after the first few");
+    }
+
+    #[test]
+    fn only_an_older_connection_of_several_shards_is_placed_by_load() {
+        let rules = SteeringRules::default();
+        let may_spread = |shards: &[(u16, usize)], ms| {
+            let mut steering = Steering::new(&rules, at(0));
+            steering.record(&rules, &touched(shards));
+            steering.may_spread(&rules, at(ms))
+        };
+        assert!(may_spread(&[(0, 1), (2, 2)], 2000));
+        assert!(!may_spread(&[(0, 1), (2, 2)], 1999), "too young");
+        assert!(!may_spread(&[(0, 1), (2, 4)], 2000), "steering may soon move it to shard 2");
+        assert!(!may_spread(&[], 2000), "it has used no partition");
     }
 
     #[test]

@@ -8,13 +8,15 @@
 //! | `pauses` | lets other tasks run while a request with many elements is handled |
 //! | `remote_appends` | appends on other cores that wait for other replicas |
 //! | `txn_markers` | writes transaction markers into partitions of all cores |
-//! | `connection_steering`, `connection_hand_over` | when a connection moves to another core, and how |
+//! | `connection_steering`, `connection_spreading` | when a connection moves: to the core of its partitions, or to one with less load |
+//! | `connection_hand_over` | how a connection moves |
 //! | `partition_gate`, `partition_moves` | how a partition moves to another core while clients use it |
 //! | `balancing` | moves partitions off busy cores |
 //! | `core_brokers` | cores that clients see as brokers of their own |
 
 pub mod balancing;
 pub mod connection_hand_over;
+pub mod connection_spreading;
 pub mod connection_steering;
 pub mod core_brokers;
 pub mod messages;

@@ -4,9 +4,8 @@
 //! records are queued in order, and their responses may follow while the next request of the same API is read. A request
 //! of any other API waits until these responses are written, so that it sees their effects.
 //!
-//! After a request the connection may move to another shard: `cores/connection_steering.rs` decides,
-//! `cores/connection_hand_over.rs` does it. The connection moves once all responses are written, and takes the bytes of
-//! later requests along that were already read.
+//! After a request the connection may move to another shard: `cores/connection_hand_over.rs` tells whether, and does it.
+//! The connection moves once all responses are written, and takes the bytes of later requests along that were already read.
 //!
 //! A listener with SASL has a gate in front of the service: it answers the requests with which a client authenticates, and
 //! closes the connection at any other one before that.
@@ -27,7 +26,7 @@ use super::request_memory::{RequestMemory, Reservation};
 use super::response_order::{Pipeline, Sent};
 use super::service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 use super::session::{RequestContext, Session};
-use crate::cores::connection_hand_over::ConnectionMover;
+use crate::cores::connection_hand_over::{ConnectionMover, Served};
 use crate::cores::connection_steering::Steering;
 use crate::metrics::{Latencies, Meters, RequestInfo};
 use crate::security::quota_usage::{KnownQuotas, Received, Usage};
@@ -107,6 +106,8 @@ pub struct Connection<S> {
     previous: Cell<Option<ApiKey>>,
     /// Where the shard counts the traffic of this connection's client.
     traffic_slot: Cell<Slot>,
+    /// Bytes received and sent that are not part of the connection's load yet.
+    new_bytes: Cell<(u64, u64)>,
 }
 
 impl<S: Stream> Connection<S> {
@@ -132,6 +133,7 @@ impl<S: Stream> Connection<S> {
             writer: RefCell::default(),
             previous: Cell::new(None),
             traffic_slot: Cell::default(),
+            new_bytes: Cell::default(),
         })
     }
 
@@ -330,10 +332,8 @@ impl<S: Stream> Connection<S> {
             }
             let target = steering.as_mut().and_then(|(mover, steering)| {
                 let Session { home, touched, .. } = &mut *self.session.borrow_mut();
-                match home {
-                    Some(home) => Some(*home).filter(|home| !mover.is_here(*home)),
-                    None => mover.after_request(steering, touched, self.last_active.get()),
-                }
+                let served = Served { home: *home, touched, bytes: self.new_bytes.take() };
+                mover.after_request(steering, served, self.last_active.get())
             });
             if target.is_some() && self.release_stream().await {
                 return Ok(target);
@@ -567,6 +567,8 @@ impl<S: Stream> Connection<S> {
         let id = info.client_id.as_deref().unwrap_or_default();
         let client = Client { principal: &identity.principal, id, host: peer.ip() };
         let bytes = (info.bytes as u64, sent_bytes as u64);
+        let (received, sent) = self.new_bytes.get();
+        self.new_bytes.set((received + bytes.0, sent + bytes.1));
         self.traffic_slot.set(meters.count_request(now, self.traffic_slot.get(), client, bytes));
     }
 

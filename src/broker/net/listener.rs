@@ -178,7 +178,8 @@ pub async fn serve<R: Runtime, V: Service>(
     assert!(!listeners.is_empty(), "a node has a listener");
     let accepting = pin!(join_all(listeners.iter().map(|listener| server.accept(listener))));
     let (receiving, closing_idle) = (pin!(server.receive()), pin!(server.close_idle()));
-    select(select(accepting, select(receiving, closing_idle)), &mut stop).await;
+    let publishing = pin!(server.publish_load());
+    select(select(select(accepting, publishing), select(receiving, closing_idle)), &mut stop).await;
     if let Some(mover) = &server.options.mover {
         mover.arrivals.close();
     }
@@ -377,6 +378,12 @@ impl<R: Runtime, V: Service> Server<R, V> {
                 Err(_) => {}
             }
         }));
+    }
+
+    /// Tells the other shards that this one runs, and how much load it has.
+    async fn publish_load(&self) {
+        let Some(mover) = &self.options.mover else { return std::future::pending().await };
+        mover.publish_load(&self.runtime).await;
     }
 
     /// Takes over the connections that other shards send.

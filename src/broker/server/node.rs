@@ -1,5 +1,6 @@
 //! What all shards of a node share, and what the node reports.
 
+use crate::cores::connection_spreading::LoadBoard;
 use crate::cores::connection_steering::SteeringRules;
 use crate::disks::Disks;
 use crate::fatal::{ExitReason, FatalHandler};
@@ -76,6 +77,8 @@ pub struct Node {
     pub numa_nodes_of_disks: Vec<Option<u32>>,
     audit: AuditLog,
     pub(super) slots: ConnectionSlots,
+    /// The loads by which connections are placed, once the number of shards is known.
+    pub(super) loads: Arc<OnceLock<LoadBoard>>,
     pub(super) over_limit: OverLimit,
     pub(super) late_deletions: LateDeletions,
     pub(super) checkpoint_numbers: CheckpointNumbers,
@@ -114,6 +117,7 @@ impl Node {
             controller_security: guard(&config, config.quorum.listener.iter()).counting_with(&security),
             security,
             audit: AuditLog::default(),
+            loads: Arc::default(),
             over_limit: OverLimit::default(),
             late_deletions: LateDeletions::default(),
             checkpoint_numbers: CheckpointNumbers::default(),

@@ -189,7 +189,9 @@ impl Host {
         }));
         // Move connections quickly, because runs are short.
         let (stay_min, stay_max) = (Duration::from_millis(1), Duration::from_millis(50));
-        let quick = SteeringRules { requests_min: 4, window: 16, stay_min, stay_max, ..SteeringRules::default() };
+        let load_period = Duration::from_millis(100);
+        let quick =
+            SteeringRules { requests_min: 4, window: 16, stay_min, stay_max, load_period, ..SteeringRules::default() };
         node.steering = scenario.steering.then_some(quick);
         // Move partitions even if they are hardly busy.
         let interval = Duration::from_millis(if self.world.is_cluster() { 100 } else { 10 });

@@ -396,7 +396,7 @@ impl Node {
                     )
                 });
                 let mover =
-                    ConnectionMover::new(ctx.shard, quick_steering(), runtime.now(), Rc::clone(&arrivals), send);
+                    ConnectionMover::new(ctx.shard, quick_steering(), None, runtime.now(), Rc::clone(&arrivals), send);
                 movers.borrow_mut().push(Rc::clone(&mover));
                 let handlers_here = OnceCell::from(Rc::clone(&handlers));
                 let router = MeshRouter { handlers: handlers_here, runtime: runtime.clone(), arrivals };

@@ -7,6 +7,7 @@ mod logins;
 mod moves;
 mod muting;
 mod presence;
+mod spreading;
 
 use super::connection::ConnectionLimits;
 use super::listener::{self, ListenerOptions, OpenListener};
@@ -44,7 +45,7 @@ struct Echo {
     padding: Cell<usize>,
     /// Responds with the first bytes of the body only.
     short_responses: Cell<bool>,
-    /// The first byte of a body names the shard that the request uses: `0`, `1`, …
+    /// The first byte of a body names the shard that the request uses: `0`, `1`, …, or `-` for none.
     uses_shards: Cell<bool>,
     /// The state of sessions that came from other shards.
     received_states: RefCell<Vec<i32>>,
@@ -88,7 +89,7 @@ impl Service for Echo {
         let body = body.freeze();
         self.sessions.borrow_mut().push(context.session.borrow().clone());
         context.session.borrow_mut().remember_fetch_session(self.fetch_session.get());
-        if self.uses_shards.get() {
+        if self.uses_shards.get() && body[0] != b'-' {
             let shard = ShardId(u16::from(body[0] - b'0'));
             context.session.borrow_mut().touched.add(shard, 1);
         }

@@ -22,7 +22,14 @@ struct Pair {
 
 fn quick() -> SteeringRules {
     let stay = Duration::from_micros(1);
-    SteeringRules { requests_min: 4, window: 16, stay_min: stay, stay_max: stay, leave_per_second: 1_000_000 }
+    SteeringRules {
+        requests_min: 4,
+        window: 16,
+        stay_min: stay,
+        stay_max: stay,
+        leave_per_second: 1_000_000,
+        ..SteeringRules::default()
+    }
 }
 
 fn pair(seed: u64, rules: SteeringRules) -> Pair {
@@ -43,7 +50,7 @@ fn pair(seed: u64, rules: SteeringRules) -> Pair {
             })
         });
         let (here, arrivals) = (ShardId(i as u16), Rc::clone(&arrivals[i]));
-        ConnectionMover::new(here, rules.clone(), runtime.now(), arrivals, post)
+        ConnectionMover::new(here, rules.clone(), None, runtime.now(), arrivals, post)
     });
     let mut addresses = Vec::new();
     for i in [0, 1] {
