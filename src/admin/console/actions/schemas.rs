@@ -49,7 +49,21 @@ pub(in crate::console) static DELETE: Action = Action {
     tab: Tab::Schemas,
     needs: Needs::Subject(Operation::Delete),
     fields: &[Field("subject", "Subject", Given), Field("version", "Version", Line("all versions"))],
-    plan: |input| Box::pin(delete(input)),
+    plan: |input| Box::pin(delete(input, false)),
+};
+
+/// No page shows a soft-deleted subject, so its name is typed.
+pub(in crate::console) static PURGE: Action = Action {
+    name: "purge-schema",
+    title: "Delete schema permanently",
+    done: "The schema was deleted permanently.",
+    tab: Tab::Schemas,
+    needs: Needs::Subject(Operation::Delete),
+    fields: &[
+        Field("subject", "Subject", Line("a subject with soft-deleted versions")),
+        Field("version", "Version", Line("all versions")),
+    ],
+    plan: |input| Box::pin(delete(input, true)),
 };
 
 /// Returns a request to the registry. It is not sent before it is awaited.
@@ -101,27 +115,39 @@ async fn register(input: Input) -> Result<Plan, Refusal> {
     Ok(Plan::leading_to(address_of(&subject), effect, command, post(&["subjects", &subject, "versions"])))
 }
 
-/// Only soft-deletes: a permanent deletion makes stored records unreadable, and is left to the command line.
-async fn delete(input: Input) -> Result<Plan, Refusal> {
+/// The registry deletes permanently only what is already soft-deleted.
+async fn delete(input: Input, is_permanent: bool) -> Result<Plan, Refusal> {
     let (subject, version) = (input.form.needed("subject")?, input.form.optional::<u32>("version")?);
     let number = version.map(|version| version.to_string());
     let path: Vec<&str> = ["subjects", &subject]
         .into_iter()
         .chain(number.iter().flat_map(|number| ["versions", number.as_str()]))
         .collect();
-    let (owned, query) = (path.iter().map(|part| (*part).to_owned()).collect(), Vec::new());
-    let dry_run = RestRequest { method: RestMethod::Delete, path: owned, query, body: bytes::Bytes::new() };
-    let versions = body_of(input.app.registry.without_changes().ask(&input.user, dry_run).await)?.to_string();
+    let path: Vec<String> = path.into_iter().map(str::to_owned).collect();
+    let query = vec![("permanent".to_owned(), is_permanent.to_string())];
+    let deletion = move || RestRequest {
+        method: RestMethod::Delete,
+        path: path.clone(),
+        query: query.clone(),
+        body: bytes::Bytes::new(),
+    };
+    let versions = body_of(input.app.registry.without_changes().ask(&input.user, deletion()).await)?.to_string();
     let versions = versions.trim_matches(['[', ']']).replace(',', ", ");
+    let command = Command::new("coreline schema delete").argument(&subject).flags("version", version);
+    let (command, fate, loss) = if is_permanent {
+        let loss = "Stored records that use a deleted version can no longer be decoded, unless another subject has the same schema.";
+        (command.switch("permanent"), "deleted permanently. This cannot be undone.", loss)
+    } else {
+        let loss = "Serializers can no longer look up a deleted version, and topics that validate schemas reject records that use it.";
+        (command, "soft-deleted. Stored records can still be decoded, until you delete it permanently.", loss)
+    };
     let effect = html! {
         p {
             (if versions.contains(',') { "Versions " } else { "Version " }) (versions) " of " strong.wrap { (subject) }
-            " will be soft-deleted. Stored records can still be decoded. To delete permanently afterwards, run the command with --permanent."
+            " will be " (fate)
         }
     };
-    let loss = "Serializers can no longer look up a deleted version, and topics that validate schemas reject records that use it.";
-    let command = Command::new("coreline schema delete").argument(&subject).flags("version", version);
-    let apply = request(&input, RestMethod::Delete, &path, &json!({}));
+    let apply = async move { body_of(input.app.registry.ask(&input.user, deletion()).await) };
     let plan = Plan::leading_to(address(&["console", "schemas"], &[("q", &subject)]), effect, command, apply);
     Ok(plan.bound_to(versions).destroying(loss, &subject))
 }

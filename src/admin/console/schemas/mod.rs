@@ -11,7 +11,7 @@ mod difference;
 mod subject;
 
 use super::actions::Offer;
-use super::actions::schemas::{REGISTER, SET_LEVEL};
+use super::actions::schemas::{PURGE, REGISTER, SET_LEVEL};
 use super::page_elements::{Mood, address, filter, notice, pager, rows_of_page};
 use super::{Page, Tab};
 use crate::User;
@@ -101,7 +101,7 @@ async fn subjects_of_page(app: &App, asked: &Asked, subjects: &Value) -> Markup 
     let offer = Offer::to(&asked.user, app);
     html! {
         (filter(asked.query(), "Filter by subject"))
-        p.links { (offer.link(&REGISTER, &[])) (offer.link(&SET_LEVEL, &[])) }
+        p.links { (offer.link(&REGISTER, &[])) (offer.link(&SET_LEVEL, &[])) (offer.link(&PURGE, &[])) }
         div.scroll {
             table {
                 tr { th { "Subject" } th { "Type" } th.number { "Latest version" } th.number { "Id" } th { "Compatibility" } }
