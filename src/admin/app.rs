@@ -91,6 +91,7 @@ impl App {
     pub(super) fn begin(self: &Arc<Self>) {
         if self.config.quorum.is_broker {
             tokio::task::spawn_local(sampler::run(Arc::clone(self)));
+            self.logins.check_provider();
         }
     }
 

@@ -60,11 +60,12 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
 pub use coreline_rest as rest;
-pub use login::User;
+pub use login::{User, fuzz_single_sign_on};
 
-/// Threads that wait for brokers, decide about schemas, check passwords and convert records, and one for a change of schemas:
-/// enough for all of them at a time.
-const THREADS_MAX: usize = app::WORK_MAX + registry::DECISIONS_MAX + login::CHECKS_MAX + proxy::WORKERS_MAX + 1;
+/// Threads that wait for brokers, decide about schemas, check passwords, wait for the identity provider and convert records, and
+/// one for a change of schemas: enough for all of them at a time.
+const THREADS_MAX: usize =
+    app::WORK_MAX + registry::DECISIONS_MAX + login::CHECKS_MAX + login::PROVIDER_THREADS_MAX + proxy::WORKERS_MAX + 1;
 /// Threads without work stay so long: for ever, see [`runtime`].
 const IDLE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 /// Parsers of schemas recurse.

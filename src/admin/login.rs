@@ -1,8 +1,9 @@
 //! Who sends a request. The users of SCRAM and PLAIN have the same names, passwords and rights here as their clients have
 //! at the broker. A request proves its user by a password (`Basic`), by an access token (`Bearer`), or by the cookie of a
-//! session that began at the console's login page.
+//! session that began at the console's login page, with a password or at an identity provider.
 
 mod bearer;
+mod oidc;
 mod sessions;
 
 use super::answer::Refusal;
@@ -37,8 +38,13 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+pub(super) use oidc::THREADS_MAX as PROVIDER_THREADS_MAX;
+pub use oidc::fuzz_single_sign_on;
+
 /// How long a client with a wrong password waits for the answer.
 const FAILURE_DELAY: Duration = Duration::from_millis(250);
+/// How long a session lasts that began with a password.
+const PASSWORD_SESSION: Duration = Duration::from_secs(12 * 3600);
 /// Passwords that are checked at a time. Each takes milliseconds of a processor.
 pub(super) const CHECKS_MAX: usize = 2;
 /// Users whose password is remembered, so that not each request takes that long.
@@ -191,20 +197,33 @@ impl User {
     }
 }
 
-/// What a password has matched.
+/// What a password has matched, or who else has vouched for a user.
 #[derive(Clone, Debug)]
 enum Proof {
     /// The settings, which do not change while the node runs.
     Plain,
     Scram(ScramHash, ScramCredential),
+    /// The identity provider, which has named these groups.
+    Provider(Groups),
 }
 
 impl Proof {
-    /// Returns false once the user's password has changed, or the user has been deleted.
+    /// Returns false once the user's password has changed, the user has been deleted, or its groups must be read again.
     fn holds(&self, name: &str, known: &SecurityImage) -> bool {
         match self {
             Self::Plain => true,
             Self::Scram(hash, credential) => known.scram.get(&(name.to_owned(), *hash)) == Some(credential),
+            Self::Provider(groups) => {
+                let roles = known.acls.roles();
+                !roles.are_enabled() || groups.claim() == Some(roles.claim())
+            }
+        }
+    }
+
+    fn groups(&self) -> Groups {
+        match self {
+            Self::Provider(groups) => groups.clone(),
+            Self::Plain | Self::Scram(..) => Groups::default(),
         }
     }
 }
@@ -227,7 +246,7 @@ pub(super) struct Logins {
     excluded_users: Vec<String>,
     /// The hash functions of SCRAM whose credentials count.
     hashes: Vec<ScramHash>,
-    /// Random: the passwords themselves are not kept. `None` if the system has no random numbers.
+    /// Random. It hashes remembered passwords, and signs the logins that begin at the provider. `None` if the system has no random numbers.
     key: Option<hmac::Key>,
     remembered: Mutex<HashMap<String, Remembered>>,
     checks: Arc<Semaphore>,
@@ -237,6 +256,8 @@ pub(super) struct Logins {
     guard: (PasswordGuard, Duration),
     failures: LimitedLog,
     tokens: BearerTokens,
+    provider: Option<Arc<oidc::Provider>>,
+    node_id: i32,
     sessions: Mutex<Sessions<Proof>>,
     /// It has the node's id, because browsers send a cookie to all ports of a host.
     cookie_name: String,
@@ -277,6 +298,8 @@ impl Logins {
             guard: (PasswordGuard::default(), Duration::from_millis(config.integer(INTERVAL_KEY).unsigned_abs())),
             failures: LimitedLog::of("console authentication failed"),
             tokens: BearerTokens::new(config),
+            provider: config.oidc().map(oidc::Provider::new),
+            node_id: config.node_id,
             sessions: Mutex::default(),
             cookie_name: format!("coreline-session-{}", config.node_id),
             is_encrypted: config.http_listener.as_ref().is_some_and(|http| http.tls.is_some()),
@@ -313,9 +336,11 @@ impl Logins {
             return Ok(self.user(name, known, head.peer));
         }
         let sessions = self.sessions();
-        let session = self.cookie(head).and_then(|cookie| sessions.find(cookie, now()));
+        let session = cookie(head, &self.cookie_name).and_then(|cookie| sessions.find(cookie, now()));
         match session.filter(|(name, proof)| head.header("authorization").is_none() && proof.holds(name, known)) {
-            Some((name, _)) => Ok(User { has_session: true, ..self.user(name.to_owned(), known, head.peer) }),
+            Some((name, proof)) => {
+                Ok(User { has_session: true, ..self.user_in(name.to_owned(), proof.groups(), known, head.peer) })
+            }
             // Credentials that could not be read must not fall back to another user.
             None => match head.certified_user.as_deref().filter(|_| !head.headers.contains_key("authorization")) {
                 Some(name) => Ok(self.user(name.to_owned(), known, head.peer)),
@@ -336,30 +361,21 @@ impl Logins {
         fill_randomly(&mut random).map_err(|why| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))?;
         self.end_session(head);
         tracing::info!(user = name, client = %head.peer, "console login");
-        Ok(self.set_cookie(head, &self.sessions().begin(name, proof, random, now())))
+        Ok(self.session_cookie(head, &self.sessions().begin(name, proof, random, now().plus(PASSWORD_SESSION))))
     }
 
     /// Ends the session of a request, if it has one. Returns the `Set-Cookie` header that deletes its cookie.
     pub(super) fn end_session(&self, head: &Head) -> HeaderValue {
-        if let Some(cookie) = self.cookie(head) {
+        if let Some(cookie) = cookie(head, &self.cookie_name) {
             self.sessions().end(cookie);
         }
-        self.set_cookie(head, "; Max-Age=0")
+        self.session_cookie(head, "; Max-Age=0")
     }
 
-    fn cookie<'a>(&self, head: &'a Head) -> Option<&'a str> {
-        // Other applications on the host may have set cookies that are not ASCII.
-        let all = head.headers.get_all("cookie").iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-        let mut all = all.filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='));
-        all.find_map(|(name, value)| (name == self.cookie_name).then_some(value))
-    }
-
-    fn set_cookie(&self, head: &Head, value: &str) -> HeaderValue {
+    fn session_cookie(&self, head: &Head, value: &str) -> HeaderValue {
         // Behind a proxy that terminates TLS, only the origin tells.
         let is_secure = self.is_encrypted || head.header("origin").is_some_and(|origin| origin.starts_with("https://"));
-        let secure = if is_secure { "; Secure" } else { "" };
-        let header = format!("{}={value}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie_name);
-        HeaderValue::try_from(header).expect("a cookie is ASCII")
+        set_cookie(&self.cookie_name, value, is_secure)
     }
 
     async fn check_token(&self, head: &Head, token: &str, known: &SecurityImage) -> Result<(String, Groups), Refusal> {
@@ -501,6 +517,20 @@ impl Logins {
         }
         Some(proof)
     }
+}
+
+fn cookie<'a>(head: &'a Head, wanted: &str) -> Option<&'a str> {
+    // Other applications on the host may have set cookies that are not ASCII.
+    let all = head.headers.get_all("cookie").iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let mut all = all.filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='));
+    all.find_map(|(name, value)| (name == wanted).then_some(value))
+}
+
+/// With `SameSite=Strict`, a browser would leave the cookie out when it comes back from the identity provider.
+fn set_cookie(name: &str, value: &str, is_secure: bool) -> HeaderValue {
+    let secure = if is_secure { "; Secure" } else { "" };
+    let header = format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}");
+    HeaderValue::try_from(header).expect("a cookie is ASCII")
 }
 
 fn unauthorized(why: &str) -> Refusal {

@@ -360,6 +360,7 @@ impl BrokerConfig {
             of_one.is_some_and(|(name, _)| !names.iter().any(|known| known == name))
         };
         let why = |key: &str| match key {
+            crate::oidc::PROXY_URL if self.oidc().is_some() => None,
             _ if is_plain => Some("no listener uses TLS or SASL"),
             _ if is_of_none(key) => Some("no listener has this name (the name must be in lower case)"),
             _ if !uses_tls && key_of_listener(key).unwrap_or(key).starts_with("ssl.") => Some("no listener uses TLS"),

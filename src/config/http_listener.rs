@@ -3,6 +3,7 @@
 use super::BrokerConfig;
 use super::describe::DynamicValues;
 use super::listeners::{Endpoint, Listener};
+use super::oidc::OidcSettings;
 use super::value::ConfigError;
 use coreline_security::acl_hosts::Hosts;
 use coreline_security::settings::{ClientAuth, Find, ListenerSecurity, SettingError, TlsSettings};
@@ -24,7 +25,8 @@ pub struct HttpListener {
     pub address: Endpoint,
     /// Present if connections are encrypted.
     pub tls: Option<TlsSettings>,
-    /// Whether users must log in: they must if the broker asks any of its clients who they are, or has an authorizer.
+    /// Whether users must log in: they must if the broker asks any of its clients who they are, has an authorizer, or
+    /// has [`Self::oidc`].
     pub needs_login: bool,
     /// The reverse proxies that may tell the address of a client.
     pub trusted_proxies: Vec<Hosts>,
@@ -32,6 +34,8 @@ pub struct HttpListener {
     pub allowed_hosts: Vec<String>,
     /// The names of the listeners whose PLAIN users are accepted.
     pub plain_listeners: Vec<String>,
+    /// Present if users can log in to the console by OpenID Connect.
+    pub oidc: Option<Box<OidcSettings>>,
 }
 
 impl HttpListener {

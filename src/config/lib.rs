@@ -32,6 +32,7 @@ mod membership_keys;
 mod memory_plan;
 mod mirror_keys;
 mod oauth_keys;
+mod oidc;
 pub mod policy;
 mod properties;
 mod quorum;
@@ -75,6 +76,7 @@ pub use membership_keys::{SessionSettings, StreamsSettings};
 pub use memory_plan::{
     HTTP_BODIES_BYTES, MemoryPlan, PAGE_BATCH_BYTES, PAGE_RECORD_BYTES, PAGES_MAX, SMALL_SCHEMAS_BYTES,
 };
+pub use oidc::OidcSettings;
 pub use properties::{PropertiesError, Property, parse_properties, read_properties};
 pub use quorum::{NamedController, QuorumConfig, VOTERS_MAX};
 pub use reference_document::reference_markdown;

@@ -90,6 +90,7 @@ impl BrokerConfig {
             self.cores_notice(),
             self.authorizer_notice(),
             self.http_notice(),
+            self.oidc_notice(),
         ];
         all.into_iter().flatten().collect()
     }

@@ -101,6 +101,7 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked) -> Result<Answer, Refus
     match (&asked.head.method, parts.get(1..).unwrap_or_default()) {
         (&Method::GET | &Method::HEAD, ["assets", name]) => assets::find(name),
         (&Method::GET | &Method::HEAD | &Method::POST, ["login"]) => login::serve(app, asked).await,
+        (&Method::GET, ["login", step]) => login::single_sign_on(app, &asked.head, step).await,
         (&Method::POST, ["logout"]) => Ok(login::log_out(app, asked)),
         _ if asked.user.is_stranger() => Ok(login::required(&asked.head)),
         (&Method::GET | &Method::HEAD | &Method::POST, ["actions", name]) => actions::serve(app, asked, name).await,

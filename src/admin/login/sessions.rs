@@ -4,19 +4,17 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use coreline_io::Monotonic;
 use ring::digest::{SHA256, digest};
 use std::collections::HashMap;
-use std::time::Duration;
 
-const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// A further session of a user ends that user's oldest one, so that one user cannot displace the sessions of others.
 const OF_USER_MAX: usize = 20;
-/// A further session ends the oldest one of all.
+/// A further session ends the one of all that has the least time left.
 const SESSIONS_MAX: usize = 10_000;
 
 #[derive(Debug)]
 struct Session<P> {
     user: String,
     proof: P,
-    began: Monotonic,
+    ends: Monotonic,
 }
 
 /// See the [module](self). `P` is what the user has proved to know.
@@ -38,17 +36,17 @@ fn key_of(cookie: &str) -> Vec<u8> {
 
 impl<P> Sessions<P> {
     /// Begins a session. Returns the value of its cookie.
-    pub(super) fn begin(&mut self, user: &str, proof: P, random: [u8; 32], now: Monotonic) -> String {
+    pub(super) fn begin(&mut self, user: &str, proof: P, random: [u8; 32], ends: Monotonic) -> String {
         self.make_room(OF_USER_MAX, |session| session.user == user);
         self.make_room(SESSIONS_MAX, |_| true);
         let cookie = BASE64_URL_SAFE_NO_PAD.encode(random);
-        self.open.insert(key_of(&cookie), Session { user: user.to_owned(), proof, began: now });
+        self.open.insert(key_of(&cookie), Session { user: user.to_owned(), proof, ends });
         cookie
     }
 
     fn make_room(&mut self, limit: usize, counts: impl Fn(&Session<P>) -> bool) {
         let counted = || self.open.iter().filter(|(_, session)| counts(session));
-        let oldest = counted().min_by_key(|(_, session)| session.began).map(|(key, _)| key.clone());
+        let oldest = counted().min_by_key(|(_, session)| session.ends).map(|(key, _)| key.clone());
         if let Some(oldest) = oldest.filter(|_| counted().count() >= limit) {
             self.open.remove(&oldest);
         }
@@ -56,7 +54,7 @@ impl<P> Sessions<P> {
 
     /// Returns the user and the proof of a session that has not ended.
     pub(super) fn find(&self, cookie: &str, now: Monotonic) -> Option<(&str, &P)> {
-        let session = self.open.get(&key_of(cookie)).filter(|session| now.since(session.began) < LIFETIME)?;
+        let session = self.open.get(&key_of(cookie)).filter(|session| now < session.ends)?;
         Some((&session.user, &session.proof))
     }
 
@@ -72,13 +70,13 @@ mod tests {
     #[test]
     fn a_session_ends_by_logout_by_age_or_for_newer_ones_of_its_user() {
         let (mut sessions, at) = (Sessions::default(), |nanos| Monotonic { nanos });
-        let of_ada = sessions.begin("ada", (), [99; 32], at(0));
+        let of_ada = sessions.begin("ada", (), [99; 32], at(200));
         let of_bob: Vec<_> =
-            (0..=OF_USER_MAX as u8).map(|n| sessions.begin("bob", (), [n; 32], at(1 + u64::from(n)))).collect();
+            (0..=OF_USER_MAX as u8).map(|n| sessions.begin("bob", (), [n; 32], at(201 + u64::from(n)))).collect();
         sessions.end(&of_bob[1]);
         let user = |cookie: &str, now| sessions.find(cookie, now).map(|(user, ())| user);
         let found = [&of_ada, &of_bob[0], &of_bob[1], &of_bob[2]].map(|cookie| user(cookie, at(100)));
         assert_eq!(found, [Some("ada"), None, None, Some("bob")]);
-        assert_eq!([user(&of_ada, at(0).plus(LIFETIME)), user("", at(100))], [None; 2]);
+        assert_eq!([user(&of_ada, at(200)), user("", at(100))], [None; 2]);
     }
 }

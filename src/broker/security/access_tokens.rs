@@ -94,8 +94,9 @@ impl AccessTokens {
 fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, String> {
     let TokenEndpoint { url, credentials, connect_within, answer_within, tls, proxy } = endpoint;
     let (connect_within, answer_within) = (*connect_within, *answer_within);
-    let form = Some((credentials.authorization(), credentials.body()));
-    let answer = ProviderRequest { url, tls, proxy: proxy.as_ref(), connect_within, answer_within, form }.send();
+    let (authorization, form) = (Some(credentials.authorization()), Some(credentials.body()));
+    let answer =
+        ProviderRequest { url, tls, proxy: proxy.as_ref(), connect_within, answer_within, authorization, form }.send();
     let issued = answer.and_then(|(status, body)| read_answer(status, &body));
     issued.map_err(|why| about(&Address::Url(url.clone()), &why))
 }

@@ -202,7 +202,8 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
         Address::Url(url) => {
             let (connect_within, answer_within) = (ANSWER_WITHIN, ANSWER_WITHIN);
             let (tls, proxy) = (&source.tls, source.proxy.as_ref());
-            let request = ProviderRequest { url, tls, proxy, connect_within, answer_within, form: None };
+            let request =
+                ProviderRequest { url, tls, proxy, connect_within, answer_within, authorization: None, form: None };
             request.send().and_then(|(status, body)| match status {
                 200 => Ok(body),
                 300..400 => Err(format!("it returned HTTP status {status}, and redirects are not followed")),

@@ -28,7 +28,7 @@ pub mod outgoing;
 pub mod own_login;
 pub mod password_guard;
 mod peer_login;
-pub(crate) mod provider_request;
+pub mod provider_request;
 pub mod quota_ledger;
 pub mod quota_usage;
 pub mod sasl_gate;

@@ -14,35 +14,40 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// What to ask for.
 #[derive(Debug)]
-pub(crate) struct ProviderRequest<'a> {
-    /// The address, which a setting has.
-    pub(crate) url: &'a str,
+pub struct ProviderRequest<'a> {
+    /// The address, which a setting or the metadata of a configured provider has.
+    pub url: &'a str,
     /// Whom to trust.
-    pub(crate) tls: &'a TlsSettings,
+    pub tls: &'a TlsSettings,
     /// `None` for a direct connection.
-    pub(crate) proxy: Option<&'a HttpProxy>,
+    pub proxy: Option<&'a HttpProxy>,
     /// How long the connection may take to open.
-    pub(crate) connect_within: Duration,
+    pub connect_within: Duration,
     /// How long the answer may take after that.
-    pub(crate) answer_within: Duration,
-    /// Present if this is a form: who sends it, and its content.
-    pub(crate) form: Option<(Secret, String)>,
+    pub answer_within: Duration,
+    /// The value of the header `Authorization`.
+    pub authorization: Option<Secret>,
+    /// The content of a form to POST; `None` for a GET.
+    pub form: Option<String>,
 }
 
 impl ProviderRequest<'_> {
     /// Sends the request. Returns the status and the body of the answer. Redirects are not followed, and proxies
-    /// in the environment are ignored: only addresses in the settings are ever opened.
+    /// in the environment are ignored: only this address is opened.
     ///
     /// # Errors
     /// Says why there is no answer.
-    pub(super) fn send(&self) -> Result<(u16, Vec<u8>), String> {
+    pub fn send(&self) -> Result<(u16, Vec<u8>), String> {
         let parse = |proxy: &HttpProxy| Proxy::parse(&String::from_utf8_lossy(proxy.url.expose()));
         let proxy = self.proxy.map(|proxy| parse(proxy).ok_or("coreline.oauthbearer.proxy.url is not a valid URL"));
-        let (proxy, request) = (proxy.transpose()?, request_to(self.url));
+        let (proxy, mut request) = (proxy.transpose()?, request_to(self.url));
+        if let Some(sender) = &self.authorization {
+            request = request.header("authorization", sender.expose());
+        }
         let (request, body) = match &self.form {
             None => (request, Bytes::new()),
-            Some((sender, form)) => {
-                let request = request.method("POST").header("authorization", sender.expose());
+            Some(form) => {
+                let request = request.method("POST");
                 (request.header("content-type", "application/x-www-form-urlencoded"), form.clone().into())
             }
         };
@@ -168,7 +173,16 @@ pub(super) mod tests {
 
     fn get_through(proxy: Option<&HttpProxy>, url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), String> {
         let within = Duration::from_secs(60);
-        ProviderRequest { url, tls, proxy, connect_within: within, answer_within: within, form: None }.send()
+        ProviderRequest {
+            url,
+            tls,
+            proxy,
+            connect_within: within,
+            answer_within: within,
+            authorization: None,
+            form: None,
+        }
+        .send()
     }
 
     #[test]

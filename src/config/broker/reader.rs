@@ -10,6 +10,7 @@ use crate::group::validate_broker;
 use crate::http_listener::{self, HttpListener, knows_clients, read_certificate};
 use crate::listeners::{Endpoint, Listener, ListenerSettings, Listeners, read_listeners};
 use crate::memory_plan::REPLICA_FETCH_MAX;
+use crate::oidc::OidcSettings;
 use crate::quorum::{QuorumConfig, QuorumSettings, read_quorum};
 use crate::reload::Reloads;
 use crate::security_keys::security_default;
@@ -398,8 +399,12 @@ impl Reader<'_> {
         let tls = if is_encrypted { Some(self.read_security(find, read_certificate)?) } else { None };
         let has_authorizer = authorizer(self.explicit)?.is_some();
         let own = ListenerSecurity { tls, ..ListenerSecurity::default() };
-        let needs_login =
-            has_authorizer || listeners.open.iter().map(|listener| &listener.security).chain([&own]).any(knows_clients);
+        let default = |key: &str| BROKER_KEYS.iter().find(|d| d.name == key)?.default.map(str::to_owned);
+        let oidc =
+            self.read_security(&|key| self.explicit.get(key).cloned().or_else(|| default(key)), OidcSettings::read)?;
+        let needs_login = has_authorizer
+            || oidc.is_some()
+            || listeners.open.iter().map(|listener| &listener.security).chain([&own]).any(knows_clients);
         let list = |key| self.list(key).unwrap_or_default();
         let inter_broker = ["inter.broker.listener.name", "security.inter.broker.protocol"];
         let inter_broker = inter_broker.into_iter().find_map(|key| self.explicit.get(key));
@@ -411,6 +416,7 @@ impl Reader<'_> {
             trusted_proxies: http_listener::trusted_proxies(&list(http_listener::TRUSTED_PROXIES))?,
             allowed_hosts: list("coreline.http.allowed.hosts"),
             plain_listeners: http_listener::plain_listeners(&named, &listeners.open, inter_broker)?,
+            oidc: oidc.map(Box::new),
         }))
     }
 

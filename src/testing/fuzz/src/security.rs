@@ -94,6 +94,7 @@ fn signed_part(token: &str) -> &str {
 pub(crate) fn access_tokens(data: &[u8]) {
     let _ = KeySet::parse(data);
     let _ = read_answer(200, data);
+    coreline::admin::fuzz_single_sign_on(data);
     let Ok(token) = std::str::from_utf8(data) else { return };
     let _ = expiry_ms(token);
     let [user_claim, scope_claim] = ["sub", "scope"].map(str::to_owned);
@@ -122,7 +123,10 @@ pub(crate) fn access_tokens(data: &[u8]) {
 
 pub(crate) fn access_token_seeds() -> Vec<Vec<u8>> {
     let answers = signed_tokens().take(1).map(|token| format!("{{\"access_token\":\"{token}\"}}").into_bytes());
-    signed_tokens().map(|token| token.as_bytes().to_vec()).chain(answers).chain([SIGNED.as_bytes().to_vec()]).collect()
+    let metadata = r#"{"issuer":"https://idp","authorization_endpoint":"https://idp/a","token_endpoint":"https://idp/t",
+        "jwks_uri":"https://idp/k","id_token":"&code=c&iss=https://idp&"}"#;
+    let others = [SIGNED, metadata, "1.900000.AAAA.L2NvbnNvbGUv.AAAA"].map(|text| text.as_bytes().to_vec());
+    signed_tokens().map(|token| token.as_bytes().to_vec()).chain(answers).chain(others).collect()
 }
 
 /// A CA, and a version 1 certificate that it has issued.
