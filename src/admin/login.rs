@@ -20,7 +20,7 @@ use coreline_cluster::controller::security::SecurityImage;
 use coreline_config::BrokerConfig;
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use coreline_security::authorizer::{AuthorizerRules, ClientRights, Refused};
-use coreline_security::keyring::Keyring;
+use coreline_security::keyring::{Keyring, Unreadable};
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ScramCredential;
 use coreline_security::server_login::LOGGED_CHARS;
@@ -411,6 +411,15 @@ impl Logins {
             None => self.scram_proof(name, password, known).await,
             remembered => remembered,
         };
+        if proof.is_none()
+            && let Some(why) = self.why_unreadable(name, known)
+        {
+            let why = format!("the password of user {name:?} cannot be checked: {why}");
+            audit::http::login_failed(head.peer, "password", Some(name), &why);
+            self.fail(head, &why).await;
+            let told = "the password cannot be checked: this node lacks the key that decrypts the user's credential";
+            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, told));
+        }
         if proof.is_none() {
             // Before the wait, during which the client may hang up.
             audit::http::login_failed(head.peer, "password", Some(name), "unknown user or invalid password");
@@ -486,6 +495,17 @@ impl Logins {
 
     fn is_plain_user(&self, name: &str, password: &Secret) -> bool {
         self.plain_users.iter().any(|(user, known)| user == name && known == password)
+    }
+
+    /// Returns why no password of a user can be checked. If one of them can, a failure must count as a wrong password, or
+    /// guesses at that one would not be slowed.
+    fn why_unreadable(&self, name: &str, known: &SecurityImage) -> Option<Unreadable> {
+        if self.plain_users.iter().any(|(user, _)| user == name) {
+            return None;
+        }
+        let stored = self.hashes.iter().filter_map(|hash| Some((*hash, known.scram.get(&(name.to_owned(), *hash))?)));
+        let failures = stored.map(|(hash, stored)| self.credential_keys.decrypt_scram(name, hash, stored).err());
+        failures.collect::<Option<Vec<_>>>()?.pop()
     }
 
     fn remembered_proof(&self, name: &str, password: &Secret, known: &SecurityImage) -> Option<Proof> {
