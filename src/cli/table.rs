@@ -103,6 +103,12 @@ pub(super) fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) 
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }
 
+/// Quotes a name that somebody else has chosen, for a command that an operator pastes into a shell.
+pub(super) fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|each| each.is_ascii_alphanumeric() || "._-".contains(each));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

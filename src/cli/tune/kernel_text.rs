@@ -5,6 +5,8 @@ use std::path::Path;
 
 /// Linux supports at most 8,192 CPUs. The limit bounds the memory for a range.
 const CPU_MAX: usize = 1 << 14;
+/// The number of CPUs between two commas of a bitmap.
+const MASK_GROUP: usize = 32;
 
 /// CPUs by the kernel's numbers.
 pub(super) type Cpus = BTreeSet<usize>;
@@ -26,6 +28,25 @@ pub(super) fn cpu_list(cpus: &Cpus) -> String {
         _ => run[0].to_string(),
     };
     cpus.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(",")
+}
+
+/// Parses a bitmap such as `00000001,0000000f`: groups of 32 CPUs in hexadecimal, the highest first. Malformed groups are
+/// left out.
+pub(super) fn parse_mask(text: &str) -> Cpus {
+    let cpus_of = |(group, digits): (usize, &str)| {
+        let bits = u32::from_str_radix(digits.trim(), 16).unwrap_or(0);
+        (0..MASK_GROUP).filter(move |bit| (bits >> bit) & 1 == 1).map(move |bit| group * MASK_GROUP + bit)
+    };
+    text.rsplit(',').take(CPU_MAX / MASK_GROUP).enumerate().flat_map(cpus_of).collect()
+}
+
+/// Formats CPUs as a bitmap that the kernel reads.
+pub(super) fn cpu_mask(cpus: &Cpus) -> String {
+    // `coreline.cores` may name any number.
+    let possible = cpus.range(..CPU_MAX);
+    let mut groups = vec![0_u32; possible.clone().next_back().map_or(0, |last| last / MASK_GROUP) + 1];
+    possible.for_each(|cpu| groups[cpu / MASK_GROUP] |= 1 << (cpu % MASK_GROUP));
+    groups.iter().rev().map(|bits| format!("{bits:x}")).collect::<Vec<_>>().join(",")
 }
 
 /// Returns `kyber` of `none [kyber] bfq`, and all of a text without brackets.
@@ -72,11 +93,13 @@ pub(super) fn mount_of(mountinfo: &str, path: &str) -> Option<Mount> {
 /// The fuzz target for these formats.
 ///
 /// # Panics
-/// If a list of CPUs changes when it is formatted and parsed again.
+/// If a list or a bitmap of CPUs changes when it is formatted and parsed again.
 pub fn fuzz_kernel_text(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let cpus = parse_cpus(&text);
     assert_eq!(parse_cpus(&cpu_list(&cpus)), cpus);
+    let masked = parse_mask(&text);
+    assert_eq!((parse_mask(&cpu_mask(&cpus)), parse_mask(&cpu_mask(&masked))), (cpus, masked));
     drop((selected(&text), words_after(&text, "Max open files"), mount_of(&text, "/var/lib/coreline")));
 }
 
@@ -101,9 +124,15 @@ mod tests {
         assert_eq!(cpu_list(&parse_cpus("7, 0-1,3,4,5,x,9-99999999999\n")), "0-1,3-5,7");
     }
 
+    #[test]
+    fn bitmaps_have_groups_of_32_cpus() {
+        assert_eq!(cpu_list(&parse_mask("01,00000000,8000000f\n")), "0-3,31,64");
+        assert_eq!([cpu_mask(&parse_cpus("0-3,31,64")), cpu_mask(&Cpus::new())], ["1,0,8000000f", "0"]);
+    }
+
     proptest! {
         #[test]
-        fn any_text_is_parsed_without_a_panic(text in r"([0-9]{1,5}|[-,\[\] \n/é]| - ){0,20}") {
+        fn any_text_is_parsed_without_a_panic(text in r"([0-9]{1,5}|[0-9a-f]{8,9}|[-,\[\] \n/é]| - ){0,20}") {
             fuzz_kernel_text(text.as_bytes());
         }
     }

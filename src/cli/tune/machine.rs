@@ -6,6 +6,7 @@ use crate::disk_locality::numa_nodes_of_disks;
 use coreline_broker::self_test::directories;
 use coreline_config::{BrokerConfig, CoreChoice};
 use coreline_shards::CoreSelection;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) const CPUS: &str = "/sys/devices/system/cpu";
@@ -66,6 +67,27 @@ impl<'a> Machine<'a> {
 
     pub(super) fn process_in_words(&self) -> &'static str {
         if self.node.is_some() { "the running node" } else { "this shell" }
+    }
+
+    /// Returns the CPUs that run no shard.
+    pub(super) fn spare_cpus(&self) -> Cpus {
+        &self.online_cpus - &self.shard_cpus
+    }
+
+    /// Returns the hyper-threads of each physical core that has one of `cpus`. A CPU without a known topology is a core.
+    pub(super) fn physical_cores(&self, cpus: &Cpus) -> BTreeSet<Cpus> {
+        let core = |cpu: &usize| {
+            let siblings = self.host.read(&format!("{CPUS}/cpu{cpu}/topology/thread_siblings_list"));
+            &parse_cpus(&siblings.unwrap_or_default()) | &Cpus::from([*cpu])
+        };
+        cpus.iter().map(core).collect()
+    }
+
+    /// Returns the NUMA node to which a device is attached, and its CPUs.
+    pub(super) fn numa_node(&self, device: &Device) -> Option<(u32, Cpus)> {
+        // It is -1 on a machine with one socket.
+        let node: u32 = self.host.read(&self.inherited(device, "numa_node")?)?.parse().ok()?;
+        Some((node, parse_cpus(&self.host.read(&format!("/sys/devices/system/node/node{node}/cpulist"))?)))
     }
 
     /// Returns the path of a file of a device, or of the nearest of its parents, such as its PCI function.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use tempfile::TempDir;
 
 const CPU: &str = "sys/devices/system/cpu";
@@ -161,6 +162,11 @@ fn checks_show_the_present_and_the_wanted_value_and_change_nothing() {
         "manual | irqbalance | machine | running | not running",
         "ok | interrupts | nvme0n1 | managed by the kernel | managed by the kernel",
         "change | interrupts | eth0 | 2 on CPUs 0-7 | on CPUs 0-1",
+        "n/a | interrupt-cores | - | - | -",
+        "n/a | receive-queues | - | - | -",
+        "n/a | rps | - | - | -",
+        "n/a | rfs | - | - | -",
+        "n/a | xps | - | - | -",
         "ok | file-system | /data/coreline | xfs | ext4 or xfs",
         "manual | noatime | /data/coreline | relatime | noatime",
         "ok | dedicated-disk | /data/coreline | not shared with / | not shared with /",
@@ -269,4 +275,143 @@ fn the_commands_of_the_systemd_unit_tune_and_restore() {
         let (code, out, error) = fixture.tune(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
         assert_eq!((code, fixture.values() != before), (Some(0), is_tuned), "{out}{error}");
     }
+}
+
+const NETWORK_CHECKS: [&str; 5] = ["interrupt-cores", "receive-queues", "rps", "rfs", "xps"];
+const FLOWS: &str = "proc/sys/net/core/rps_sock_flow_entries";
+
+impl Fixture {
+    /// Two sockets with 16 cores each, whose threads are the CPUs n and n + 32. A VLAN is on a bond of `eth0`, with 4 queues on
+    /// the second socket, and `eth1`, a virtio card with 1 queue. `eth2` is down.
+    fn large() -> Self {
+        let fixture = Self(directory());
+        for cpu in 0..64 {
+            let siblings = format!("{},{}", cpu % 32, cpu % 32 + 32);
+            fixture.put(&format!("{CPU}/cpu{cpu}/topology/thread_siblings_list"), &siblings);
+        }
+        fixture.put(&format!("{CPU}/online"), "0-63");
+        fixture.put("sys/devices/system/node/node1/cpulist", "16-31,48-63");
+        fixture.put(&format!("{CARD}/numa_node"), "1");
+        fixture.put("sys/devices/pci0/0000:00:03.0/numa_node", "-1");
+        fixture.put("sys/class/net/bonding_masters", "bond0");
+        fixture.put(FLOWS, "0");
+        for (name, device, queues, state) in [
+            ("eth0", CARD, 4, "up"),
+            ("eth1", "sys/devices/pci0/0000:00:03.0/virtio2", 1, "unknown"),
+            ("eth2", "sys/devices/pci0/0000:00:04.0", 1, "down"),
+            ("bond0", "sys/devices/virtual", 16, "up"),
+            ("bond0.7", "sys/devices/virtual", 1, "up"),
+        ] {
+            let card = format!("{device}/net/{name}");
+            fixture.put(&format!("{card}/operstate"), state);
+            fixture.link(&format!("sys/class/net/{name}"), &card);
+            for queue in 0..queues {
+                fixture.put(&format!("{card}/queues/rx-{queue}/rps_cpus"), "00000000,00000000");
+                fixture.put(&format!("{card}/queues/rx-{queue}/rps_flow_cnt"), "0");
+                fixture.put(&format!("{card}/queues/tx-{queue}/xps_cpus"), "00000000,00000000");
+            }
+        }
+        fixture
+    }
+
+    /// Returns the findings about the network, and their remedies.
+    fn network(&self, cores: &str) -> (Vec<String>, Vec<String>) {
+        let (_, out, error) = self.tune(&["--json", "--override", &format!("coreline.cores={cores}")]);
+        let all: Value = serde_json::from_str(&out).expect(&error);
+        let is_meant = |finding: &&Value| NETWORK_CHECKS.iter().any(|check| finding["check"] == *check);
+        let found: Vec<Value> = all["checks"].as_array().expect("a list").iter().filter(is_meant).cloned().collect();
+        let remedies = found.iter().filter_map(|finding| finding["remedy"].as_str().map(str::to_owned)).collect();
+        (words(&Value::from(found), &["state", "check", "subject", "present", "wanted"]), remedies)
+    }
+
+    /// Runs what the remedies do in the directories of queues, which is all relative to these, in those of the fixture.
+    fn follow(&self, remedies: &[String]) {
+        for remedy in remedies.iter().filter_map(|remedy| remedy.strip_prefix("Run: cd /")) {
+            let mut steps = remedy.split(" && ");
+            let directory = self.path(steps.next().expect("a directory"));
+            let (sysctls, steps): (Vec<&str>, Vec<&str>) = steps.partition(|step| step.starts_with("sysctl "));
+            for sysctl in sysctls {
+                self.put(FLOWS, sysctl.strip_prefix("sysctl net.core.rps_sock_flow_entries=").expect("the only one"));
+            }
+            let script = steps.join(" && ");
+            assert!(!script.contains(" /") && !script.contains(".."), "{script}");
+            let output = Command::new("sh").args(["-ec", &script]).current_dir(directory).output().expect("a shell");
+            assert!(output.status.success(), "{script}: {}", text(&output.stderr));
+        }
+    }
+}
+
+#[test]
+fn the_advice_for_network_cards_can_be_followed() {
+    let fixture = Fixture::large();
+    let is_open = |line: &&String| !line.starts_with("ok");
+    let (found, remedies) = fixture.network("all");
+    let expected = [
+        "optional | interrupt-cores | physical cores without a shard | 0 | at least 2",
+        "optional | receive-queues | eth0 | 4 | at least 16",
+        "optional | receive-queues | eth1 | 1 | at least 32",
+        "optional | rps | eth0 | off | on CPUs 16-31,48-63",
+        "optional | rps | eth1 | off | on CPUs 0-63",
+        "optional | rfs | eth0 | off | on",
+        "optional | rfs | eth1 | off | on",
+        "optional | xps | eth0 | no queue for CPUs 0-63 | shards per queue: at most 16",
+    ];
+    assert_eq!(found, expected);
+    fixture.follow(&remedies);
+    assert_eq!(Vec::from_iter(fixture.network("all").0.iter().filter(is_open)), expected[..3]);
+    let values = fixture.values();
+    let of_eth0 = |file: &str| values[&format!("{CARD}/net/eth0/queues/{file}")].as_str();
+    assert_eq!(
+        ["rx-3/rps_cpus", "rx-3/rps_flow_cnt", "tx-2/xps_cpus"].map(of_eth0),
+        ["ffff0000,ffff0000", "8192", "ffff,0"]
+    );
+
+    // With cores for interrupts, no packet is to be steered to a shard any more.
+    let advice =
+        remedies[0].strip_prefix("Leave CPUs 0,16,32,48 to interrupts: set coreline.cores=").expect(&remedies[0]);
+    let cores = advice.split(", ").next().expect("a list");
+    let (found, remedies) = fixture.network(cores);
+    let expected = [
+        "ok | interrupt-cores | physical cores without a shard | 2 | at least 2",
+        "ok | receive-queues | eth0 | 4 | at least 1",
+        "optional | receive-queues | eth1 | 1 | at least 2",
+        "optional | rps | eth0 | on CPUs 16-31,48-63 | off",
+        "optional | rps | eth1 | on CPUs 0-63 | on CPUs 0,16,32,48",
+        "optional | rfs | eth0 | on | off",
+        "optional | rfs | eth1 | on | off",
+        "ok | xps | eth0 | shards per queue: 15 | shards per queue: at most 15",
+    ];
+    assert_eq!(found, expected);
+    fixture.follow(&remedies);
+    assert_eq!(Vec::from_iter(fixture.network(cores).0.iter().filter(is_open)), expected[2..3]);
+    let crowded = "optional | xps | eth0 | shards per queue: 4 | shards per queue: at most 1";
+    assert_eq!(fixture.network("1,2,3,4").0[7], crowded);
+}
+
+#[test]
+fn network_checks_follow_what_the_kernel_offers() {
+    let fixture = Fixture::large();
+    // The kernel refuses isolated CPUs for RPS.
+    fixture.put(&format!("{CPU}/isolated"), "2-63");
+    fixture.put(&format!("{CARD}/net/eth0/queues/rx-0/rps_flow_cnt"), "4096");
+    fixture.put(FLOWS, "32768");
+    (0..4).for_each(|queue| fixture.put(&format!("{CARD}/net/eth0/queues/tx-{queue}/xps_rxqs"), "1"));
+    let expected = [
+        "ok | rps | eth0 | off | off",
+        "optional | rps | eth1 | off | on CPUs 0-1",
+        "optional | rfs | eth0 | on for some queues | on",
+        "optional | rfs | eth1 | off | on",
+        "ok | xps | eth0 | by receive queue | by receive queue",
+    ];
+    assert_eq!(fixture.network("all").0[3..], expected);
+    // A kernel without these features, which tells no topology either.
+    let is_optional = |path: &String| ["rps_", "xps_", "siblings"].iter().any(|part| path.contains(part));
+    fixture
+        .values()
+        .into_keys()
+        .filter(is_optional)
+        .for_each(|path| fs::remove_file(fixture.path(&path)).expect("a file"));
+    let found = fixture.network("all").0;
+    assert_eq!(found[0], "optional | interrupt-cores | physical cores without a shard | 0 | at least 4");
+    assert_eq!(found[3..], ["rps", "rfs", "xps"].map(|check| format!("n/a | {check} | - | - | -")));
 }

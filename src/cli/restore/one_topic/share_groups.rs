@@ -3,6 +3,7 @@
 //! The topic has a new id, so a group has no state for it, and `share.auto.offset.reset` applies, by default `latest`. The state
 //! for the old topic was deleted with it, so the cluster no longer knows which of its share groups have read it.
 
+use crate::table::shell_word;
 use coreline_client::groups::Groups;
 use coreline_client::groups::share::SHARE;
 use coreline_client::{ClusterAccess, Trouble};
@@ -40,12 +41,6 @@ fn warning(who: &str, group: &str, topic: &str) -> String {
         "{who} skips the restored records, unless it has share.auto.offset.reset=earliest. If it reads {topic}, stop its \
          consumers after the restore, and run: coreline group reset {group} --topic {topic} --to-earliest --execute"
     )
-}
-
-/// Any client can choose the name of a group, and an operator pastes the command into a shell.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|each| each.is_ascii_alphanumeric() || "._-".contains(each));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::super::changes::Change;
 use super::super::kernel_text::{Cpus, cpu_list, parse_cpus};
 use super::super::machine::{CPUS, Device, Machine};
 use super::Finding;
+use crate::table::joined;
 use std::path::Path;
 
 /// Idle states with at least this exit latency are disabled, as by `cpupower idle-set -D 10`.
@@ -15,6 +16,11 @@ fn shards(machine: &Machine<'_>) -> String {
 
 fn or_none(cpus: &Cpus) -> String {
     if cpus.is_empty() { "none".to_owned() } else { cpu_list(cpus) }
+}
+
+/// Returns the setting that runs shards on these CPUs. It takes no ranges, and a number without a comma is a count.
+pub(super) fn cores_setting(cpus: &Cpus) -> String {
+    format!("coreline.cores={}{}", joined(cpus, ","), if cpus.len() > 1 { "" } else { "," })
 }
 
 pub(super) fn governor(machine: &Machine<'_>) -> Option<Finding> {
@@ -43,7 +49,7 @@ pub(super) fn idle_states(machine: &Machine<'_>) -> Option<Finding> {
 }
 
 pub(super) fn spare_core(machine: &Machine<'_>) -> Option<Finding> {
-    let spare = &machine.online_cpus - &machine.shard_cpus;
+    let spare = machine.spare_cpus();
     let finding = Finding::new("CPUs without a shard", or_none(&spare), "at least 1");
     let remedy = "Leave one core out of coreline.cores.";
     (machine.online_cpus.len() > 1).then(|| finding.optional_if(spare.is_empty(), remedy))
@@ -68,12 +74,7 @@ pub(super) fn hyper_threads(machine: &Machine<'_>) -> Option<Finding> {
         first_threads.insert(*siblings.intersection(&machine.shard_cpus).next().unwrap_or(cpu));
     }
     let (count, cores) = (machine.shard_cpus.len(), first_threads.len());
-    // The setting takes no ranges, and a number without a comma is a count.
-    let listed: String = first_threads.iter().map(|cpu| format!("{cpu},")).collect();
-    let remedy = format!(
-        "For the lowest latency, set coreline.cores={}",
-        listed.strip_suffix(',').filter(|_| cores > 1).unwrap_or(&listed)
-    );
+    let remedy = format!("For the lowest latency, set {}", cores_setting(&first_threads));
     let finding = Finding::new(shards(machine), format!("{cores} physical"), format!("{count} physical"));
     Some(finding.optional_if(cores < count, remedy))
 }
@@ -94,9 +95,7 @@ pub(super) fn quota(machine: &Machine<'_>) -> Option<Finding> {
 
 pub(super) fn numa(machine: &Machine<'_>) -> Vec<Finding> {
     let finding = |device: &Device| {
-        // It is -1 on a machine with one socket.
-        let node: u32 = machine.host.read(&machine.inherited(device, "numa_node")?)?.parse().ok()?;
-        let near = parse_cpus(&machine.host.read(&format!("/sys/devices/system/node/node{node}/cpulist"))?);
+        let (node, near) = machine.numa_node(device)?;
         let remedy = format!("Run the shards on CPUs of NUMA node {node}, to which {} is attached.", device.name);
         let finding =
             Finding::new(&device.name, format!("near CPUs {}", or_none(&near)), format!("near {}", shards(machine)));

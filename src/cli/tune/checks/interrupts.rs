@@ -19,7 +19,7 @@ pub(super) fn irqbalance(machine: &Machine<'_>) -> Option<Finding> {
 }
 
 pub(super) fn affinity(machine: &Machine<'_>) -> Vec<Finding> {
-    let spare = &machine.online_cpus - &machine.shard_cpus;
+    let spare = machine.spare_cpus();
     let (mut turns, mut seen) = (machine.shard_cpus.iter().cycle(), Vec::new());
     let finding = |device: &Device| {
         // The namespaces of one NVMe drive share their interrupts.

@@ -2,6 +2,7 @@
 
 mod cpus;
 mod interrupts;
+mod network;
 mod storage;
 mod system;
 
@@ -120,6 +121,11 @@ checks! {
     "numa" cpus::numa: "I/O to a device on another socket crosses the link between the sockets.";
     "irqbalance" interrupts::irqbalance: "irqbalance moves interrupts to the cores of shards, and overrides their affinity.";
     "interrupts" interrupts::affinity: "An interrupt on the wrong core delays a shard, and makes each fsync slower.";
+    "interrupt-cores" network::interrupt_cores: "On a large machine, processing packets takes whole cores, and delays the shards that share them.";
+    "receive-queues" network::receive_queues: "One CPU processes all packets of a receive queue, and can limit the whole node.";
+    "rps" network::rps: "Receive packet steering makes up for missing queues. Otherwise it only adds interrupts between CPUs.";
+    "rfs" network::rfs: "Receive flow steering processes a packet on the core of its shard, which helps unless other cores are left for that.";
+    "xps" network::xps: "Shards that send through the same transmit queue wait for its lock.";
     "file-system" storage::file_system: "Not every file system keeps synced data after a power loss.";
     "noatime" storage::noatime: "Otherwise reading a file causes writes, which an fsync may have to wait for.";
     "dedicated-disk" storage::dedicated: "An fsync also waits for data that other processes have written.";
