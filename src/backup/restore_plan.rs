@@ -10,7 +10,7 @@ use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot, log_
 use coreline_cluster::controller::records::encode_image;
 use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
 use coreline_cluster::controller::voters::{Voter, first_voter_id, voter_id};
-use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
+use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage, topic_cores};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
@@ -181,8 +181,14 @@ impl Plan {
                 | M::Encryption(EncryptionChange::Node(..))
                 | M::ConfigChanged { resource: ConfigResource::Broker(Some(_)), .. } => continue,
                 M::PartitionsCreated { topic, first, partitions } => {
-                    let name = old.topic_by_id(topic).map_or("", |topic| &topic.name);
-                    M::PartitionsCreated { topic, first, partitions: self.place(old, name, &partitions, &mut placed)? }
+                    let known = old.topic_by_id(topic);
+                    let name = known.map_or("", |topic| &topic.name);
+                    let cores = known.and_then(|topic| topic_cores::limit(&topic.configs));
+                    M::PartitionsCreated {
+                        topic,
+                        first,
+                        partitions: self.place(old, (name, cores), &partitions, &mut placed)?,
+                    }
                 }
                 M::ProducerIdsAllocated { next } => {
                     let restores = i64::from(self.epoch.0 / EPOCH_STEP);
@@ -203,7 +209,7 @@ impl Plan {
     fn place(
         &self,
         old: &ClusterImage,
-        topic: &str,
+        (topic, cores_max): (&str, Option<usize>),
         partitions: &[PartitionImage],
         placed: &mut usize,
     ) -> Result<Vec<PartitionImage>, String> {
@@ -218,19 +224,21 @@ impl Plan {
             let factor = all.iter().map(Vec::len).max().unwrap_or(1).min(brokers.len()).max(1);
             all = place_replicas(&brokers, topic, &[], partitions.len(), factor)?;
         }
-        let partition = |replicas: Vec<BrokerId>| {
-            *placed += 1;
+        let (first, count, cores_max) = (*placed, brokers.len().max(1), cores_max.unwrap_or(usize::MAX));
+        *placed += all.len().min(cores_max.saturating_mul(count));
+        let partition = |(index, replicas): (usize, Vec<BrokerId>)| {
+            let slot = first / count + (first % count + index + 1) / count % cores_max;
             PartitionImage {
                 leader: replicas[0],
                 leader_epoch: self.epoch,
                 isr: replicas.iter().copied().collect(),
                 replicas: replicas.into_iter().collect(),
                 // Each broker maps this number to one of its cores. Its leaders get consecutive numbers.
-                shard: (*placed / brokers.len() % usize::from(i16::MAX.unsigned_abs())) as u16,
+                shard: (slot % usize::from(i16::MAX.unsigned_abs())) as u16,
                 ..PartitionImage::default()
             }
         };
-        Ok(all.into_iter().map(partition).collect())
+        Ok(all.into_iter().enumerate().map(partition).collect())
     }
 
     /// Returns the files of a node's metadata log, and its `meta.properties`.

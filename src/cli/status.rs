@@ -8,6 +8,7 @@ use super::terminal::{Colour, Progress, has_colours, paint};
 use crate::table::joined;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::balance::Balancer;
+use coreline_client::core_advice::CoreAdvice;
 use coreline_client::differing_defaults::DifferingDefaults;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, printable};
@@ -26,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 10;
 
 /// Print cluster health: controllers, brokers, offline and under-replicated partitions, stuck jobs, consumer lag,
-/// disk usage, and what the loss of each rack would mean.
+/// disk usage, what the loss of each rack would mean, and topics that should use more or fewer cores.
 ///
 /// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, a partition is offline or
 /// under-replicated, a background job is stuck, a broker lacks the rack that others have, or the replicas of a partition are
@@ -54,11 +55,14 @@ pub fn run(args: &StatusArgs) -> ExitCode {
             let colours = has_colours(&std::io::stdout());
             let balance = balance(args, &status);
             let options = args.common.options(TIMEOUT);
+            let advice =
+                options.as_ref().map(|options| CoreAdvice::gather(&status.brokers, options)).unwrap_or_default();
             let defaults =
                 options.map(|options| DifferingDefaults::gather(&status.brokers, &options)).unwrap_or_default();
             let text = if args.common.json {
                 let mut all = to_json(&status);
                 all["balance"] = balance.as_ref().map(output::to_json).into();
+                all["core_advice"] = advice.to_json();
                 all["healthy"] = is_healthy.into();
                 all["racks"] = report.map(RackReport::to_json).into();
                 all["racks_error"] = racks.and_then(Result::err).into();
@@ -66,6 +70,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 format!("{all}\n")
             } else {
                 let balance = labelled("balance", balance.iter().flat_map(output::status_lines));
+                let balance = balance + &labelled("cores", advice.lines().into_iter());
                 let racks = racks.map(|racks| racks.map_or_else(|why| vec![format!("unknown: {why}")], |r| r.lines()));
                 let racks = labelled("racks", racks.into_iter().flatten());
                 to_text(&status, colours) + &racks + &labelled("settings", defaults.lines().into_iter()) + &balance

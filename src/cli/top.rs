@@ -16,8 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Print the current load by client, user, topic, core and disk, the heaviest first.
 ///
-/// Clients and users are averaged over the last 5 to 10 seconds, everything else over the refresh interval. The Describe
-/// permission on the cluster is required.
+/// Clients and users are averaged over the last 5 to 10 seconds, everything else over the refresh interval. With the topics
+/// of all brokers, it recommends coreline.max.cores for those that use too many or too few cores. The Describe permission on
+/// the cluster is required.
 #[derive(Debug, clap::Args)]
 pub struct TopArgs {
     #[command(flatten)]
@@ -55,14 +56,25 @@ pub fn run(args: &TopArgs) -> Result<String, String> {
     if !traffic.has_responses() {
         return Err(problems(&traffic).trim_end().to_owned());
     }
+    // The setting applies to all brokers, so the load of some says too little.
+    let advises = with_topics && args.broker.is_empty();
     if args.common.json {
-        return Ok(format!("{}\n", to_json(&traffic, views, args.sort, args.limit.unwrap_or(usize::MAX))));
+        let mut all = to_json(&traffic, views, args.sort, args.limit.unwrap_or(usize::MAX));
+        if advises {
+            all["core_advice"] = traffic.core_advice().to_json();
+        }
+        return Ok(format!("{all}\n"));
     }
     let limit = args.limit.unwrap_or(if views.len() == 1 { 25 } else { 5 });
+    let text = |traffic: &Traffic| {
+        let advice = if advises { traffic.core_advice().lines() } else { Vec::new() };
+        let advice = if advice.is_empty() { String::new() } else { format!("\n{}\n", advice.join("\n")) };
+        to_text(traffic, views, args.sort, limit) + &advice
+    };
     if args.once || !std::io::stdout().is_terminal() {
-        return Ok(to_text(&traffic, views, args.sort, limit));
+        return Ok(text(&traffic));
     }
-    while terminal::redraw(&to_text(&traffic, views, args.sort, limit)) {
+    while terminal::redraw(&text(&traffic)) {
         if traffic.problems().next().is_some() {
             // A broker may have been fenced, or may be back.
             nodes = brokers(&access, &args.broker).unwrap_or(nodes);

@@ -31,6 +31,7 @@
 //! | `status` | find out whether the cluster works |
 //! | `each_node` | ask several nodes at once |
 //! | `traffic` | the load by client, user, topic, core and disk |
+//! | `core_advice` | recommend how many cores a topic should use |
 //! | `partition_survey` | find out which partitions are available and in sync |
 //! | `advice` | the next step for an operator |
 //! | `record_sender`, `record_batch`, `broker_threads` | send records to a topic |
@@ -44,6 +45,7 @@ pub mod audit;
 pub mod balance;
 mod broker_threads;
 pub mod coordinators;
+pub mod core_advice;
 pub mod differing_defaults;
 pub mod each_node;
 pub mod elections;

@@ -34,6 +34,8 @@ const fn topic(
 
 const VALIDATE_DOC: &str = "Whether to decompress batches on append and reject those with malformed records. Uncompressed batches are always validated. Costs 1 to 20 ms of CPU time per MiB, depending on the codec (least for lz4, most for gzip).";
 
+const MAX_CORES_DOC: &str = "The maximum number of cores that the topic's partitions use on each broker. With fewer cores, a request for many partitions needs fewer fsyncs. When it changes, partitions move between cores, one at a time. 0 means no limit.";
+
 const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 
@@ -245,6 +247,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         &[("coreline.durability", 1)],
         "When a write is acknowledged. durable: after it is written and synced to disk (fsync). written: after it is written with direct I/O, without fsync.",
     ),
+    topic("coreline.max.cores", Kind::Int, "0", Rule::AtLeast(0), &[], MAX_CORES_DOC),
     topic(MIN_RACKS, Kind::Int, "1", Rule::AtLeast(1), &[(MIN_RACKS, 1)], MIN_RACKS_DOC),
     topic(LEADER_RACKS, Kind::List, "", Rule::Any, &[(LEADER_RACKS, 1)], LEADER_RACKS_DOC),
     topic(KEEP_RACKS, Kind::Boolean, "true", Rule::Any, &[(KEEP_RACKS, 1)], KEEP_RACKS_DOC),

@@ -189,3 +189,19 @@ fn no_restored_offset_is_ahead_of_its_records() {
         assert_eq!(files[0].1, after);
     }
 }
+
+#[test]
+fn a_restored_topic_keeps_its_limit_on_cores() {
+    use coreline_cluster::controller::topic_cores::MAX_CORES;
+    use coreline_cluster::controller::{ConfigResource, MetadataRecord};
+    let mut old = first_image();
+    let topic = old.topics().next().expect("a topic").clone();
+    let first = coreline_formats::ids::PartitionIndex(topic.partitions.len() as i32);
+    let partitions = vec![topic.partitions[0].clone(); 30];
+    old.apply(&MetadataRecord::PartitionsCreated { topic: topic.id, first, partitions });
+    let (resource, value) = (ConfigResource::Topic(topic.id), Some("2".to_owned()));
+    old.apply(&MetadataRecord::ConfigChanged { resource, name: MAX_CORES.to_owned(), value });
+    let new = Head::default().begin_restore(&old, nodes(0..3), 0, 0).image(&old).expect("brokers");
+    let restored = &new.topic_by_id(topic.id).expect("restored").partitions;
+    assert_eq!(std::collections::BTreeSet::from_iter(restored.iter().map(|partition| partition.shard)).len(), 2);
+}

@@ -30,9 +30,10 @@ use crate::controller::settings::topic_config;
 use crate::controller::{CONTROLLER_SHARD, ControllerHandle};
 use coreline_cluster::controller::commands::may_move_replica;
 use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_cluster::controller::topic_cores::{MAX_CORES, TopicCores, limit};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::PartitionId;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardId;
 use coreline_store::{Handed, Role, StoreError};
@@ -53,7 +54,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// Moves a partition. Any shard may call this. Returns once the new owner has loaded the partition.
 ///
 /// # Errors
-/// As [`may_move_replica`]; `NOT_LEADER_OR_FOLLOWER` for a partition of another broker; `REQUEST_TIMED_OUT` when there is no
+/// As [`may_move_replica`]; `INVALID_REQUEST` if the topic would exceed its `coreline.max.cores`;
+/// `NOT_LEADER_OR_FOLLOWER` for a partition of another broker; `REQUEST_TIMED_OUT` when there is no
 /// active controller, another partition is being moved, or requests or followers of this one do not finish in time;
 /// `KAFKA_STORAGE_ERROR` when the owner cannot flush the partition. The partition then stays where it was.
 pub async fn move_partition<R: Runtime>(
@@ -86,6 +88,7 @@ pub(crate) async fn run_move<R: Runtime>(
     check_is_here(shard, &image, partition)?;
     let found = may_move_replica(&image, partition, shard.node_id(), to)?.clone();
     let owner = shard.core_of(&found);
+    check_limit(&image, partition, shard.node_id(), (owner.0, to))?;
     // A task of its own: the move must complete even if the caller is dropped.
     let this = Rc::clone(shard);
     let moving = shard.runtime.spawn(TaskGroup::Requests, "move partition", async move {
@@ -118,6 +121,30 @@ fn check_is_here<R: Runtime>(
         }
         None => Ok(()),
     }
+}
+
+/// Refuses a move that takes a topic to more cores than it may use. The controller must not check this: [`commit`] relies on
+/// its refusals being final, and the limit may be raised before a delayed attempt arrives.
+fn check_limit(
+    image: &ClusterImage,
+    partition: PartitionId,
+    node: BrokerId,
+    (from, to): (u16, u16),
+) -> Result<(), CommandError> {
+    let topic = image.topic_by_id(partition.topic);
+    let Some((topic, limit)) = topic.and_then(|topic| Some((topic, limit(&topic.configs)?))) else { return Ok(()) };
+    let cores = TopicCores::of(image, topic, node);
+    if cores.allows(from, to) {
+        return Ok(());
+    }
+    let in_use: Vec<String> = cores.in_use().map(|core| core.to_string()).collect();
+    let message = format!(
+        "{} cannot be moved to core {to}: its topic has {MAX_CORES}={limit}. Raise that, or choose a core that the topic \
+         uses: {}",
+        image.partition_name(partition),
+        in_use.join(", ")
+    );
+    Err(CommandError::new(ErrorCode::InvalidRequest, message))
 }
 
 async fn run_steps<R: Runtime>(
@@ -345,7 +372,7 @@ mod tests {
     use super::*;
     use coreline_cluster::controller::MetadataRecord;
     use coreline_cluster::controller::commands::may_move;
-    use coreline_formats::ids::{BrokerId, PartitionIndex, TopicId};
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
     use futures_util::future::LocalBoxFuture;
     use std::cell::{OnceCell, RefCell};

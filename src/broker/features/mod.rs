@@ -16,6 +16,7 @@ mod schema_registry;
 mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
+mod topic_cores;
 mod topic_restore;
 mod trash;
 
@@ -51,6 +52,7 @@ impl<R: Runtime> Features<R> {
             telemetry::plug(&host),
             tiering::plug(&host),
             topic_restore::plug(&host),
+            topic_cores::plug(&host),
             credentials::plug(&host),
             trash::plug(&host),
             departed_replicas::plug(&host),

@@ -30,11 +30,13 @@ pub(super) async fn handle<R: Runtime>(
     let (mut sum, mut topics) = (Summary::default(), BTreeMap::<TopicId, TopicTotals>::new());
     for id in ShardId::all(shard.shards) {
         // A core that does not answer is stopping, as the whole node is.
-        let Some(CoreTraffic { load, clients, fetches, disks }) = traffic_of(shard, id, with_topics).await else {
+        let Some(CoreTraffic { load, clients, fetches, disks, peaks }) = traffic_of(shard, id, with_topics).await
+        else {
             continue;
         };
         let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
         response.cores.push(load.row);
+        response.peaks.0.extend(peaks);
         disks.into_iter().for_each(|disk| add_disk(&mut response.disks, disk));
         sum.merge(clients, LISTED_CLIENTS_MAX);
         let written = load.topics.iter().map(|(topic, intake)| (topic, intake.records, intake.bytes, 0));

@@ -4,7 +4,8 @@ use super::core_load::{core_load, signed};
 use super::shard_report::CoreTraffic;
 use super::steps::Steps;
 use crate::Shard;
-use coreline_formats::protocol::describe_traffic::DiskTotals;
+use coreline_cluster::controller::topic_cores::{TopicCores, limit};
+use coreline_formats::protocol::describe_traffic::{DiskTotals, TopicPeak};
 use coreline_io::Runtime;
 use coreline_store::StoreStats;
 use std::path::Path;
@@ -24,7 +25,28 @@ pub async fn core_traffic<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> Co
         steps.pause().await;
         fetches.extend(step.iter().filter_map(|id| Some((*id, shard.meters.fetches_of(*id)?))));
     }
-    CoreTraffic { load, clients, fetches, disks: disks(shard) }
+    let peaks = peaks(shard, &steps).await;
+    CoreTraffic { load, clients, fetches, disks: disks(shard), peaks }
+}
+
+/// Returns the highest load of each busy topic whose partitions can move, and its cores.
+async fn peaks<R: Runtime>(shard: &Shard<R>, steps: &Steps<'_, R>) -> Vec<TopicPeak> {
+    let (image, peaks, mut rows) = (shard.image(), shard.meters.topic_peaks.borrow().clone(), Vec::new());
+    let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    for (id, load) in peaks.all() {
+        let Some(topic) = image.visible_topic_by_id(id).filter(|topic| !topic.internal) else { continue };
+        steps.pause().await;
+        let cores = TopicCores::of(&image, topic, shard.node_id());
+        rows.push(TopicPeak {
+            name: topic.name.to_string(),
+            limit: limit(&topic.configs).map_or(0, number),
+            cores: number(cores.in_use().count()),
+            widest: number(cores.widest()),
+            load,
+            measured_seconds: signed(peaks.measured().as_secs()),
+        });
+    }
+    rows
 }
 
 /// Returns the I/O of this core in each log directory that it uses.

@@ -1,5 +1,6 @@
 //! What handlers and connections count. The counters are plain cells of one shard.
 
+use coreline_cluster::controller::topic_peaks::TopicPeaks;
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
@@ -73,6 +74,8 @@ pub struct Meters {
     pub longest_scrape_step: Cell<Duration>,
     /// How much the core's thread works.
     pub busy: BusyTime,
+    /// The highest loads of the node's topics. Only the controller's shard has some.
+    pub topic_peaks: RefCell<TopicPeaks>,
     /// Errors in responses.
     errors: RefCell<Errors>,
     /// What Fetch requests have read.

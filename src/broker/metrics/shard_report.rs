@@ -6,7 +6,7 @@ use coreline_coordinators::groups::GroupSurvey;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_load::CoreRow;
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
-use coreline_formats::protocol::describe_traffic::DiskTotals;
+use coreline_formats::protocol::describe_traffic::{DiskTotals, TopicPeak};
 use coreline_monitoring::latency::{Row, Totals};
 use coreline_monitoring::metrics::Samples;
 use coreline_monitoring::traffic::Summary;
@@ -88,4 +88,6 @@ pub struct CoreTraffic {
     pub fetches: Vec<(TopicId, TopicFetches)>,
     /// The I/O of this core in each log directory.
     pub disks: Vec<DiskTotals>,
+    /// The highest loads of the node's topics, from one core only.
+    pub peaks: Vec<TopicPeak>,
 }

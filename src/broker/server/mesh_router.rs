@@ -3,11 +3,10 @@
 use crate::controller::{apply_image, apply_settings, is_for_same_process};
 use crate::cores::connection_hand_over::Arrivals;
 use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
-use crate::cores::{partition_moves, partition_requests};
+use crate::cores::{balancing, partition_moves, partition_requests};
 use crate::handlers::Handlers;
 use crate::metrics::{core_connections, core_load, core_traffic};
 use crate::shard::Shard;
-use coreline_cluster::controller::core_balancing::LoadSummary;
 use coreline_cluster::controller::{ClusterImage, Outcome};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
@@ -114,7 +113,7 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 });
             }
             (Request::PartitionLoads, Some(handlers)) => {
-                reply.send(Reply::PartitionLoads(LoadSummary::of(handlers.shard().store.take_activity())));
+                reply.send(Reply::PartitionLoads(balancing::loads_of_core(handlers.shard())));
             }
             (Request::Latencies { span, slowest }, Some(handlers)) => {
                 let shard = handlers.shard().clone();

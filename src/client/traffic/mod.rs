@@ -4,6 +4,7 @@ mod views;
 
 pub use views::{Column, Label, Order, Row, Unit, View};
 
+use super::core_advice::CoreAdvice;
 use super::each_node::{NodeClient, on_each};
 use super::error_reason;
 use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
@@ -28,6 +29,11 @@ impl Sample {
             }
         });
         Self(brokers.iter().map(|broker| broker.id).zip(responses).collect())
+    }
+
+    /// Returns the recommendations for `coreline.max.cores`.
+    pub fn core_advice(&self) -> CoreAdvice {
+        CoreAdvice::of(self.0.values().map(|response| response.as_ref().ok().map(|response| &response.peaks.0[..])))
     }
 }
 
@@ -62,6 +68,11 @@ impl Traffic {
     /// Returns the brokers whose load is missing, each with the reason.
     pub fn problems(&self) -> impl Iterator<Item = (i32, &str)> {
         self.after.0.iter().filter_map(|(id, response)| Some((*id, response.as_ref().err()?.as_str())))
+    }
+
+    /// Returns the recommendations for `coreline.max.cores`.
+    pub fn core_advice(&self) -> CoreAdvice {
+        self.after.core_advice()
     }
 
     /// Returns the rows of a view, the heaviest first.

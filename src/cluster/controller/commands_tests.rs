@@ -10,6 +10,8 @@ use uuid::Uuid;
 mod policies;
 #[path = "commands/replication_tests.rs"]
 mod replication;
+#[path = "commands/topic_cores_tests.rs"]
+mod topic_cores;
 #[path = "commands/trash_tests.rs"]
 mod trash;
 

@@ -101,18 +101,23 @@ pub struct LoadSummary {
     pub heaviest: Vec<(PartitionId, PartitionLoad)>,
     /// The sum of all others.
     pub rest: PartitionLoad,
+    /// The sum of all partitions of each topic.
+    pub topics: Vec<(TopicId, PartitionLoad)>,
+    /// The CPU time of the core since startup, in nanoseconds; 0 if it tells nothing about the load.
+    pub cpu_nanos: u64,
 }
 
 impl LoadSummary {
-    /// Summarises the loads of all partitions of a core, in linear time.
+    /// Summarises the loads of all partitions of a core.
     #[must_use]
     pub fn of(mut loads: Vec<(PartitionId, PartitionLoad)>) -> Self {
-        let mut rest = PartitionLoad::default();
+        let (mut rest, mut topics) = (PartitionLoad::default(), BTreeMap::<TopicId, PartitionLoad>::new());
+        loads.iter().for_each(|(partition, load)| topics.entry(partition.topic).or_default().add(*load));
         if loads.len() > CANDIDATES_MAX {
             loads.select_nth_unstable_by_key(CANDIDATES_MAX, |(partition, load)| (Reverse(load.cost()), *partition));
             loads.drain(CANDIDATES_MAX..).for_each(|(_, load)| rest.add(load));
         }
-        Self { heaviest: loads, rest }
+        Self { heaviest: loads, rest, topics: topics.into_iter().collect(), cpu_nanos: 0 }
     }
 }
 
@@ -212,6 +217,16 @@ impl Balancer {
     /// clock that never goes back. Partitions missing from `placed` were idle. The partition does not move again for
     /// [`BalanceRules::stay`], even if this move fails.
     pub fn plan(&mut self, now: Duration, placed: &[Placed]) -> Option<Move> {
+        self.plan_within(now, placed, |_, _| true)
+    }
+
+    /// As [`plan`](Self::plan), if a partition may go only to the cores that `allows` accepts for it.
+    pub fn plan_within(
+        &mut self,
+        now: Duration,
+        placed: &[Placed],
+        mut allows: impl FnMut(&Placed, u16) -> bool,
+    ) -> Option<Move> {
         let costs = self.average(placed);
         self.moved.retain(|_, at| now.saturating_sub(*at) < self.rules.stay);
         let mut shards = vec![ShardCost::default(); usize::from(self.shards)];
@@ -230,20 +245,22 @@ impl Balancer {
             return None;
         }
         let targets = shards.iter().zip(0_u16..).skip(usize::from(self.spares_first_core));
-        let (cool, to) = targets.map(|(shard, at)| (shard.cost, at)).min()?;
+        let mut targets: Vec<(u64, u16)> = targets.map(|(shard, at)| (shard.cost, at)).collect();
+        targets.sort_unstable();
         let relieves = |(one, cost): (&Placed, &u64)| {
             let from = &shards[usize::from(one.shard)];
             let hot = self.hot[usize::from(one.shard)] >= HOT_ROUNDS;
             if !hot || !one.may_move || self.moved.contains_key(&one.partition) {
                 return None;
             }
+            let (cool, to) = targets.iter().copied().find(|(_, to)| allows(one, *to))?;
             // The load of the hotter of the two cores after the move.
             let after = (from.cost - cost).max(cool + cost);
             let gain_min = (mean / GAIN_PART).min(from.candidates_cost / from.candidates.max(1));
             let gain = from.cost.saturating_sub(after);
-            (gain > 0 && gain >= gain_min).then_some((Reverse(from.cost), one.shard, after, *cost, one.partition))
+            (gain > 0 && gain >= gain_min).then_some((Reverse(from.cost), one.shard, after, *cost, one.partition, to))
         };
-        let (_, from, _, _, partition) = placed.iter().zip(&costs).filter_map(relieves).min()?;
+        let (_, from, _, _, partition, to) = placed.iter().zip(&costs).filter_map(relieves).min()?;
         self.moved.insert(partition, now);
         self.averages.entry(partition).and_modify(|average| average.shard = to);
         self.pause = PAUSE_ROUNDS;
@@ -331,7 +348,7 @@ mod tests {
                 loads[usize::from(self.places[n])].push((id(n), load));
             }
             let mut placed = Vec::new();
-            for (shard, LoadSummary { heaviest, rest }) in (0..).zip(loads.into_iter().map(LoadSummary::of)) {
+            for (shard, LoadSummary { heaviest, rest, .. }) in (0..).zip(loads.into_iter().map(LoadSummary::of)) {
                 assert!(heaviest.len() <= CANDIDATES_MAX);
                 placed.extend(heaviest.into_iter().map(|(partition, load)| Placed {
                     partition,
@@ -349,6 +366,18 @@ mod tests {
                 self.moves.push((self.now, planned));
             }
             planned
+        }
+    }
+
+    #[test]
+    fn a_partition_goes_to_the_coolest_core_that_it_may_use() {
+        let load = |cost| PartitionLoad { bytes_in: cost, ..PartitionLoad::default() };
+        let on = |n, shard, cost| Placed { partition: id(n), shard, may_move: true, load: load(cost) };
+        let placed = [on(0, 0, WHOLE / 3), on(1, 0, WHOLE / 3), on(2, 1, WHOLE / 100)];
+        for (allowed, expected) in [(&[0_u16, 1, 2][..], Some(2)), (&[0, 1][..], Some(1)), (&[0][..], None)] {
+            let mut balancer = Balancer::new(BalanceRules::new(INTERVAL), 3);
+            let plan = |round: u32| balancer.plan_within(INTERVAL * round, &placed, |_, to| allowed.contains(&to));
+            assert_eq!((0..20).find_map(plan).map(|planned| planned.to), expected, "{allowed:?}");
         }
     }
 

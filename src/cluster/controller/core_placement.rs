@@ -18,11 +18,15 @@
 //! ```
 //! So brokers with the same number of cores have it on the same core, and few cores of two brokers need a connection. A
 //! broker with more cores than its leader uses all of them, and so does one that starts with more than before.
+//!
+//! A topic with a [limit on its cores](super::topic_cores) gets at most that many slots. It is then within the limit on every
+//! broker, whatever its number of cores, and also after a reassignment.
 
 use super::image::{ClusterImage, PartitionImage};
 use super::records::MetadataRecord;
+use super::topic_cores::{self, is_spread, set_spreading, spreading};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId, mix};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of cores of a broker whose journals may be those of other cores than the metadata say, until its next
 /// start has emptied them: metadata were lost, or the broker has another directory. No node has as many.
@@ -61,7 +65,22 @@ impl<'a> Placer<'a> {
     /// # Panics
     /// If a partition is led by a broker that has no replica.
     pub fn place(&mut self, topic: TopicId, existing: &[PartitionImage], new: &mut [PartitionImage]) {
+        self.place_within(None, topic, existing, new);
+    }
+
+    /// As [`place`](Self::place), for a topic that may have a limit on its cores.
+    pub(super) fn place_within(
+        &mut self,
+        limit: Option<usize>,
+        topic: TopicId,
+        existing: &[PartitionImage],
+        new: &mut [PartitionImage],
+    ) {
         let hash = hash_id(topic);
+        let mut slots: BTreeSet<u16> = BTreeSet::new();
+        for partition in existing.iter().filter(|_| limit.is_some()) {
+            slots.extend(partition.replicas.iter().map(|broker| partition.slot_on(*broker)));
+        }
         let mut of_topic: BTreeMap<BrokerId, TopicLoads> = BTreeMap::new();
         for partition in new {
             for broker in &partition.replicas {
@@ -69,15 +88,29 @@ impl<'a> Placer<'a> {
                 of_topic.entry(*broker).or_insert_with(|| TopicLoads::new(cores, *broker, existing));
             }
             let (leader, load) = (&of_topic[&partition.leader], &self.loads[&partition.leader]);
-            let core = leader.choose(hash, load, spares_first_core(self.image, partition.leader, load.len()));
-            partition.shard = match partition.replicas.len() {
-                1 => u16::try_from(core).expect("cores are counted in 16 bits"),
+            let spares_first = spares_first_core(self.image, partition.leader, load.len());
+            let core = leader.choose(hash, load, spares_first, usize::MAX);
+            partition.shard = match (limit, partition.replicas.len()) {
+                (Some(limit), _) if slots.len() >= limit => {
+                    // Brokers that have narrowed the topic may have kept different cores.
+                    let all: Vec<&TopicLoads> = partition.replicas.iter().map(|broker| &of_topic[broker]).collect();
+                    let rank = |slot: &u16| {
+                        let core_on = |loads: &TopicLoads| usize::from(*slot) % loads.all.len();
+                        let exceeded = all.iter().filter(|loads| !loads.may_use(core_on(loads), limit)).count();
+                        (exceeded, leader.led[core_on(leader)], leader.all[core_on(leader)])
+                    };
+                    slots.iter().copied().min_by_key(rank).expect("a limit is at least 1")
+                }
+                (_, 1) => u16::try_from(core).expect("cores are counted in 16 bits"),
+                // One slot for each core, or the slots would be used up before the cores are.
+                (Some(_), _) => slot_on(core, load.len(), hash),
                 // The partitions that one core leads get different slots, and so do those of different leaders.
-                _ => {
+                (None, _) => {
                     let earlier = self.image.brokers.range(..partition.leader).count() + leader.led[core] as usize;
                     slot_on(core, load.len(), hash.wrapping_add(earlier as u64))
                 }
             };
+            slots.extend(limit.and(Some(partition.shard)));
             for broker in &partition.replicas {
                 let load = self.loads.get_mut(broker).expect("counted above");
                 let core = usize::from(partition.shard) % load.len();
@@ -94,10 +127,14 @@ fn slot_on(core: usize, cores: usize, turn: u64) -> u16 {
     u16::try_from(core + cores * (turn % turns) as usize).expect("slots and cores are counted in 16 bits")
 }
 
-/// Returns the slot of a partition that is about to get more replicas than the one that it has. The broker that has it
-/// keeps it on its core.
+/// Returns the slot of a partition that is about to get further replicas. The brokers that have it keep it on their cores.
 #[must_use]
 pub fn slot_of_shared(image: &ClusterImage, id: PartitionId, partition: &PartitionImage) -> u16 {
+    if image.topic_by_id(id.topic).is_some_and(|topic| topic_cores::limit(&topic.configs).is_some()) {
+        // The new replicas go to the core to which all others have moved.
+        let mut slots = partition.replicas.iter().map(|broker| partition.slot_on(*broker));
+        return slots.next().filter(|first| slots.all(|slot| slot == *first)).unwrap_or(partition.shard);
+    }
     let [broker] = partition.replicas[..] else { return partition.shard };
     match image.shards_of(broker) {
         0 | CORES_UNKNOWN => partition.shard,
@@ -115,12 +152,14 @@ struct TopicLoads {
     led: Vec<u32>,
     /// All that it has a replica of.
     all: Vec<u32>,
+    /// The number of cores that have one.
+    used: usize,
 }
 
 impl TopicLoads {
     /// Counts those of the topic's partitions that a broker has.
     fn new<'p>(cores: usize, broker: BrokerId, partitions: impl IntoIterator<Item = &'p PartitionImage>) -> Self {
-        let mut loads = Self { led: vec![0; cores], all: vec![0; cores] };
+        let mut loads = Self { led: vec![0; cores], all: vec![0; cores], used: 0 };
         for partition in partitions.into_iter().filter(|partition| partition.is_on(broker)) {
             loads.add(usize::from(partition.slot_on(broker)) % cores, partition.leader == broker);
         }
@@ -129,22 +168,30 @@ impl TopicLoads {
 
     fn add(&mut self, core: usize, is_led: bool) {
         self.led[core] += u32::from(is_led);
+        self.used += usize::from(self.all[core] == 0);
         self.all[core] += 1;
     }
 
+    fn may_use(&self, core: usize, limit: usize) -> bool {
+        self.all[core] > 0 || self.used < limit
+    }
+
     /// Returns the core for one more partition that the broker leads. `load` are the numbers of all its partitions.
-    fn choose(&self, hash: u64, load: &[u32], spares_first: bool) -> usize {
+    fn choose(&self, hash: u64, load: &[u32], spares_first: bool, limit: usize) -> usize {
         let cores = load.len();
         let start = (hash % cores as u64) as usize;
         let rank = |&core: &usize| {
             (self.led[core], spares_first && core == 0, self.all[core], load[core], (core + cores - start) % cores)
         };
-        (0..cores).min_by_key(rank).expect("a broker has at least one core")
+        (0..cores)
+            .filter(|core| self.may_use(*core, limit))
+            .min_by_key(rank)
+            .expect("a topic may use at least one core")
     }
 }
 
 /// Returns the number of partitions on each core of a broker.
-fn loads_of(image: &ClusterImage, broker: BrokerId) -> Vec<u32> {
+pub(super) fn loads_of(image: &ClusterImage, broker: BrokerId) -> Vec<u32> {
     let cores = match image.shards_of(broker) {
         0 | CORES_UNKNOWN => 1,
         cores => usize::from(cores),
@@ -161,7 +208,7 @@ fn counts(cores: usize, partitions: impl Iterator<Item = (usize, u32)>) -> Vec<u
 }
 
 /// Hashes a topic id, because ids may differ in few bits.
-fn hash_id(topic: TopicId) -> u64 {
+pub(super) fn hash_id(topic: TopicId) -> u64 {
     let (high, low) = topic.0.as_u64_pair();
     mix(high ^ low.rotate_left(32))
 }
@@ -170,9 +217,11 @@ fn hash_id(topic: TopicId) -> u64 {
 /// own. Returns the records to commit; none if the number stays the same.
 ///
 /// Partitions with several replicas stay: they keep their slots, and moved replicas their cores, modulo the number of cores.
+/// A broker with more cores than before is told to spread the topics that have a limit, because they have few slots.
 #[must_use]
 pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u16) -> Vec<MetadataRecord> {
-    if broker.map_or(image.shards, |broker| image.shards_of(broker)) == cores {
+    let before = broker.map_or(image.shards, |broker| image.shards_of(broker));
+    if before == cores {
         return Vec::new();
     }
     let is_here = |partition: &&PartitionImage| broker.is_none_or(|broker| partition.is_on(broker));
@@ -184,17 +233,25 @@ pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u1
     let spares_first = broker.is_some_and(|broker| spares_first_core(image, broker, count));
     let mut records = vec![MetadataRecord::ShardsChanged { broker, shards: cores }];
     for topic in image.topics() {
-        let hash = hash_id(topic.id);
+        let (hash, limit) = (hash_id(topic.id), topic_cores::limit(&topic.configs));
         let staying = topic.partitions.iter().filter(is_here).filter(stays);
         let mut of_topic = TopicLoads::new(count, broker.unwrap_or_default(), staying);
         for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, p)| is_here(p) && !stays(p)) {
-            let core = of_topic.choose(hash, &load, spares_first);
+            let core = of_topic.choose(hash, &load, spares_first, limit.unwrap_or(usize::MAX));
             load[core] += 1;
             of_topic.add(core, true);
             let shard = u16::try_from(core).expect("cores are counted in 16 bits");
             if shard != partition.shard || !partition.moved.is_empty() {
                 records.push(MetadataRecord::PartitionPlaced { topic: topic.id, index: PartitionIndex(index), shard });
             }
+        }
+        if let Some((broker, limit)) = broker.zip(limit)
+            && (before < cores || before == CORES_UNKNOWN)
+            && !is_spread(&of_topic.all, limit)
+        {
+            let mut brokers = spreading(&topic.configs);
+            brokers.insert(broker);
+            records.extend(set_spreading(topic, &brokers));
         }
     }
     records

@@ -20,6 +20,7 @@
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `balancing` | modes of brokers, and the moves and decisions of the balancer |
 //! | `core_balancing` | decides which partition moves to another shard |
+//! | `topic_cores`, `topic_peaks` | the limit on the cores of a topic, and the load from which it is recommended |
 //! | `image`, `broker_list`, `moved_replicas` | the metadata at one index of the log |
 //! | `image_queue` | the images that wait for the shards |
 //! | `partition_names` | names many partitions in one line of the log |
@@ -86,6 +87,8 @@ mod replicas_by_core;
 pub mod replication_factor;
 pub mod salvage;
 pub mod security;
+pub mod topic_cores;
+pub mod topic_peaks;
 pub mod trash;
 pub mod unclean_election_history;
 pub mod voters;

@@ -9,11 +9,13 @@
 //! response v0:  error code int16, nanoseconds since startup int64, total rates,
 //!               clients [client id, principal, host: string, rates], users [principal string, rates],
 //!               topics [name string, records in, bytes in, bytes out: int64],
-//!               cores [as in DescribeLoad], disks [directory string, commits, written bytes, read bytes: int64]
+//!               cores [as in DescribeLoad], disks [directory string, commits, written bytes, read bytes: int64],
+//!               peaks [topic string, limit, cores, widest: int32, load float64, measured seconds int64]
 //! rates:        requests, received bytes, sent bytes: float64, per second
 //! ```
 
 use super::describe_load::CoreRow;
+pub use super::own_api_codec::Appended;
 use super::own_api_codec::{encoded_as_fields, own_api};
 
 /// Asks for the load.
@@ -42,6 +44,25 @@ pub struct DescribeTrafficResponse {
     pub cores: Vec<CoreRow>,
     /// The log directories.
     pub disks: Vec<DiskTotals>,
+    /// The topics that have been busy. Empty from release b1b18319, and with `coreline.balance=off`.
+    pub peaks: Appended<Vec<TopicPeak>>,
+}
+
+/// The cores that a topic uses on one broker, and those that it has needed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopicPeak {
+    /// The topic.
+    pub name: String,
+    /// Its `coreline.max.cores`; 0 if it has none.
+    pub limit: i32,
+    /// The number of cores that have a replica of it.
+    pub cores: i32,
+    /// The number of cores that its replicas could use.
+    pub widest: i32,
+    /// Its highest load, in cores: 0.5 is half of the time of one core.
+    pub load: f64,
+    /// The time in which that was the highest.
+    pub measured_seconds: i64,
 }
 
 /// Traffic per second.
@@ -95,7 +116,8 @@ pub struct DiskTotals {
 }
 
 encoded_as_fields!(DescribeTrafficRequest { with_topics });
-encoded_as_fields!(DescribeTrafficResponse { error_code, nanos, total, clients, users, topics, cores, disks });
+encoded_as_fields!(DescribeTrafficResponse { error_code, nanos, total, clients, users, topics, cores, disks, peaks });
+encoded_as_fields!(TopicPeak { name, limit, cores, widest, load, measured_seconds });
 encoded_as_fields!(RatesRow { requests, received_bytes, sent_bytes });
 encoded_as_fields!(ClientRow { client_id, principal, host, rates });
 encoded_as_fields!(TopicTotals { name, records_in, bytes_in, bytes_out });
@@ -130,7 +152,11 @@ mod tests {
             b"\0\0\0\0\0\0\0\x01\0\x01d",
             &[4, 5, 6].map(i64::to_be_bytes).concat(),
         ];
-        assert_eq!(encoded(&response)[..], expected.concat());
+        assert_eq!(encoded(&response)[..], [expected.concat(), vec![0; 4]].concat());
+        let released = DescribeTrafficResponse::decode(&mut Bytes::from(expected.concat()), 0);
+        assert_eq!(released.ok().as_ref(), Some(&response));
+        let peak = TopicPeak { name: "t".into(), limit: 1, cores: 2, widest: 3, load: 0.5, measured_seconds: 4 };
+        let response = DescribeTrafficResponse { peaks: Appended(vec![peak]), ..response };
         assert_eq!(round_trip(&response), response);
     }
 

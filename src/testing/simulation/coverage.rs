@@ -30,6 +30,7 @@ pub(crate) enum Reach {
     UncleanElections,
     Operator,
     Restore,
+    CoreLimits,
     /// A leader downloads tiered records.
     ColdRead,
     /// A tiered object is deleted.
@@ -62,7 +63,7 @@ pub(crate) enum Reach {
 
 use Reach::*;
 
-const FEATURES: [Reach; 17] = [
+const FEATURES: [Reach; 18] = [
     Replicas,
     SeveralDisks,
     Balancer,
@@ -80,6 +81,7 @@ const FEATURES: [Reach; 17] = [
     UncleanElections,
     Operator,
     Restore,
+    CoreLimits,
 ];
 const EVENTS: [Reach; 14] = [
     ColdRead,
@@ -100,7 +102,7 @@ const EVENTS: [Reach; 14] = [
 
 /// What one run has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Reached(u32);
+pub(crate) struct Reached(u64);
 
 impl Reached {
     pub(crate) fn features_of(scenario: &Scenario) -> Self {
@@ -125,6 +127,7 @@ impl Reached {
             (UncleanElections, scenario.features.unclean),
             (Operator, scenario.faults.iter().any(|(_, fault)| matches!(fault, Fault::Operator(_)))),
             (Restore, scenario.finale == Some(Finale::Restore)),
+            (CoreLimits, scenario.features.limits_cores),
         ];
         has.into_iter().filter(|(_, has)| *has).fold(Self::default(), |all, (feature, _)| all.and(feature))
     }

@@ -12,6 +12,7 @@ const OWN: u64 = 0x6665_6174;
 const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
 const OWN_OF_GOVERNANCE: u64 = 0x7275_6c65;
 const OWN_OF_AUDIT: u64 = 0x0061_7564_6974;
+const OWN_OF_CORES: u64 = 0x0063_6f72_6573;
 
 /// The features that are on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +47,8 @@ pub(crate) struct Features {
     pub(crate) governed: bool,
     /// The servers write an audit log.
     pub(crate) audit: bool,
+    /// An operator changes `coreline.max.cores` of topics.
+    pub(crate) limits_cores: bool,
     /// The interval of uploads and of backups.
     interval_ms: u64,
 }
@@ -114,6 +117,7 @@ pub(crate) struct Wanted {
     pub(crate) streams: bool,
     pub(crate) racks: bool,
     pub(crate) trash: bool,
+    pub(crate) cores: bool,
 }
 
 /// Returns a scenario for a test with tiering and backups, and no other feature.
@@ -141,7 +145,9 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
         upgrades_format: !rng.one_in(3),
         ..Features::default()
     };
-    scenario.features.upgrades_format |= wanted.trash || wanted.racks;
+    scenario.features.upgrades_format |= wanted.trash || wanted.racks || wanted.cores;
+    let limits_cores = SimRng::new(seed ^ OWN_OF_CORES).one_in(3) || wanted.cores;
+    scenario.features.limits_cores = limits_cores && scenario.features.upgrades_format;
     let has_trash = SimRng::new(seed ^ OWN_OF_TRASH).one_in(if is_cluster { 3 } else { 8 }) || wanted.trash;
     scenario.features.trash = has_trash && scenario.features.upgrades_format;
     let is_governed = SimRng::new(seed ^ OWN_OF_GOVERNANCE).one_in(if is_cluster { 4 } else { 10 });

@@ -23,6 +23,7 @@
 //! | `racks`, `rack_outages` | seeds with racks, and the check of `min.insync.racks`; the stall and the loss of a rack without seeds |
 //! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |
 //! | `replica_moves` | leaders and followers move between cores, also while brokers lose power |
+//! | `topic_cores` | `coreline.max.cores` changes under faults, and is reached |
 //! | `balancer` | repair, decommissioning and maintenance; an operator who gives the balancer random tasks |
 //! | `share_groups`, `share_consumer` | share consumers that crash, stall and acknowledge late, while brokers fail and partitions move |
 //! | `mirror`, `mirror_source` | a mirror between two clusters with faults in both, and from a source that misbehaves |
@@ -118,6 +119,7 @@ mod small_cluster;
 mod stalls;
 mod streams_member;
 mod stuck_jobs;
+mod topic_cores;
 mod topics;
 mod transaction_oracle;
 mod transactions;

@@ -49,7 +49,8 @@ async fn one(world: &World, connection: &Connection, rng: &SimRng) -> Result<(),
     match ErrorCode::from_code(answer.error_code) {
         Some(ErrorCode::None) => {
             // If topics are created again, there may already be another partition of this name.
-            if world.scenario.topics.iter().all(|plan| plan.lives == 1) {
+            // With limits on cores, the broker may already have moved it again.
+            if world.scenario.topics.iter().all(|plan| plan.lives == 1) && !world.scenario.features.limits_cores {
                 expect_listed(world, connection, PlacedPartition { topic, index, core: to_core }).await?;
             }
             Ok(())

@@ -23,6 +23,7 @@ use crate::replicas;
 use crate::scenario::{Bias, Fault, Scenario};
 use crate::side_clients::SideClients;
 use crate::stuck_jobs;
+use crate::topic_cores;
 use crate::transaction_oracle::TransactionOracle;
 use crate::transactions;
 use crate::world::{Server, World, fail, server_name};
@@ -143,6 +144,7 @@ fn choice() -> Choice {
             "streams" => choice.features.streams = true,
             "racks" => (choice.clusters, choice.replicas, choice.features.racks) = (true, true, true),
             "trash" => choice.features.trash = true,
+            "cores" => choice.features.cores = true,
             "users" => (choice.clusters, choice.features.users) = (true, true),
             "operator" => choice.operator = true,
             "jobs" => choice.outwaits_jobs = true,
@@ -152,7 +154,7 @@ fn choice() -> Choice {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
                     "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas, racks or balancer; jbod; bucket; queue; \
-                     mirrors; streams; trash; users; operator; jobs; or a finale, such as kills; or one of each"
+                     mirrors; streams; trash; cores; users; operator; jobs; or a finale, such as kills; or one of each"
                 ),
             },
         }
@@ -294,6 +296,7 @@ async fn play(
     world.finishing.set(true);
     finish(world, nemesis).await;
     // Before any restart, which would set a stuck follower or job going again.
+    topic_cores::all_are_reached(world, &mut nemesis.hosts).await;
     sides.check();
     finish(world, nemesis).await;
     if world.is_replicated() {

@@ -2,7 +2,9 @@
 
 use crate::second_cluster::SecondCluster;
 use crate::world::World;
-use crate::{acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, trash, unclean_topic};
+use crate::{
+    acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, topic_cores, trash, unclean_topic,
+};
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -54,6 +56,9 @@ impl SideClients {
         }
         if features.governed {
             world.start(governance::TOPIC, governance::run(Rc::clone(world)));
+        }
+        if features.limits_cores {
+            world.start(topic_cores::WHO, topic_cores::run(Rc::clone(world)));
         }
         if features.archive {
             self.start_writer(archive::TOPIC, archive::run(Rc::clone(world)));

@@ -4,8 +4,9 @@ use super::delete_topics::unknown_topic;
 use super::policy_checks::{PolicyCheck, check_policies, shape_of};
 use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef, rack_checks};
 use crate::controller::RackSettings;
-use crate::controller::image::ClusterImage;
+use crate::controller::image::{ClusterImage, INTERNAL_TOPICS};
 use crate::controller::records::{ConfigResource, MetadataRecord};
+use crate::controller::topic_cores::{self, MAX_CORES, SPREADING};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{AlterOperation, alter, deletion, dynamic_stores, policy, tiering};
@@ -74,7 +75,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
         deletion::GUARDS.contains(&key)
             || policy::is_key(key)
             || coreline_security::roles::SETTINGS.contains(&key)
-            || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP].contains(&key)
+            || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP, SPREADING].contains(&key)
     };
     let is_kept = |key: &String| !change.replace || is_guard(key);
     let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
@@ -91,6 +92,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
             return Err(CommandError::new(ErrorCode::PolicyViolation, message));
         }
         check_tiering(image, name, own, &after)?;
+        check_max_cores(image, name, own, &after)?;
         // A broker may miss that tiering was off for a moment, but not that this number has grown.
         let generation = tiering::generation(own).saturating_add(is_disabled.into());
         values.extend((generation > 0).then(|| (tiering::GENERATION.to_owned(), Some(generation.to_string()))));
@@ -104,6 +106,9 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     // Tools that copy the settings of topics send all of them every few minutes.
     let changed = values.into_iter().filter(|(name, value)| own.get(name) != value.as_ref());
     records.extend(changed.map(set));
+    if let ConfigResource::Topic(id) = resource {
+        records.extend(image.topic_by_id(id).and_then(|topic| topic_cores::after_change(image, topic, &after)));
+    }
     Ok(records)
 }
 
@@ -115,6 +120,25 @@ pub(super) fn check_guards(
 ) -> Result<(), CommandError> {
     let mut added = deletion::GUARDS.into_iter().filter(|key| after.contains_key(*key) && !before.contains_key(*key));
     added.try_for_each(|key| image.features.require_recorded_decisions(key))
+}
+
+/// Checks that a limit on the cores of a topic can be honoured: no node of an older version could ignore it, and the topic's
+/// partitions can move.
+pub(super) fn check_max_cores(
+    image: &ClusterImage,
+    topic: &str,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), CommandError> {
+    if !after.contains_key(MAX_CORES) || before.get(MAX_CORES) == after.get(MAX_CORES) {
+        return Ok(());
+    }
+    let is_internal = INTERNAL_TOPICS.contains(&topic) || image.topic(topic).is_some_and(|topic| topic.internal);
+    if is_internal && topic_cores::limit(after).is_some() {
+        let message = format!("{MAX_CORES} cannot be set on {topic}: partitions of internal topics cannot be moved.");
+        return Err(CommandError::new(ErrorCode::InvalidConfig, message));
+    }
+    image.features.require_recorded_decisions(MAX_CORES)
 }
 
 /// Checks that key stores and trust stores are set only for one broker, which has checked them, and that no node of an older

@@ -5,17 +5,30 @@ use super::{CommandError, Evaluated, Outcome};
 use crate::controller::features::REPLICATION_VERSION;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::records::MetadataRecord;
+use crate::controller::topic_cores;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 
 /// From this level of [`REPLICATION_VERSION`] on, the metadata can hold a core for each replica.
 const REPLICA_MOVES_LEVEL: i16 = 2;
 
-fn moved(result: Result<Option<MetadataRecord>, CommandError>) -> Evaluated {
+fn moved(result: Result<Vec<MetadataRecord>, CommandError>) -> Evaluated {
     match result {
-        Ok(record) => (Vec::from_iter(record), Outcome::Moved(Ok(()))),
+        Ok(records) => (records, Outcome::Moved(Ok(()))),
         Err(refusal) => (Vec::new(), Outcome::Moved(Err(refusal))),
     }
+}
+
+/// Returns the record of a move, and after it the one that ends the spreading of the topic on that broker, if it is due.
+fn records_of(
+    image: &ClusterImage,
+    (id, found): (PartitionId, &PartitionImage),
+    (broker, to): (BrokerId, u16),
+    record: MetadataRecord,
+) -> Vec<MetadataRecord> {
+    let topic = image.topic_by_id(id.topic);
+    let spread = topic.and_then(|topic| topic_cores::after_move(image, topic, broker, (found.slot_on(broker), to)));
+    [record].into_iter().chain(spread).collect()
 }
 
 fn has_changed(image: &ClusterImage, id: PartitionId) -> CommandError {
@@ -28,13 +41,14 @@ fn has_changed(image: &ClusterImage, id: PartitionId) -> CommandError {
 pub(super) fn move_partition(image: &ClusterImage, id: PartitionId, known: Option<i32>, to: u16) -> Evaluated {
     if image.partition(id).is_some_and(|found| is_on_core(image, found, found.leader, to)) {
         // The answer to an earlier attempt was lost.
-        return moved(Ok(None));
+        return moved(Ok(Vec::new()));
     }
     moved(may_move(image, id, to).and_then(|found| {
-        if found.replicas.len() > 1 || known.is_some_and(|epoch| epoch != found.partition_epoch) {
+        if found.replicas.len() != 1 || known.is_some_and(|epoch| epoch != found.partition_epoch) {
             return Err(has_changed(image, id));
         }
-        Ok(Some(MetadataRecord::PartitionPlaced { topic: id.topic, index: id.index, shard: to }))
+        let record = MetadataRecord::PartitionPlaced { topic: id.topic, index: id.index, shard: to };
+        Ok(records_of(image, (id, found), (found.replicas[0], to), record))
     }))
 }
 
@@ -51,7 +65,7 @@ pub(super) fn move_replica(
 ) -> Evaluated {
     if image.partition(id).is_some_and(|found| is_on_core(image, found, broker, to)) {
         // The answer to an earlier attempt was lost.
-        return moved(Ok(None));
+        return moved(Ok(Vec::new()));
     }
     moved(may_move_replica(image, id, broker, to).and_then(|found| {
         let is_registered = image.brokers.get(&broker).is_some_and(|registered| registered.epoch == epoch);
@@ -64,7 +78,8 @@ pub(super) fn move_replica(
             moved: found.moved.iter().chain([(broker, to)]).collect(),
             ..found.clone()
         };
-        Ok(Some(MetadataRecord::PartitionsChanged { topic: id.topic, partitions: vec![(id.index, after)] }))
+        let record = MetadataRecord::PartitionsChanged { topic: id.topic, partitions: vec![(id.index, after)] };
+        Ok(records_of(image, (id, found), (broker, to), record))
     }))
 }
 

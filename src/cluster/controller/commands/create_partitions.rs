@@ -9,6 +9,7 @@ use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration};
 use crate::controller::mirrors::read_only_message;
 use crate::controller::records::MetadataRecord;
+use crate::controller::topic_cores;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use coreline_formats::protocol::topic_name::{self, OFFSETS_TOPIC, STATE_TOPIC};
@@ -109,7 +110,7 @@ pub(super) fn add_partitions(
     let replicas = replicas_of_more(image, topic, wanted - there, more.assignments.as_deref())?;
     context.policies.check_partitions(image, &more.name, more.count)?;
     let first = PartitionIndex(i32::try_from(there).expect("partitions are counted in 31 bits"));
-    let partitions = place_partitions(image, placer, topic.id, &topic.partitions, replicas);
+    let partitions = place_partitions(image, placer, (topic.id, &topic.configs), &topic.partitions, replicas);
     let racks = context.elections.racks.of_topic(image, &topic.configs);
     check_new_partitions(image, racks, &partitions, more.assignments.is_some())?;
     Ok(MetadataRecord::PartitionsCreated { topic: topic.id, first, partitions })
@@ -122,7 +123,7 @@ pub(super) fn add_partitions(
 pub(super) fn place_partitions(
     image: &ClusterImage,
     placer: &mut Placer<'_>,
-    topic: TopicId,
+    (topic, settings): (TopicId, &BTreeMap<String, String>),
     existing: &[PartitionImage],
     replicas: Vec<Vec<BrokerId>>,
 ) -> Vec<PartitionImage> {
@@ -133,6 +134,6 @@ pub(super) fn place_partitions(
         PartitionImage { leader, leader_epoch, replicas: replicas.into(), isr, ..PartitionImage::default() }
     };
     let mut partitions: Vec<PartitionImage> = replicas.into_iter().map(new).collect();
-    placer.place(topic, existing, &mut partitions);
+    placer.place_within(topic_cores::limit(settings), topic, existing, &mut partitions);
     partitions
 }

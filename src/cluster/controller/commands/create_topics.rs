@@ -99,6 +99,7 @@ pub(super) fn create_topic(
     config::validate_topic(&topic.configs).map_err(|e| CommandError::new(ErrorCode::InvalidConfig, e.to_string()))?;
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
     super::alter_configs::check_guards(image, &Default::default(), &topic.configs)?;
+    super::alter_configs::check_max_cores(image, &topic.name, &Default::default(), &topic.configs)?;
     rack_checks::check_settings(image, &ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
     place_topic(image, topic, new_topic_id, context)
 }
@@ -112,7 +113,7 @@ pub(super) fn place_topic(
 ) -> Result<NewPartitions, CommandError> {
     let replicas = replicas_of_new_topic(image, topic, context)?;
     let id = new_id(image, context);
-    let partitions = place_partitions(image, &mut Placer::new(image), id, &[], replicas);
+    let partitions = place_partitions(image, &mut Placer::new(image), (id, &topic.configs), &[], replicas);
     let racks = context.elections.racks.of_topic(image, &topic.configs);
     rack_checks::check_new_partitions(image, racks, &partitions, !topic.assignments.is_empty())?;
     let mut records = vec![

@@ -1,0 +1,176 @@
+//! Moves this broker's replicas between its cores until each topic is as its
+//! [`coreline.max.cores`](coreline_cluster::controller::topic_cores) says: one topic after the other, one replica at a time.
+//!
+//! The brokers of a replicated topic take turns, the lowest id first. Two moves of one partition would cancel each other, after
+//! both have held its clients.
+
+use super::feature_trait::Feature;
+use super::host::ShardHost;
+use crate::Shard;
+use crate::cores::partition_moves::run_move;
+use crate::net::request_memory::RequestMemory;
+use coreline_cluster::controller::commands::obstacle_to_move;
+use coreline_cluster::controller::topic_cores::{MAX_CORES, Step, TopicCores, has_rules, limit, next_step};
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_jobs::{Job, Kind};
+use coreline_pacing::backoff::Backoff;
+use futures_util::future::select;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A move holds every request that includes its partition. The pause after it is this many times as long, within these limits.
+const PAUSE_FACTOR: u32 = 3;
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The limits of the time until a topic is tried again. A move that fails may have held clients for seconds.
+const RETRY_MIN: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(15);
+/// A broker loses its turn if it moves nothing for this long.
+const TURN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Only the first shard of a broker does anything.
+struct Mover<R: Runtime>(Rc<Shard<R>>);
+
+pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+    Rc::new(Mover(Rc::clone(&host.shard)))
+}
+
+impl<R: Runtime> Feature<R> for Mover<R> {
+    fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
+        if self.0.id.0 == 0 && self.0.shards > 1 {
+            drop(self.0.runtime.clone().spawn(TaskGroup::Background, "keep topics on their cores", async move {
+                select(pin!(self.0.shutdown.requested()), pin!(run(&self.0))).await;
+            }));
+        }
+    }
+}
+
+/// A topic of which replicas have to move.
+struct Unsettled {
+    /// Topics are settled in this order.
+    number: u64,
+    /// Idle until it is the topic's turn.
+    job: Job,
+    /// The number of failed moves, by the index of the partition. Others go first.
+    failures: BTreeMap<usize, u32>,
+    backoff: Backoff,
+    retry_at: Monotonic,
+    /// The layouts on the brokers that go first, and when they last changed.
+    ahead: (Vec<TopicCores>, Monotonic),
+}
+
+async fn run<R: Runtime>(shard: &Rc<Shard<R>>) {
+    let (mut seen, mut number) = (Arc::new(ClusterImage::default()), 0);
+    let mut topics: BTreeMap<TopicId, Unsettled> = BTreeMap::new();
+    loop {
+        let image = shard.image();
+        for (_, topic) in image.changed_topics(&seen) {
+            if let Some(topic) = topic.filter(|topic| is_unsettled(&image, topic, shard.node_id())) {
+                number += 1;
+                topics.entry(topic.id).or_insert_with(|| Unsettled::new(shard, topic, number));
+            } else if let Some(topic) = topic {
+                topics.remove(&topic.id);
+            }
+            shard.runtime.yield_if_due().await;
+        }
+        topics.retain(|id, _| image.topic_by_id(*id).is_some());
+        seen = image;
+        if !topics.is_empty() {
+            let pause = advance_one(shard, &mut topics).await;
+            shard.runtime.sleep(pause).await;
+        } else if shard.image().index == seen.index {
+            shard.controller.changed().await;
+        }
+    }
+}
+
+fn is_unsettled(image: &ClusterImage, topic: &TopicImage, broker: BrokerId) -> bool {
+    has_rules(&topic.configs) && topic.trashed.is_none() && !TopicCores::of(image, topic, broker).is_settled()
+}
+
+/// Advances the first topic that can. Returns the pause after that.
+async fn advance_one<R: Runtime>(shard: &Rc<Shard<R>>, topics: &mut BTreeMap<TopicId, Unsettled>) -> Duration {
+    let now = shard.runtime.now();
+    let mut due: Vec<_> = topics.iter_mut().filter(|(_, topic)| topic.retry_at <= now).collect();
+    due.sort_unstable_by_key(|(_, topic)| topic.number);
+    for (id, topic) in due {
+        if let Some(pause) = topic.advance(shard, *id).await {
+            return pause;
+        }
+        shard.runtime.yield_if_due().await;
+    }
+    RETRY_MIN
+}
+
+impl Unsettled {
+    fn new<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, number: u64) -> Self {
+        let now = shard.runtime.now();
+        Self {
+            number,
+            job: shard.jobs.track(Kind::Move, format!("{MAX_CORES} of topic {}", topic.name)),
+            failures: BTreeMap::new(),
+            backoff: Backoff::new(RETRY_MIN, RETRY_MAX),
+            retry_at: now,
+            ahead: (Vec::new(), now),
+        }
+    }
+
+    /// Moves a replica, or waits for another broker's turn. Returns the pause after that; `None` if no replica can move.
+    async fn advance<R: Runtime>(&mut self, shard: &Rc<Shard<R>>, id: TopicId) -> Option<Duration> {
+        let (image, node, began) = (shard.image(), shard.node_id(), shard.runtime.now());
+        let topic = image.visible_topic_by_id(id)?;
+        let obstacle = |index: usize| obstacle_to_move(&image, &topic.partitions[index], node);
+        let is_reassigning = |index: usize| topic.partitions[index].is_reassigning();
+        let hindrance = |index| (obstacle(index).is_some(), is_reassigning(index), self.failures.get(&index).copied());
+        let Step { index, to } = next_step(&image, topic, node, hindrance)?;
+        let partition = topic.partition_id(index);
+        let (used, name) = (TopicCores::of(&image, topic, node).in_use().count(), image.partition_name(partition));
+        let remedy = match limit(&topic.configs).filter(|limit| used > *limit) {
+            Some(limit) => format!("resolve that, or raise the setting from {limit} to {used}"),
+            None => "resolve that, so that the topic can use more cores".to_owned(),
+        };
+        if let Some(obstacle) = obstacle(index) {
+            if is_reassigning(index) {
+                // That may take hours, and has a job of its own.
+                self.job.idle();
+            } else {
+                self.job.waits_for(format_args!("{name} cannot be moved to another core: {obstacle}"), remedy);
+            }
+            self.retry_at = began.plus(PAUSE_MAX);
+            return None;
+        }
+        if topic.partitions[index].replicas.len() > 1 && self.is_turn_of_another(&image, topic, node, began) {
+            return Some(PAUSE_MIN);
+        }
+        self.job.working();
+        match run_move(shard, partition, to).await {
+            Ok(()) => {
+                self.job.advanced();
+                self.backoff.reset();
+            }
+            Err(error) => {
+                self.job.waits_for(format_args!("{name} failed to move to core {to}: {}", error.message), remedy);
+                *self.failures.entry(index).or_default() += 1;
+                self.retry_at = shard.runtime.now().plus(self.backoff.next_pause());
+            }
+        }
+        Some(shard.runtime.now().since(began).saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX))
+    }
+
+    /// Returns true while a broker with a lower id is moving replicas of the topic.
+    fn is_turn_of_another(&mut self, image: &ClusterImage, topic: &TopicImage, node: BrokerId, now: Monotonic) -> bool {
+        let mut all = TopicCores::of_all(image, topic);
+        all.retain(|broker, cores| *broker < node && image.is_active(*broker) && !cores.is_settled());
+        let ahead: Vec<TopicCores> = all.into_values().collect();
+        if ahead != self.ahead.0 {
+            self.job.advanced();
+            self.ahead = (ahead, now);
+        }
+        !self.ahead.0.is_empty() && now.since(self.ahead.1) < TURN_PATIENCE
+    }
+}
