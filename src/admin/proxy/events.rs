@@ -7,7 +7,7 @@
 use super::caller::{Caller, RETRY_BACKOFF};
 use super::fetch::{self, FETCH_BYTES, Fetcher, Offsets, Polled};
 use super::http::Request;
-use super::limits::STREAMS_MAX;
+use super::limits::{STREAMS_MAX, keep_until_sent};
 use crate::answer::Answer;
 use bytes::Bytes;
 use coreline_client::groups::TopicPartition;
@@ -20,6 +20,7 @@ use serde_json::json;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::{Instant, sleep};
 
@@ -29,6 +30,8 @@ const POLL_MAX: Duration = Duration::from_secs(1);
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// A page takes at most 1 of so many parts of the free budget.
 const PAGE_PARTS: usize = 16;
+/// The unsent pages of one stream. The connection by itself takes small pages until its buffer is full.
+const PAGES_MAX: usize = 2;
 
 struct Tail {
     caller: Caller,
@@ -100,6 +103,7 @@ impl Tail {
     async fn run(&mut self, out: &Sender<Bytes>) -> Result<(), ApiError> {
         // With this id, a client that reconnects before the first record misses nothing either.
         let (mut next, mut last_sent) = (Some(Bytes::from(self.id())), Instant::now());
+        let pages = Arc::new(Semaphore::new(PAGES_MAX));
         loop {
             if let Some(text) = next {
                 if out.send(text).await.is_err() {
@@ -111,12 +115,14 @@ impl Tail {
             if self.remaining == 0 || out.reserve().await.is_err() {
                 return Ok(());
             }
+            // A connection that closes drops its pages, so this does not outlast the client.
+            let place = Arc::clone(&pages).acquire_owned().await;
             next = match self.poll().await {
                 Err(error) if error.is_retriable() || error.code == code::TOO_MANY_REQUESTS => {
                     sleep(RETRY_BACKOFF).await;
                     None
                 }
-                polled => polled?,
+                polled => polled?.map(|page| keep_until_sent(page, place)),
             };
             next = next.or_else(|| (last_sent.elapsed() >= KEEP_ALIVE).then(|| Bytes::from_static(b":\n\n")));
         }
@@ -142,7 +148,7 @@ impl Tail {
         }
         let limits = Rc::clone(&self.caller.limits);
         // Pages up to this size never wait for the budget. Those of all streams together take at most half of it again.
-        let small_bytes = limits.events.total() / (4 * STREAMS_MAX);
+        let small_bytes = limits.events.total() / (2 * PAGES_MAX * STREAMS_MAX);
         let has_room =
             |bytes| limits.responses.has_room(bytes) && (bytes <= small_bytes || limits.events.has_room(bytes));
         if !has_room(self.needed_bytes) {

@@ -200,14 +200,19 @@ impl Reserved {
 
     /// Returns `text` as bytes that keep this reservation until they are sent.
     pub(super) fn attach(self, text: impl AsRef<[u8]> + Send + 'static) -> bytes::Bytes {
-        struct Counted<T>(T, #[expect(dead_code, reason = "it is only dropped")] Reserved);
-        impl<T: AsRef<[u8]>> AsRef<[u8]> for Counted<T> {
-            fn as_ref(&self) -> &[u8] {
-                self.0.as_ref()
-            }
-        }
-        bytes::Bytes::from_owner(Counted(text, self))
+        keep_until_sent(text, self)
     }
+}
+
+/// Returns `text` as bytes that keep `guard` until they are sent.
+pub(super) fn keep_until_sent(text: impl AsRef<[u8]> + Send + 'static, guard: impl Send + 'static) -> bytes::Bytes {
+    struct Guarded<T, G>(T, #[expect(dead_code, reason = "it is only dropped")] G);
+    impl<T: AsRef<[u8]>, G> AsRef<[u8]> for Guarded<T, G> {
+        fn as_ref(&self) -> &[u8] {
+            self.0.as_ref()
+        }
+    }
+    bytes::Bytes::from_owner(Guarded(text, guard))
 }
 
 impl Drop for Reserved {

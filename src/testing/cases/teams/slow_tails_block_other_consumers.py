@@ -1,8 +1,8 @@
 """Clients that read an event stream slowly must not stop the node's other HTTP consumers, nor its other streams.
 
-200 clients replay a topic as server-sent events, each at 10 KB/s, as over a mobile link. The manual allows 256 streams.
+255 clients replay a topic as server-sent events, each at 10 KB/s, as over a mobile link. The manual allows 256 streams.
 A consumer and a further stream, which read at once whatever they get, must still receive the 10 records of their own topic.
-With --control the 200 clients do not connect.
+The unread events must stay within 75 % of the buffer for responses. With --control the 255 clients do not connect.
 """
 
 import socket
@@ -11,7 +11,7 @@ import time
 import requests
 from three_nodes import CONTROL, ONE, Cluster, finish
 
-V2, CLIENTS = {"Content-Type": "application/vnd.kafka.v2+json"}, 0 if CONTROL else 200
+V2, CLIENTS = {"Content-Type": "application/vnd.kafka.v2+json"}, 0 if CONTROL else 255
 with Cluster(*ONE, "offsets.topic.replication.factor=1", "coreline.http.proxy=true", count=1) as cluster:
     url = f"http://{cluster.address(1, 3)}"
     cluster[1].configure(f"coreline.http.listener={url}")
