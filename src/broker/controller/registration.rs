@@ -116,7 +116,7 @@ impl<R: Runtime> OwnBroker<R> {
             id: self.node.node_id(),
             host: address.host,
             port: address.port,
-            rack: self.node.config.rack.clone().filter(|_| !self.node.config.quorum.is_alone()),
+            rack: self.node.config.rack.clone(),
             served,
             member: (!self.node.config.quorum.is_alone()).then(|| member.clone()),
         };

@@ -72,10 +72,6 @@ impl RackSettings {
     /// # Errors
     /// They are in fewer. The message names the brokers and their racks.
     pub fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), String> {
-        // A single node does not register, so its rack is not in the metadata.
-        if self.min > 1 && image.brokers.is_empty() {
-            return Err(format!("{MIN_RACKS} is {}, but a single node is in only 1 rack", self.min));
-        }
         self.check_placement_by(replicas, |id| rack_of(image, id))
     }
 

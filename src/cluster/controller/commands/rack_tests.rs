@@ -136,12 +136,6 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, String>, expected: &str)
 }
 
 #[test]
-fn a_single_node_is_not_said_to_lack_a_rack() {
-    let racks = RackSettings { min: 2, ..RackSettings::default() };
-    assert_refused(racks.check_placement(&ClusterImage::default(), &ids(&[1])), "a single node is in only 1 rack");
-}
-
-#[test]
 fn a_minimum_is_raised_only_where_the_replicas_allow_it() {
     let mut cluster = Cluster::in_racks("aa-b", &[1, 2, 3], 1);
     assert_refused(cluster.try_set(topic(), MIN_RACKS, Some("2")), "requires coreline.format.version 1");
