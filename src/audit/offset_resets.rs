@@ -9,11 +9,14 @@
 //! ```
 //!
 //! A commit that fails renews the allowance, and one that goes back from the offsets of the one before needs none.
+//!
+//! A commit in a transaction counts in the same way. From outside the group, it is accepted even while the group has members.
 
 use crate::changes::{Changes, listed};
+use crate::event::{NAME_BYTES_MAX, cut};
 use crate::requests::{OFFSETS_RESET, overall};
 use coreline_security::Principal;
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::SocketAddr;
@@ -62,14 +65,44 @@ impl ResetFilter {
         if commit.generation_id_or_member_epoch >= 0 {
             return None;
         }
-        let partitions = || commit.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.name.as_str(), p)));
-        let (set, sum) = partitions().fold((0_u64, 0_i64), |(set, sum), (topic, p)| {
-            (set.wrapping_add(hash((topic, p.partition_index))), sum.saturating_add(p.committed_offset))
+        let partitions = commit.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.name.as_str(), p)));
+        let offsets = partitions.map(|(topic, p)| (topic, p.partition_index, p.committed_offset));
+        self.count(now(), sender, &commit.group_id, offsets)
+    }
+
+    /// As [`Self::reset_of`], for a commit in a transaction.
+    pub fn reset_in_transaction(
+        &mut self,
+        now: impl FnOnce() -> Duration,
+        sender: (SocketAddr, &Principal),
+        commit: &TxnOffsetCommitRequest,
+    ) -> Option<OffsetReset> {
+        if commit.generation_id >= 0 {
+            return None;
+        }
+        let partitions = commit.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.name.as_str(), p)));
+        let offsets = partitions.map(|(topic, p)| (topic, p.partition_index, p.committed_offset));
+        let mut reset = self.count(now(), sender, &commit.group_id, offsets)?;
+        let id = cut(&commit.transactional_id, NAME_BYTES_MAX);
+        reset.offsets.insert_str(0, &format!("if transaction {id} commits: "));
+        Some(reset)
+    }
+
+    /// Counts a commit from outside a group against the allowance. Each offset comes with its topic and its partition.
+    fn count<'a>(
+        &mut self,
+        now: Duration,
+        sender: (SocketAddr, &Principal),
+        group: &str,
+        offsets: impl Iterator<Item = (&'a str, i32, i64)> + Clone,
+    ) -> Option<OffsetReset> {
+        let (set, sum) = offsets.clone().fold((0_u64, 0_i64), |(set, sum), (topic, index, offset)| {
+            (set.wrapping_add(hash((topic, index))), sum.saturating_add(offset))
         });
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }
-        let (now, key) = (now(), hash((sender, commit.group_id.as_str())));
+        let key = hash((sender, group));
         let allowance = self.known.entry(key).or_default();
         let (last_set, last_sum) = std::mem::replace(&mut allowance.last, (set, sum));
         if allowance.full_at <= now + REFILL * (BURST - 1) {
@@ -77,13 +110,12 @@ impl ResetFilter {
         } else if set != last_set || sum >= last_sum {
             return None;
         }
-        let offsets = partitions().map(|(topic, p)| format!("{topic}-{} to {}", p.partition_index, p.committed_offset));
-        Some(OffsetReset { key, group: commit.group_id.as_str().to_owned(), offsets: listed(offsets) })
+        let offsets = offsets.map(|(topic, index, offset)| format!("{topic}-{index} to {offset}"));
+        Some(OffsetReset { key, group: group.to_owned(), offsets: listed(offsets) })
     }
 
-    /// Returns the change that the response to a reset tells of.
-    pub fn end(&mut self, reset: &OffsetReset, response: &OffsetCommitResponse) -> Changes {
-        let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
+    /// Returns the change that the error codes of a reset's partitions tell of.
+    pub fn end(&mut self, reset: &OffsetReset, codes: impl Iterator<Item = i16>) -> Changes {
         let (code, mut changes) = (overall(0, codes), Changes::default());
         if code != 0 {
             self.known.remove(&reset.key);
@@ -99,7 +131,9 @@ mod tests {
     use coreline_formats::error_code::ErrorCode;
     use coreline_formats::protocol::codec::text;
     use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-    use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+    use kafka_protocol::messages::txn_offset_commit_request::{
+        TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+    };
 
     fn commit(filter: &mut ResetFilter, second: u64, user: &str, generation: i32, offset: i64) -> Option<OffsetReset> {
         let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
@@ -123,12 +157,26 @@ mod tests {
 
     #[test]
     fn failed_attempts_do_not_hide_the_one_that_succeeds() {
-        let refused = OffsetCommitResponsePartition::default().with_error_code(ErrorCode::UnknownMemberId.code());
-        let topic = OffsetCommitResponseTopic::default().with_partitions(vec![refused]);
-        let (mut filter, response) = (ResetFilter::default(), OffsetCommitResponse::default().with_topics(vec![topic]));
+        let (mut filter, refused) = (ResetFilter::default(), ErrorCode::UnknownMemberId.code());
         for _ in 0..20 {
             let reset = commit(&mut filter, 0, "tool", -1, 7).expect("recorded");
-            assert!(filter.end(&reset, &response).all()[0].status.is_failure());
+            assert!(filter.end(&reset, std::iter::once(refused)).all()[0].status.is_failure());
         }
+    }
+
+    #[test]
+    fn a_transaction_from_outside_the_group_is_recorded_like_a_tool() {
+        let (mut filter, sender) = (ResetFilter::default(), SocketAddr::from(([10, 0, 0, 1], 0)));
+        let mut details = |generation: i32, offset: i64| {
+            let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+            let topic = TxnOffsetCommitRequestTopic::default().with_name(text("t").into());
+            let request = TxnOffsetCommitRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
+            let request = request.with_transactional_id(text("x").into()).with_generation_id(generation);
+            let reset = filter.reset_in_transaction(|| Duration::ZERO, (sender, &Principal::user("app")), &request);
+            reset.map(|reset| reset.offsets)
+        };
+        assert_eq!(details(1, 0), None, "a member");
+        assert_eq!((0..100).filter_map(|offset| details(-1, offset)).count(), 5);
+        assert_eq!(details(-1, 3).as_deref(), Some("if transaction x commits: t-0 to 3"));
     }
 }

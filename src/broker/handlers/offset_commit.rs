@@ -42,7 +42,8 @@ pub(super) async fn handle<R: Runtime>(
     Ok(Handled::Pending(Box::pin(async move {
         let response = commit.response(&mut timeline).await;
         if let Some((reset, actor, shard)) = reset.as_deref() {
-            let changes = shard.offset_resets.borrow_mut().end(reset, &response);
+            let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
+            let changes = shard.offset_resets.borrow_mut().end(reset, codes);
             audit::changed(shard.audit.as_ref(), actor, changes);
         }
         timeline.mark_now(Stage::Handle, || clock.now().nanos);

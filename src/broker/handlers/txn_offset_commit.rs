@@ -9,6 +9,7 @@ use crate::coordinator::groups::Groups;
 use crate::coordinator::transactions::{Transactions, VerifyPartitions, add_or_verify};
 use crate::cores::partition_requests::txn_states;
 use crate::net::RequestContext;
+use crate::security::audit;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
@@ -127,10 +128,24 @@ async fn commit<R: Runtime>(
 ) -> Result<TxnOffsetCommitResponse, ErrorCode> {
     let (group, client) = (request.group_id.clone(), client(context));
     let guard = verify(groups, transactions, client.api_version, &request).await?;
-    response_of!(
+    // Not earlier: CONCURRENT_TRANSACTIONS is routine, and a failure would renew the allowance each time.
+    let shard = groups.shard();
+    let reset = {
+        let session = context.session.borrow();
+        let (now, sender) = (|| shard.runtime.now().since_start(), (session.peer, &*session.identity.principal));
+        shard.offset_resets.borrow_mut().reset_in_transaction(now, sender, &request)
+    };
+    let result: Result<TxnOffsetCommitResponse, ErrorCode> = response_of!(
         groups.call(&group, &client, Request::TxnOffsetCommit { request, topic_ids, guard }).await,
         groups::TxnOffsetCommit
-    )
+    );
+    if let Some(reset) = reset {
+        let partitions = result.iter().flat_map(|response| &response.topics).flat_map(|topic| &topic.partitions);
+        let codes = partitions.map(|found| found.error_code).chain(result.as_ref().err().map(|code| code.code()));
+        let changes = shard.offset_resets.borrow_mut().end(&reset, codes);
+        audit::changed(shard.audit.as_ref(), &context.actor(), changes);
+    }
+    result
 }
 
 /// Makes sure that the group's partition is in the transaction.

@@ -77,6 +77,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
 
     consumer = Consumer(client(server, "admin") | {"group.id": "billing"})
     consumer.commit(offsets=[TopicPartition("orders", 0, 6)], asynchronous=False)
+    outsider = consumer.consumer_group_metadata()
     consumer.close()
     assert find(server, "change", "admin", "OffsetCommit")
     step("OffsetCommit", "offsets reset", "billing", "group reset billing --all-topics --to-latest --execute")
@@ -90,6 +91,9 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
 
     producer = Producer(client(server, "admin") | {"transactional.id": "payments"})
     producer.init_transactions(60)
+    producer.begin_transaction()
+    step("TxnOffsetCommit", "offsets reset", "billing", lambda: producer.send_offsets_to_transaction([TopicPartition("orders", 0, 5)], outsider, 60))
+    producer.commit_transaction(60)
     offsets = []
     for is_first in True, False:
         producer.begin_transaction()
