@@ -5,6 +5,7 @@ use crate::changes::Changes;
 use crate::event::{Action, Status, Verb};
 use coreline_formats::log::batch::{for_each_record, parse_header};
 use serde::Deserialize;
+use serde_json::from_slice;
 
 /// A subject gets a version.
 pub const REGISTERED: Action = Action::new(Verb::Create, "subject", "schema registered");
@@ -25,11 +26,20 @@ struct Key {
     version: Option<i64>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Value {
-    deleted: bool,
+// Each type of value has only its own field. The registry ignores the others, so they must not make a value unreadable here.
+#[derive(Deserialize)]
+struct Schema {
+    deleted: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Config {
     compatibility_level: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Mode {
     mode: Option<String>,
 }
 
@@ -51,18 +61,27 @@ pub fn changes_of(batch: &[u8], status: Status) -> Changes {
 }
 
 fn change_of(key: &[u8], value: Option<&[u8]>) -> Option<(Action, String, String)> {
-    let Ok(Key { keytype, subject, version }) = serde_json::from_slice::<Key>(key) else {
+    let Ok(Key { keytype, subject, version }) = from_slice::<Key>(key) else {
         return Some((OTHER, String::new(), "a record with an invalid key".to_owned()));
     };
-    let value = value.map(|value| serde_json::from_slice::<Value>(value).unwrap_or_default());
     let version = version.unwrap_or_default();
     let (action, details) = match (keytype.as_str(), value) {
         ("SCHEMA", None) => (DELETED, format!("version {version} permanently")),
-        ("SCHEMA", Some(value)) => (if value.deleted { DELETED } else { REGISTERED }, format!("version {version}")),
+        ("SCHEMA", Some(value)) => match from_slice::<Schema>(value) {
+            Ok(Schema { deleted: Some(true) }) => (DELETED, format!("version {version}")),
+            Ok(_) => (REGISTERED, format!("version {version}")),
+            Err(_) => (OTHER, format!("version {version} with an invalid value")),
+        },
         ("DELETE_SUBJECT", Some(_)) => (DELETED, "all versions".to_owned()),
         ("CLEAR_SUBJECT", Some(_)) => (DELETED, "all deleted versions permanently".to_owned()),
         ("CONFIG" | "MODE", None) => (CONFIGURED, format!("{} removed", keytype.to_lowercase())),
-        ("CONFIG" | "MODE", Some(value)) => (CONFIGURED, value.compatibility_level.or(value.mode).unwrap_or_default()),
+        ("CONFIG", Some(value)) => (
+            CONFIGURED,
+            from_slice::<Config>(value).ok().and_then(|value| value.compatibility_level).unwrap_or_default(),
+        ),
+        ("MODE", Some(value)) => {
+            (CONFIGURED, from_slice::<Mode>(value).ok().and_then(|value| value.mode).unwrap_or_default())
+        }
         ("NOOP" | "CONTEXT" | "DELETE_SUBJECT" | "CLEAR_SUBJECT", _) => return None,
         _ => (OTHER, keytype.clone()),
     };
@@ -96,6 +115,32 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn other_fields_do_not_change_what_a_record_means(
+            subject in ".{1,20}",
+            version in 1..i32::MAX,
+            others in prop::collection::vec(
+                (
+                    prop::sample::select(vec!["deleted", "compatibilityLevel", "mode", "schema"]),
+                    prop::sample::select(vec!["null", "false", "7", r#""IMPORT""#, "[]", r#"{"deleted":false}"#]),
+                ),
+                0..4,
+            ),
+        ) {
+            for (keytype, field, value, action, details) in [
+                ("SCHEMA", "deleted", "true", DELETED, format!("version {version}")),
+                ("SCHEMA", "deleted", "null", REGISTERED, format!("version {version}")),
+                ("CONFIG", "compatibilityLevel", r#""NONE""#, CONFIGURED, "NONE".to_owned()),
+                ("MODE", "mode", r#""READONLY""#, CONFIGURED, "READONLY".to_owned()),
+            ] {
+                let key = serde_json::json!({ "keytype": keytype, "subject": subject, "version": version }).to_string();
+                let fields = others.iter().copied().filter(|(name, _)| *name != field).chain([(field, value)]);
+                let fields: Vec<String> = fields.map(|(name, value)| format!("{name:?}:{value}")).collect();
+                let found = change_of(key.as_bytes(), Some(format!("{{{}}}", fields.join(",")).as_bytes()));
+                prop_assert_eq!(found, Some((action, subject.clone(), details)));
+            }
+        }
+
         #[test]
         fn what_cannot_be_read_is_recorded_too(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let batch = BatchBuilder::default().push(0, Some(&bytes), Some(&bytes)).build(Offset(0), LeaderEpoch(-1));

@@ -79,3 +79,14 @@ fn row(event: Event) -> Vec<String> {
     let cells = [time, node, user, address, operation, message, resource, outcome, count.to_string(), details];
     cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }).into()
 }
+
+/// The fuzz target for the events of the audit log: reads one, and formats it.
+///
+/// # Panics
+/// If its texts add a row to the table, or can control the terminal.
+pub fn fuzz_audit_event(bytes: &[u8]) {
+    if let Some(event) = Event::parse(&String::from_utf8_lossy(bytes)) {
+        let text = table(&HEADINGS, 8..9, &[row(event)]);
+        assert_eq!(String::from_iter(text.chars().filter(|c| c.is_control())), "\n\n", "{text:?}");
+    }
+}

@@ -71,6 +71,8 @@ pub mod tune;
 mod units;
 pub mod user;
 
+pub use audit::fuzz_audit_event;
+
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, FromArgMatches, Parser, Subcommand};
 use client_security::ConfigArgs;

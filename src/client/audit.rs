@@ -45,7 +45,7 @@ pub struct Event {
 
 impl Event {
     /// Reads an event; `None` if the text is none.
-    fn parse(json: &str) -> Option<Self> {
+    pub fn parse(json: &str) -> Option<Self> {
         let value: Value = serde_json::from_str(json).ok()?;
         let text = |pointer: &str| value.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         let outcome = match value["status_id"].as_i64() {
@@ -214,7 +214,35 @@ mod tests {
         assert_eq!((found.matches, Vec::from_iter(found.events.iter().map(|e| &*e.uid))), (3, vec!["1-a-2", "2-b-1"]));
     }
 
+    /// Any JSON, with the keys that the reader looks for.
+    fn any_json() -> impl Strategy<Value = Value> {
+        let keys = "time status_id count metadata uid event_code unmapped node_id actor user name resources type";
+        let leaf = prop_oneof![
+            Just(Value::Null),
+            any::<i64>().prop_map(Value::from),
+            any::<f64>().prop_map(Value::from),
+            "[a-c0-9-]{0,6}".prop_map(Value::from),
+        ];
+        leaf.prop_recursive(3, 40, 8, move |inner| {
+            let key = prop::sample::select(Vec::from_iter(keys.split(' ')));
+            prop_oneof![
+                1 => prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
+                3 => prop::collection::vec((key, inner), 0..8).prop_map(Value::from_iter),
+            ]
+        })
+    }
+
     proptest! {
+        #[test]
+        fn any_object_with_a_time_is_an_event_and_is_kept_as_it_is(mut value in any_json(), time in any::<i64>()) {
+            prop_assert_eq!(Event::parse(&value.to_string()).is_some(), value["time"].is_i64());
+            if let Some(fields) = value.as_object_mut() {
+                fields.insert("time".to_owned(), time.into());
+                let event = Event::parse(&value.to_string()).expect("it has a time");
+                prop_assert_eq!((event.time_ms, event.json), (time, value.to_string()));
+            }
+        }
+
         #[test]
         fn any_name_is_read_as_it_was_written(name in ".*") {
             prop_assert_eq!(&event("", "login", &name).user, &name);

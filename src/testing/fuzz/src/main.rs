@@ -3,6 +3,7 @@
 //! `CORELINE_FUZZ_SEEDS=DIRECTORY fuzz` only writes the seeds of all targets and prints their names.
 #![no_main]
 
+mod audit;
 mod registry;
 mod rest;
 mod schemas;

@@ -34,7 +34,7 @@ pub(crate) fn registry(data: &[u8]) {
     }
 }
 
-fn request(head: &str, body: &str) -> Option<RestRequest> {
+pub(crate) fn request(head: &str, body: &str) -> Option<RestRequest> {
     let (method, address) = head.split_once(" /")?;
     let method = match method {
         "GET" => RestMethod::Get,

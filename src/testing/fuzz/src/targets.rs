@@ -3,7 +3,7 @@
 //!
 //! Many targets also run on a copy of the input with a correct checksum: otherwise they would hardly ever get past the check.
 
-use crate::{registry, rest, schemas, security, seeds};
+use crate::{audit, registry, rest, schemas, security, seeds};
 use bytes::{Bytes, BytesMut};
 use coreline::broker::security::tls::{fuzz_tls_records, fuzz_tls_server};
 use coreline::config::{
@@ -87,6 +87,8 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "rest_requests", run: rest::requests, seeds: rest::request_seeds },
     Target { name: "rest_page", run: rest::page, seeds: seeds::batches },
     Target { name: "registry", run: registry::registry, seeds: registry::registry_seeds },
+    Target { name: "audit_schemas", run: audit::schema_record, seeds: audit::schema_record_seeds },
+    Target { name: "audit_event", run: coreline::cli::fuzz_audit_event, seeds: audit::event_seeds },
     Target {
         name: "mirror_source",
         run: coreline::mirror::fuzz::source_response,
