@@ -7,6 +7,7 @@ use crate::ocsf::Formatter;
 use crate::queue::AuditLog;
 use bytes::Bytes;
 use coreline_cluster::controller::commands::AuditLogSettings;
+use coreline_cluster::controller::feature_updates::awaits_first_levels;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
@@ -221,6 +222,10 @@ impl<D: Destination> Writer<D> {
 
     async fn prepare_topic(&mut self) -> Result<(), Obstacle> {
         let image = self.destination.image();
+        if awaits_first_levels(&image) {
+            let cause = "the new cluster has no feature levels until all its controllers have started".to_owned();
+            return Err(Obstacle { next_step: "start them, all with this version", ..Obstacle::passing(cause) });
+        }
         if !image.features.has_recorded_decisions() {
             let next_step = "upgrade all nodes, then run `coreline feature upgrade coreline.format.version=1`";
             return Err(Obstacle::lasting("the audit log requires coreline.format.version 1".to_owned(), next_step));

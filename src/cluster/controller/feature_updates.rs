@@ -123,16 +123,27 @@ fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller:
     }
 }
 
+/// Returns true if no broker has restarted yet, and the cluster has not begun to use the levels of its nodes.
+fn is_new(image: &ClusterImage) -> bool {
+    image.brokers.values().all(|broker| broker.epoch == 0 && broker.member.is_some())
+        && image.removed_brokers().next().is_none()
+        && image.features.level(REPLICATION_VERSION) == 0
+}
+
+/// Returns true if a new cluster will raise its levels by itself, once all its voters have told theirs.
+#[must_use]
+pub fn awaits_first_levels(image: &ClusterImage) -> bool {
+    let has_told = !image.voters.is_empty() && image.voters.keys().all(|id| image.controllers.contains_key(id));
+    is_new(image) && image.features == FeatureLevels::default() && !has_told
+}
+
 /// Returns the records with which a new cluster begins to use the highest levels that all its nodes support.
 /// `image` has the levels that a voter has just told for the first time.
 ///
 /// The levels are not in the first snapshot, because the first voters may run different versions. A cluster that was upgraded
 /// keeps its levels, so that it can be downgraded: its brokers have registered before.
 pub(super) fn levels_of_new_cluster(image: &ClusterImage) -> Vec<MetadataRecord> {
-    let is_new = image.brokers.values().all(|broker| broker.epoch == 0 && broker.member.is_some())
-        && image.removed_brokers().next().is_none()
-        && image.features.level(REPLICATION_VERSION) == 0;
-    if !is_new {
+    if !is_new(image) {
         return Vec::new();
     }
     let is_supported = |(name, level): (&str, i16)| obstacle(image, name, level).is_none();
