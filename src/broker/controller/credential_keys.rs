@@ -22,10 +22,13 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, s
     let (me, keys) = (node.node_id(), node.config.credential_keys.ids());
     // The state at the last snapshot. A process cannot know whether the one before it has written that, so each begins anew.
     let mut purged = None;
+    // True from the sight of an active key until the log has told that there is none any more.
+    let mut was_on = false;
     loop {
         let image = node.image();
         let (index, active, is_known) = (image.index, image.encryption.active, image.encryption.knows(me, keys));
-        let is_off = keys.all.is_empty() && active.is_none() && is_known;
+        was_on |= active.is_some();
+        let is_off = keys.all.is_empty() && !was_on && is_known;
         if is_off || !image.features.has_recorded_decisions() {
             drop(image);
             node.replica().changed().await;
@@ -41,12 +44,15 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, s
             continue;
         }
         let state = active.map(|key| (key, census.unreadable));
-        if census.due == 0 && purged != state {
-            purged = state;
+        if census.due == 0 {
             match active {
-                Some(key) => purge(node, snapshots, key, census).await,
-                None => tracing::warn!("no node has an encryption key any more: credentials are stored in plain form"),
+                Some(key) if purged != state => purge(node, snapshots, key, census).await,
+                None if was_on => {
+                    tracing::warn!("no node has an encryption key any more: credentials are stored in plain form");
+                }
+                _ => {}
             }
+            (purged, was_on) = (state, active.is_some());
         }
         node.runtime.sleep(PAUSE).await;
         if node.image().index == index {
