@@ -150,6 +150,7 @@ const BROKER_EDGES: Edges = &[
             "net",
             "peers",
             "security/password_guard",
+            "security/tls",
             "shard",
             "telemetry",
         ],

@@ -1,6 +1,8 @@
 //! Reports the state of the [encryption of credentials](coreline_cluster::controller::credential_encryption) as a job and in
 //! metrics, and the numbers of wrong passwords.
 
+mod dynamic_stores;
+
 use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::Shard;
@@ -71,6 +73,12 @@ pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
 
 impl<R: Runtime> Feature<R> for Credentials<R> {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
+        if self.shard.id.0 == 0 && !self.shard.config.store_uses().is_empty() {
+            let shard = Rc::clone(&self.shard);
+            drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the dynamic stores", async move {
+                select(pin!(shard.shutdown.requested()), pin!(dynamic_stores::watch(&shard))).await;
+            }));
+        }
         if self.shard.id.0 == 0 {
             drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "watch the credentials", async move {
                 select(pin!(self.shard.shutdown.requested()), pin!(self.run())).await;

@@ -3,7 +3,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `certificate_files` | reads certificates and keys, and notices new ones |
-//! | `store_change` | checks new stores before they become dynamic settings |
+//! | `store_change` | checks stores before they become dynamic settings, and afterwards |
 //! | `handshake` | completes handshakes on helper threads |
 //! | `session` | what TLS knows of a connection, without I/O: encrypted bytes go in and plain text comes out |
 //! | `negotiation` | lets rustls agree with the peer on keys |
@@ -30,7 +30,7 @@ pub(super) use certificate_files::read_files;
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
 pub(super) use handshake::HandshakePlaces;
 pub use session::TlsSession;
-pub use store_change::check_stores;
+pub use store_change::{StoreState, check_stores};
 pub use stream::TlsStream;
 
 use super::limited_log::LimitedLog;

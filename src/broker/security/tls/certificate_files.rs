@@ -50,7 +50,7 @@ struct Current<C> {
 
 /// Tells whether a file was written again, or replaced by another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Version {
+pub(super) struct Version {
     inode: u64,
     bytes: u64,
     modified: (i64, i64),
@@ -59,7 +59,7 @@ struct Version {
 }
 
 /// The key store and the trust store; `None` for a file that is missing, or not needed.
-type Versions = [Option<Version>; 2];
+pub(super) type Versions = [Option<Version>; 2];
 
 impl<C: Send + Sync + 'static> CertificateFiles<C> {
     /// Reads the files that the settings name, on a helper thread.
@@ -161,7 +161,7 @@ fn paths(settings: &TlsSettings) -> [Option<PathBuf>; 2] {
     ]
 }
 
-fn versions(settings: &TlsSettings) -> Versions {
+pub(super) fn versions(settings: &TlsSettings) -> Versions {
     paths(settings).map(|path| version(&path?))
 }
 

@@ -1,11 +1,11 @@
 //! Checks a new key store or trust store before it is stored as a dynamic setting. A wrong one would keep out the client that
-//! could correct it, or cut the node off from its cluster.
+//! could correct it, or cut the node off from its cluster. Its files can still go wrong later.
 
-use super::certificate_files::{check_regular_files, read_files};
+use super::certificate_files::{Versions, check_regular_files, read_files, versions};
 use coreline_config::dynamic_stores::{ALLOW_DN_CHANGES, StoreUse};
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_security::distinguished_name::subject;
-use coreline_security::settings::TlsSettings;
+use coreline_security::settings::{Stores, TlsSettings};
 use coreline_security::tls_config::{client_config, server_config};
 use coreline_security::tls_errors::in_words;
 use rustls::pki_types::ServerName;
@@ -17,23 +17,12 @@ use std::collections::BTreeMap;
 /// # Errors
 /// What is wrong, and what to do.
 pub fn check_stores(config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Result<(), String> {
-    let uses: Vec<StoreUse<'_>> = config.store_uses().into_iter().filter(|one| one.listener == listener).collect();
+    let uses = uses_of(config, listener);
     let stores = config.dynamic_stores(listener, own)?;
     if uses.is_empty() && stores.is_some() {
         return Err("this broker has no listener with TLS that has this name, which must be in lower case".to_owned());
     }
-    for StoreUse { settings, is_client, .. } in &uses {
-        let new = settings.with_stores(stores.clone());
-        check_regular_files(&new)?;
-        let files = read_files(&new)?;
-        if !is_client {
-            server_config(&new, &files).map_err(|error| error.to_string())?;
-        }
-        // A listener that asks for no certificates does not read its trust store.
-        if *is_client || new.trust_store.is_some() {
-            client_config(&new, &files).map_err(|error| error.to_string())?;
-        }
-    }
+    load(&uses, stores.as_ref())?;
     let side = |is_client: bool| {
         let settings = uses.iter().find(|one| one.is_client == is_client)?.settings;
         Some([settings.current().1, settings.with_stores(stores.clone())])
@@ -46,6 +35,56 @@ pub fn check_stores(config: &BrokerConfig, listener: &str, own: &BTreeMap<String
             check_peers(&clients, &servers, &config.advertised_at(own, own.address.port).host, may_rename)
         }
         _ => Ok(()),
+    }
+}
+
+fn uses_of<'a>(config: &'a BrokerConfig, listener: &str) -> Vec<StoreUse<'a>> {
+    config.store_uses().into_iter().filter(|one| one.listener == listener).collect()
+}
+
+/// Loads stores for each of their uses.
+fn load(uses: &[StoreUse<'_>], stores: Option<&Stores>) -> Result<(), String> {
+    for StoreUse { settings, is_client, .. } in uses {
+        let new = settings.with_stores(stores.cloned());
+        check_regular_files(&new)?;
+        let files = read_files(&new)?;
+        if !is_client {
+            server_config(&new, &files).map_err(|error| error.to_string())?;
+        }
+        // A listener that asks for no certificates does not read its trust store.
+        if *is_client || new.trust_store.is_some() {
+            client_config(&new, &files).map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the dynamic stores of one listener can be loaded. The listener itself finds that out only at a handshake.
+#[derive(Debug, Default)]
+pub struct StoreState {
+    /// The stores and their files, as they were loaded.
+    loaded: (Option<Stores>, Vec<Versions>),
+    /// Why that has failed.
+    pub failure: Option<String>,
+}
+
+impl StoreState {
+    /// Loads the stores again if they or their files have changed. Call it on a helper thread.
+    #[must_use]
+    pub fn renewed(self, config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Self {
+        let uses = uses_of(config, listener);
+        let stores = match config.dynamic_stores(listener, own) {
+            Ok(stores) => stores,
+            // The settings of a listener that no longer exists have no effect.
+            Err(why) => return Self { failure: (!uses.is_empty()).then_some(why), ..Self::default() },
+        };
+        let files = uses.iter().map(|one| versions(&one.settings.with_stores(stores.clone()))).collect();
+        let loaded = (stores, files);
+        // A failure may pass without a change of the files, such as a lack of descriptors.
+        if loaded == self.loaded && self.failure.is_none() {
+            return self;
+        }
+        Self { failure: load(&uses, loaded.0.as_ref()).err(), loaded }
     }
 }
 

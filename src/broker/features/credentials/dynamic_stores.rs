@@ -1,0 +1,44 @@
+//! Reports dynamic key stores and trust stores that cannot be loaded. The broker then goes on with other ones, which may expire,
+//! or trust a CA that was removed.
+
+use crate::Shard;
+use crate::security::tls::StoreState;
+use coreline_config::dynamic_stores::listener_of;
+use coreline_io::Runtime;
+use coreline_jobs::{Job, Kind};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time between two looks at the files.
+const INTERVAL: Duration = Duration::from_secs(10);
+const NEXT_STEP: &str =
+    "correct the file or the setting; until then, the broker uses the stores that it has loaded last";
+
+/// Never returns.
+pub(super) async fn watch<R: Runtime>(shard: &Shard<R>) {
+    let mut watched: BTreeMap<String, (Job, StoreState)> = BTreeMap::new();
+    loop {
+        let own = shard.image().broker_configs.get(&Some(shard.node_id())).cloned().unwrap_or_default();
+        let listeners: BTreeSet<&str> = own.keys().filter_map(|key| listener_of(key)).collect();
+        watched.retain(|listener, _| listeners.contains(listener.as_str()));
+        if listeners.is_empty() {
+            shard.controller.changed().await;
+            continue;
+        }
+        for listener in listeners {
+            let new_job = || shard.jobs.track(Kind::Credentials, format!("the dynamic stores of listener {listener}"));
+            let (job, state) = watched.entry(listener.to_owned()).or_insert_with(|| (new_job(), StoreState::default()));
+            let (config, listener, own) = (Arc::clone(&shard.config), listener.to_owned(), own.clone());
+            let last = std::mem::take(state);
+            // Without a helper thread, the report stays as it is.
+            let Ok(renewed) = shard.helpers.run(move || last.renewed(&config, &listener, &own)).await else { continue };
+            match &renewed.failure {
+                Some(why) => job.blocked(why, NEXT_STEP),
+                None => job.idle(),
+            }
+            *state = renewed;
+        }
+        shard.runtime.sleep(INTERVAL).await;
+    }
+}
