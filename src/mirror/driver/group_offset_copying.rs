@@ -44,6 +44,9 @@ pub(super) const USED_HERE: &str = "These groups are or were in use in this clus
 /// The beginning of the note about partitions for which the source does not tell where a share group has begun.
 pub(super) const NO_START: &str = "The source has no start offset for share group";
 
+/// Why a pass over all brokers must be repeated.
+pub(super) const COORDINATORS_CHANGED: &str = "the group coordinators of this cluster have just changed";
+
 /// What an operator should know about a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Remark {
@@ -219,7 +222,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let before = coordinators();
         let notes = try_join_all(self.host.active_brokers().into_iter().map(of_broker)).await?;
         if coordinators() != before {
-            return Err("the group coordinators of this cluster have just changed".to_owned());
+            return Err(COORDINATORS_CHANGED.to_owned());
         }
         Ok(notes.concat())
     }

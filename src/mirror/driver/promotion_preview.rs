@@ -4,7 +4,7 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
-use super::group_offset_copying::NO_START;
+use super::group_offset_copying::{COORDINATORS_CHANGED, NO_START};
 use super::offsets_state::Group;
 use super::promotion::{check_unused, read_move};
 use super::source_client::{Listing, Source};
@@ -41,9 +41,33 @@ const WATCH: Duration = Duration::from_secs(1);
 const GROUPS_AT_ONCE: usize = 32;
 /// The most producers of one topic in a preview.
 const PRODUCERS_MAX: usize = 20;
+/// How long a preview is repeated while a coordinator of either cluster loads or moves, and the pause between the attempts.
+const COORDINATORS_WITHIN: Duration = Duration::from_secs(15);
+const RETRY: Duration = Duration::from_millis(500);
+
+/// Returns true if the reason for a failure passes within moments. Other brokers tell their reasons only as text.
+fn is_passing(why: &str) -> bool {
+    let codes = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
+    why.contains(COORDINATORS_CHANGED) || codes.iter().any(|code| why.contains(code.name()))
+}
 
 impl<H: MirrorHost> Mirrors<H> {
     pub(crate) async fn preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
+        let until = self.host.runtime().now().plus(COORDINATORS_WITHIN);
+        loop {
+            let result = Box::pin(self.try_preview(request)).await;
+            let may_pass = match &result {
+                Ok(preview) => preview.not_checked.iter().any(|what| is_passing(what)),
+                Err(error) => is_passing(&error.message),
+            };
+            if !may_pass || self.host.runtime().now() >= until || self.host.shutdown().is_requested() {
+                return result;
+            }
+            self.host.runtime().sleep(RETRY).await;
+        }
+    }
+
+    async fn try_preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
         self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
         let (name, image) = (request.name.as_str(), self.host.image());
         let (link, mut moving) = (find_link(&image, name)?, read_move(&image, request)?);
