@@ -17,7 +17,7 @@ use super::value::{items, parse_value};
 use super::{BrokerConfig, DynamicValues};
 use coreline_formats::pattern::Pattern;
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How the keys of all policies begin.
 pub const PREFIX: &str = "coreline.policy.";
@@ -207,7 +207,9 @@ impl Policy {
         Ok(())
     }
 
-    fn applies_to(&self, topic: &str) -> bool {
+    /// Returns true if the rules are for a topic with this name.
+    #[must_use]
+    pub fn applies_to(&self, topic: &str) -> bool {
         let has = |prefixes: &[String]| prefixes.iter().any(|prefix| topic.starts_with(prefix.as_str()));
         has(&self.prefixes) && !has(&self.excluded)
     }
@@ -216,6 +218,16 @@ impl Policy {
     /// of topic settings that a topic does not have itself.
     #[must_use]
     pub fn violations(&self, before: Option<Shape<'_>>, after: Shape<'_>, defaults: &Settings) -> Vec<String> {
+        self.sentences(before, after, defaults, "would be")
+    }
+
+    /// Returns a sentence for each rule that an existing topic violates.
+    #[must_use]
+    pub fn violations_of(&self, topic: Shape<'_>, defaults: &Settings) -> Vec<String> {
+        self.sentences(None, topic, defaults, "is")
+    }
+
+    fn sentences(&self, before: Option<Shape<'_>>, after: Shape<'_>, defaults: &Settings, verb: &str) -> Vec<String> {
         if !self.applies_to(after.name) {
             return Vec::new();
         }
@@ -236,7 +248,7 @@ impl Policy {
             if !allowed.accepts(what, before.map(|before| before.value(what, defaults)).as_deref(), &value) {
                 let is_default = ![PARTITIONS, REPLICAS].contains(&what.as_str()) && !after.settings.contains_key(what);
                 let source = if is_default { ", by default" } else { "" };
-                all.push(sentence(what, text, format!("{what} would be {value}{source}")));
+                all.push(sentence(what, text, format!("{what} {verb} {value}{source}")));
             }
         }
         all
@@ -293,12 +305,18 @@ pub fn check_all(cluster: &Settings) -> Result<(), String> {
     }
 }
 
+/// Returns the topic settings on which the rules of a cluster's policies depend.
+#[must_use]
+pub fn limited_keys(cluster: &Settings) -> BTreeSet<&str> {
+    let rules = settings_of_policies(cluster).filter_map(|(key, _)| Some(split(key)?.1));
+    let names = rules.flat_map(|rule| [rule, rule.trim_start_matches("local.")]);
+    names.filter(|name| super::TOPIC_KEYS.iter().any(|topic| topic.key.name == *name)).collect()
+}
+
 /// Returns a node's defaults of the topic settings that the policies of its cluster limit.
 #[must_use]
 pub fn defaults(config: &BrokerConfig, dynamic: DynamicValues<'_>) -> Settings {
-    let rules = dynamic.default.into_iter().flat_map(settings_of_policies).filter_map(|(key, _)| Some(split(key)?.1));
-    let names =
-        rules.flat_map(|rule| [rule, rule.trim_start_matches("local.")]).collect::<std::collections::BTreeSet<_>>();
+    let names = dynamic.default.map(limited_keys).unwrap_or_default();
     let keys = super::TOPIC_KEYS.iter().filter(|topic| names.contains(topic.key.name));
     keys.map(|topic| (topic.key.name.to_owned(), effective(topic, config, dynamic, &Settings::new()))).collect()
 }

@@ -58,6 +58,12 @@ impl PolicyCheck {
         )
     }
 
+    /// Returns true for the topics without which the cluster does not work. No policy applies to them.
+    #[must_use]
+    pub fn exempts(topic: &str) -> bool {
+        INTERNAL_TOPICS.contains(&topic) || is_registry_topic(topic) || topic == AUDIT_TOPIC
+    }
+
     /// Returns what was found.
     #[must_use]
     pub fn finish(self) -> Violations {
@@ -71,8 +77,7 @@ impl PolicyCheck {
         before: Option<Shape<'_>>,
         after: Shape<'_>,
     ) -> Result<(), CommandError> {
-        // The cluster does not work without them.
-        if INTERNAL_TOPICS.contains(&after.name) || is_registry_topic(after.name) || after.name == AUDIT_TOPIC {
+        if Self::exempts(after.name) {
             return Ok(());
         }
         let all = self.policies.get_or_init(|| image.broker_configs.get(&None).map(policy::read).unwrap_or_default());
