@@ -252,6 +252,14 @@ async fn serve_clients<R: Runtime>(
     observed.endpoint.share_page(handlers.metrics_page());
     let leftovers = self_test::remove_leftovers(rt.clone(), self_test::directories(&node.config));
     rt.spawn(TaskGroup::Background, "leftovers of a self-test", leftovers);
+    // The audit log is the only job of a dedicated controller.
+    if shard.audit.is_some() && !node.config.quorum.is_alone() {
+        let (controller, jobs, stop) = (Rc::clone(controller), shard.jobs.clone(), shard.shutdown.clone());
+        rt.spawn(TaskGroup::Background, "jobs of controllers", async move {
+            let (relaying, stopped) = (controller.relay_stuck_jobs(&jobs), stop.requested());
+            futures_util::future::select(std::pin::pin!(relaying), std::pin::pin!(stopped)).await;
+        });
+    }
     if let Some(rules) = node.balance.clone() {
         rt.spawn(TaskGroup::Background, "balance", async move {
             let stop = shard.shutdown.clone();
@@ -294,7 +302,13 @@ async fn run_controller<R: Runtime>(
         let outgoing = Outgoing::new(config.to_brokers.clone(), node.helpers.clone());
         let name = format!("controller-{}", config.node_id);
         let peers = Peers::secure(rt.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Background);
-        Box::pin(audit::run_on_controller((rt, config), log, (handle, peers), ctx.shutdown.requested())).await;
+        Box::pin(audit::run_on_controller(
+            (rt, config, &controller.jobs),
+            log,
+            (handle, peers),
+            ctx.shutdown.requested(),
+        ))
+        .await;
     }
     ctx.shutdown.requested().await;
     controller.shutdown().await;

@@ -31,7 +31,7 @@
 //! | `dynamic_stores` | | applies this node's dynamic key stores and trust stores |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
-//! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status` | [`Controller`] | startup, requests of other nodes, metrics |
+//! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status`, `stuck_jobs` | [`Controller`] | startup, requests of other nodes, metrics, the jobs of dedicated controllers |
 //!
 //! `apply_image` and `settings` say what an image means for the logs of a shard.
 
@@ -73,6 +73,7 @@ pub mod settings;
 mod snapshot_schedule;
 mod stall_watch;
 mod status;
+mod stuck_jobs;
 mod submit;
 #[cfg(test)]
 mod tests;
@@ -92,6 +93,7 @@ use contacts::Contacts;
 use coreline_cluster::controller::{ClusterImage, NamedAddress};
 use coreline_config::BrokerConfig;
 use coreline_io::Runtime;
+use coreline_jobs::Jobs;
 use data_directory::DataDirectory;
 use futures_util::future::{Either, select};
 use lag::Lag;
@@ -133,6 +135,8 @@ pub struct Controller<R: Runtime> {
     submitter: Rc<Submitter<R>>,
     broker: Rc<OwnBroker<R>>,
     stalls: Rc<StallWatch<R>>,
+    /// The background work of a node that is no broker, and so has no shards.
+    pub(crate) jobs: Jobs,
 }
 
 impl<R: Runtime> std::fmt::Debug for Controller<R> {

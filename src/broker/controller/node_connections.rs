@@ -47,7 +47,10 @@ impl<R: Runtime> Lines<R> {
             NodeRequest::Submit { command: Command::Heartbeat { .. }, .. } => &self.heartbeats,
             NodeRequest::Submit { .. } => &self.commands,
             NodeRequest::Stalls { .. } => &self.stalls,
-            NodeRequest::Find { .. } | NodeRequest::Describe { .. } | NodeRequest::Join { .. } => &self.questions,
+            NodeRequest::Find { .. }
+            | NodeRequest::Describe { .. }
+            | NodeRequest::StuckJobs { .. }
+            | NodeRequest::Join { .. } => &self.questions,
         }
     }
 }

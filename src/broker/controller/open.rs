@@ -33,6 +33,7 @@ use coreline_cluster::controller::records::encode_records;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_config::BrokerConfig;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Jobs;
 use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
@@ -114,6 +115,7 @@ impl<R: Runtime> Controller<R> {
         let stalls = StallWatch::new(&node, &contacts, &publisher, &brokers, &fetcher, &broker);
         let opened = RefCell::new(Some(Opened { log, durable, image, is_new }));
         Ok(Rc::new(Self {
+            jobs: Jobs::new(node.runtime.clone()),
             opened,
             node,
             commands,

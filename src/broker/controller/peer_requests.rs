@@ -92,6 +92,7 @@ impl<R: Runtime> Controller<R> {
                 Some(usual_write) => NodeResponse::Compared { usual_write },
                 None => NodeResponse::Done,
             },
+            NodeRequest::StuckJobs { .. } => NodeResponse::Stuck(self.stuck_jobs()),
             NodeRequest::Join { node } => self.answer_join(node).await,
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };

@@ -78,13 +78,13 @@ pub(crate) async fn flushed<R: Runtime>(runtime: &R, log: Option<AuditLog>) {
 
 /// Writes the events of a dedicated controller until `stopped` is ready. `peers` lead to the brokers.
 pub(crate) async fn run_on_controller<R: Runtime>(
-    (runtime, config): (&R, &BrokerConfig),
+    (runtime, config, jobs): (&R, &BrokerConfig, &Jobs),
     log: AuditLog,
     (controller, peers): (ControllerHandle, Rc<Peers<R>>),
     stopped: impl Future<Output = ()>,
 ) {
     let destination = ToLeader { runtime: runtime.clone(), controller, peers, shard: None };
-    Writer::new(log, destination, config, &Jobs::new(runtime.clone())).run(stopped, std::future::ready(())).await;
+    Writer::new(log, destination, config, jobs).run(stopped, std::future::ready(())).await;
 }
 
 async fn wait_until<R: Runtime>(runtime: &R, within: Duration, is_true: impl Fn() -> bool) {

@@ -92,6 +92,11 @@ pub enum NodeRequest {
         /// Its findings.
         report: Report,
     },
+    /// The stuck jobs of a controller that is no broker.
+    StuckJobs {
+        /// The sender's cluster.
+        cluster_id: String,
+    },
     /// The cluster's id, for a node whose data directory is not formatted.
     Join {
         /// The sender's node id.
@@ -182,6 +187,8 @@ pub enum NodeResponse {
     },
     /// To `Describe`, and to `ChangeVoters` once that is complete.
     Described(QuorumState),
+    /// To `StuckJobs`.
+    Stuck(Vec<StuckJob>),
     /// To `Join`.
     Cluster {
         /// The cluster's id.
@@ -194,6 +201,17 @@ pub enum NodeResponse {
     /// The receiver refuses the message. Nothing was done, unless the code is `REQUEST_TIMED_OUT`: then the change may have
     /// been made.
     Refused(CommandError),
+}
+
+/// Background work of a controller that does not advance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StuckJob {
+    /// As the label `kind` of the metric `coreline_stuck_jobs`.
+    pub kind: String,
+    /// What it waits for.
+    pub cause: String,
+    /// What an operator can do.
+    pub next_step: String,
 }
 
 /// What a node knows of the quorum.
@@ -288,6 +306,7 @@ impl NodeRequest {
             | Self::Submit { cluster_id, .. }
             | Self::ChangeVoters { cluster_id, .. }
             | Self::Stalls { cluster_id, .. }
+            | Self::StuckJobs { cluster_id }
             | Self::Describe { cluster_id } => cluster_id,
             Self::Join { .. } => "",
         }

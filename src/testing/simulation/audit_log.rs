@@ -68,6 +68,7 @@ fn events_wait_for_the_upgrade_and_never_go_to_a_users_topic() {
     with_audited_cluster(async |cluster| {
         cluster.create(AUDIT_TOPIC, 1, &[]).await;
         reports(cluster, 0, Some(("audit", "coreline.format.version"))).await;
+        reports(cluster, 0, Some(("audit", "for controller 4"))).await;
         upgrade(cluster).await;
         reports(cluster, 0, Some(("audit", "a user has created"))).await;
         assert!(cluster.until("read the user's topic", read).await.is_empty());
