@@ -13,6 +13,7 @@ use coreline_client::differing_defaults::DifferingDefaults;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::missing_replicas::MissingReplicas;
+use coreline_client::policy_violations::PolicyViolations;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
@@ -27,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 10;
 
 /// Print cluster health: controllers, brokers, offline and under-replicated partitions, stuck jobs, consumer lag,
-/// disk usage, what the loss of each rack would mean, and topics that should use more or fewer cores.
+/// disk usage, what the loss of each rack would mean, and topics that violate a policy or should use more or fewer cores.
 ///
 /// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, a partition is offline or
 /// under-replicated, a background job is stuck, a broker lacks the rack that others have, or the replicas of a partition are
@@ -57,6 +58,8 @@ pub fn run(args: &StatusArgs) -> ExitCode {
             let options = args.common.options(TIMEOUT);
             let advice =
                 options.as_ref().map(|options| CoreAdvice::gather(&status.brokers, options)).unwrap_or_default();
+            let policies = options.as_ref().map(|options| PolicyViolations::gather(&status.brokers, options));
+            let policies = policies.unwrap_or_default();
             let defaults =
                 options.map(|options| DifferingDefaults::gather(&status.brokers, &options)).unwrap_or_default();
             let text = if args.common.json {
@@ -64,6 +67,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 all["balance"] = balance.as_ref().map(output::to_json).into();
                 all["core_advice"] = advice.to_json();
                 all["healthy"] = is_healthy.into();
+                all["policies"] = policies.to_json();
                 all["racks"] = report.map(RackReport::to_json).into();
                 all["racks_error"] = racks.and_then(Result::err).into();
                 all["settings"] = defaults.to_json();
@@ -73,7 +77,12 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 let balance = balance + &labelled("cores", advice.lines().into_iter());
                 let racks = racks.map(|racks| racks.map_or_else(|why| vec![format!("unknown: {why}")], |r| r.lines()));
                 let racks = labelled("racks", racks.into_iter().flatten());
-                to_text(&status, colours) + &racks + &labelled("settings", defaults.lines().into_iter()) + &balance
+                let policies = labelled("policies", policies.lines().into_iter());
+                to_text(&status, colours)
+                    + &racks
+                    + &policies
+                    + &labelled("settings", defaults.lines().into_iter())
+                    + &balance
             };
             Ok((text, is_healthy))
         }

@@ -29,6 +29,7 @@
 //! | `slow_requests` | say what slow requests waited for |
 //! | `in_words` | durations and sizes as people read them |
 //! | `status` | find out whether the cluster works |
+//! | `policy_violations` | find the topics that violate a policy |
 //! | `each_node` | ask several nodes at once |
 //! | `traffic` | the load by client, user, topic, core and disk |
 //! | `core_advice` | recommend how many cores a topic should use |
@@ -62,6 +63,7 @@ pub mod offset_reset;
 mod old_kafka;
 pub mod partition_lookups;
 mod partition_survey;
+pub mod policy_violations;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
