@@ -37,7 +37,8 @@ pub struct DelegationToken {
     /// When it ends at the latest.
     pub max_ms: i64,
     /// The groups in the access token with which the owner has asked for it. Without them, a user could shed a denied group.
-    #[serde(default)]
+    /// They are unknown for a token from below level 1 of `coreline.format.version`.
+    #[serde(default = "Groups::unknown")]
     pub groups: Groups,
 }
 
@@ -115,7 +116,7 @@ impl TokenRules {
             issued_ms: now_ms,
             expires_ms,
             max_ms,
-            groups: Groups::default(),
+            groups: Groups::unknown(),
         }
     }
 

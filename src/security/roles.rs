@@ -65,6 +65,18 @@ impl Groups {
         Self { names: (!all.is_empty()).then(|| all.into()), claim: None }
     }
 
+    /// Returns the groups of a credential from which none could be read. They allow nothing, and the denials of all groups apply.
+    #[must_use]
+    pub fn unknown() -> Self {
+        Self::default().with_claim(Some(""))
+    }
+
+    /// Returns true for [`Self::unknown`].
+    #[must_use]
+    pub fn are_unknown(&self) -> bool {
+        self.is_empty() && self.claim() == Some("")
+    }
+
     pub(crate) fn hashed(&self) -> &[HashedName] {
         self.names.as_deref().unwrap_or_default()
     }
@@ -82,7 +94,7 @@ impl Groups {
         Self { claim: claim.map(Arc::from), ..self }
     }
 
-    /// Returns true if there is nothing to store or to pass on. An empty set from a token is not blank: under another claim, the
+    /// Returns true if there is nothing to pass on. An empty set from a token is not blank: under another claim, the
     /// token could have had groups.
     #[must_use]
     pub const fn is_blank(&self) -> bool {
@@ -243,7 +255,7 @@ impl Roles {
     pub fn groups_in(&self, claims: &Map<String, Value>) -> Result<Groups, String> {
         match read_claim(claims, self.claim()) {
             Err(why) if self.is_enabled => Err(format!("its claim {} ({CLAIM}) {why}", self.claim())),
-            Err(_) => Ok(Groups::default().with_claim(Some(""))),
+            Err(_) => Ok(Groups::unknown()),
             Ok(groups) => Ok(groups.with_claim(Some(self.claim()))),
         }
     }

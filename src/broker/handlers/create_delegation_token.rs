@@ -9,7 +9,7 @@ use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
-use coreline_security::{Principal, Resource, Secret};
+use coreline_security::{Groups, Principal, Resource, Secret};
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
@@ -79,9 +79,9 @@ async fn create<R: Runtime>(
         bytes
     };
     let mut token = rules.create(new_id(random), wanted, node.runtime.wall_ms());
-    // Below this level, groups cannot be enabled, and older nodes could not read the token.
-    if token.owner == token.requester && node.image().features.has_recorded_decisions() {
-        token.groups = node.identity.groups.clone();
+    // Below this level the groups stay unknown, because older nodes could not read the token.
+    if node.image().features.has_recorded_decisions() {
+        token.groups = if token.owner == token.requester { node.identity.groups.clone() } else { Groups::default() };
     }
     change(node, SecurityCommand::StoreToken(token.clone())).await?;
     let hmac = token.hmac(&rules.secret_key);

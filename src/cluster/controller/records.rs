@@ -185,7 +185,7 @@ impl MetadataRecord {
         self
     }
 
-    const fn kind(&self) -> u8 {
+    fn kind(&self) -> u8 {
         match self {
             Self::ClusterFormatted { .. } => 1,
             Self::BrokerRegistered { .. } => 2,

@@ -66,19 +66,19 @@ pub enum SecurityChange {
 
 /// The kind of [`SecurityChange::Membership`].
 const MEMBERSHIP: u8 = 57;
-/// The kind of a [`SecurityChange::Token`] with groups, from the same level on.
+/// The kind of a [`SecurityChange::Token`] whose groups are known, from the same level on.
 const TOKEN_WITH_GROUPS: u8 = 58;
 
 impl SecurityChange {
     /// The numbers of the kinds of records.
     pub(super) const KINDS: &[u8] = &[16, 17, 18, 19, 20, 21, MEMBERSHIP, TOKEN_WITH_GROUPS];
 
-    pub(super) const fn kind(&self) -> u8 {
+    pub(super) fn kind(&self) -> u8 {
         match self {
             Self::Acl { .. } => 16,
             Self::Scram { .. } => 17,
             Self::Quota { .. } => 18,
-            Self::Token(token) if token.groups.is_blank() => 19,
+            Self::Token(token) if token.groups.are_unknown() => 19,
             Self::Token(_) => TOKEN_WITH_GROUPS,
             Self::Membership { .. } => MEMBERSHIP,
             Self::TokenRemoved { .. } => 20,
@@ -121,7 +121,7 @@ impl SecurityChange {
                 b.put_u32(u32::try_from(token.renewers.len()).expect("renewers come in one request"));
                 token.renewers.iter().for_each(|renewer| put_principal(b, renewer));
                 [token.issued_ms, token.expires_ms, token.max_ms].into_iter().for_each(|time| b.put_i64(time));
-                if !token.groups.is_blank() {
+                if !token.groups.are_unknown() {
                     b.put_u32(u32::try_from(token.groups.names().len()).expect("groups come in one request"));
                     token.groups.names().for_each(|name| put_string(b, name));
                     put_option(b, token.groups.claim());
@@ -167,7 +167,7 @@ impl SecurityChange {
                 let count = d.count(8)?;
                 let renewers = (0..count).map(|_| principal(d)).collect::<Result<_, _>>()?;
                 let (issued_ms, expires_ms, max_ms) = (d.i64()?, d.i64()?, d.i64()?);
-                let groups = if kind == TOKEN_WITH_GROUPS { groups(d)? } else { Groups::default() };
+                let groups = if kind == TOKEN_WITH_GROUPS { groups(d)? } else { Groups::unknown() };
                 Self::Token(DelegationToken { id, owner, requester, renewers, issued_ms, expires_ms, max_ms, groups })
             }
             MEMBERSHIP => Self::Membership { role: d.string()?, user: d.string()?, exists: d.boolean()? },

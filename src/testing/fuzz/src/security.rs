@@ -223,7 +223,7 @@ pub(crate) fn records() -> Vec<MetadataRecord> {
         SecurityChange::Acl { acl: acl(), exists: true },
         SecurityChange::Scram { user: "alice".to_owned(), hash: ScramHash::Sha256, credential: Some(credential()) },
         SecurityChange::Quota { entity: entity(), key, limit },
-        SecurityChange::Token(DelegationToken { groups: Groups::default(), ..token.clone() }),
+        SecurityChange::Token(DelegationToken { groups: Groups::unknown(), ..token.clone() }),
         SecurityChange::Token(token),
         SecurityChange::Membership { role: "staff".to_owned(), user: "alice".to_owned(), exists: true },
         SecurityChange::TokenRemoved { id: "u".to_owned() },
