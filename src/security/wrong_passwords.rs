@@ -11,6 +11,9 @@
 //! A right password waits just as long, and adds no debt. If only failures waited, a client would take silence for a
 //! failure, and go on. For the same reason, an attempt that gets no response changes nothing.
 //!
+//! Where a right password can be checked faster than a wrong one, it would overtake any number of guesses. The slow check is then
+//! [charged](WrongPasswords::charge) before it begins, and [refunded](WrongPasswords::refund) if the password is right after all.
+//!
 //! A user who has authenticated from a source has a separate debt there, so guesses for other names do not slow that user.
 //! So have a few names that keep failing, so that an application with an old password does not slow the users who are new.
 
@@ -70,6 +73,15 @@ pub enum Attempt {
     Wrong(Option<Guess>),
 }
 
+/// What an attempt has added to a debt.
+#[derive(Debug)]
+pub struct Charge {
+    source: IpAddr,
+    user: u64,
+    is_separate: bool,
+    guess: Option<Guess>,
+}
+
 #[derive(Debug, Default)]
 struct Debt {
     paid_at: Duration,
@@ -99,12 +111,17 @@ fn source_of(address: IpAddr) -> IpAddr {
 impl WrongPasswords {
     /// Notes an attempt whose password has been checked. Returns how long its response must wait; `None` if the client must
     /// not learn the result.
-    pub fn judge(
+    pub fn judge(&mut self, times: (Duration, Duration), client: (IpAddr, &str), attempt: Attempt) -> Option<Duration> {
+        self.charge(times, client, attempt).map(|(wait, _)| wait)
+    }
+
+    /// As [`Self::judge`]. Also returns what the attempt has cost, if anything.
+    pub fn charge(
         &mut self,
         (now, interval): (Duration, Duration),
         (address, user): (IpAddr, &str),
         attempt: Attempt,
-    ) -> Option<Duration> {
+    ) -> Option<(Duration, Option<Charge>)> {
         // A refusal has only the beginning of a name.
         let name: String = user.chars().take(LOGGED_CHARS).collect();
         let (source, user) = (source_of(address), XxHash3_64::oneshot(name.as_bytes()));
@@ -113,7 +130,7 @@ impl WrongPasswords {
         let key = (source, is_separate.then_some(user));
         let debt = self.debts.get(&key);
         if matches!(attempt, Attempt::Wrong(Some(guess)) if debt.is_some_and(|debt| debt.guesses.contains(&guess))) {
-            return Some(Duration::ZERO);
+            return Some((Duration::ZERO, None));
         }
         let wait = debt.map_or(Duration::ZERO, |debt| debt.paid_at.saturating_sub(now + interval * BURST));
         if wait > WAIT_MAX {
@@ -121,9 +138,8 @@ impl WrongPasswords {
         }
         match attempt {
             Attempt::Right => {
-                if self.known[0].insert((source, user)) && self.known[0].len() >= KNOWN_MIN {
-                    self.known[1] = std::mem::take(&mut self.known[0]);
-                }
+                self.remember(source, user);
+                Some((wait, None))
             }
             Attempt::Wrong(guess) => {
                 self.make_room(now);
@@ -136,9 +152,25 @@ impl WrongPasswords {
                 if !is_separate {
                     self.note_name((now, interval), source, user);
                 }
+                Some((wait, Some(Charge { source, user, is_separate, guess })))
             }
         }
-        Some(wait)
+    }
+
+    /// Takes back the charge of an attempt whose password has turned out to be right.
+    pub fn refund(&mut self, interval: Duration, Charge { source, user, is_separate, guess }: Charge) {
+        if let Some(debt) = self.debts.get_mut(&(source, is_separate.then_some(user))) {
+            debt.paid_at = debt.paid_at.saturating_sub(interval);
+            debt.guesses.retain(|other| Some(*other) != guess);
+            debt.names.retain(|name| *name != user);
+        }
+        self.remember(source, user);
+    }
+
+    fn remember(&mut self, source: IpAddr, user: u64) {
+        if self.known[0].insert((source, user)) && self.known[0].len() >= KNOWN_MIN {
+            self.known[1] = std::mem::take(&mut self.known[0]);
+        }
     }
 
     /// Notes the name of a failure that was charged to the whole source, and gives it a separate debt if it keeps failing.
@@ -210,6 +242,19 @@ mod tests {
             told += u32::from(judge(&mut all, now, "10.0.0.1", "alice", WRONG).is_some());
         }
         assert_eq!(told, BURST + 5 + 100);
+    }
+
+    #[test]
+    fn a_refunded_attempt_counts_as_a_right_one() {
+        let (mut all, interval) = (WrongPasswords::default(), Duration::from_secs(1));
+        for user in (0..100).map(|number| format!("user {number}")) {
+            let attempt = Attempt::Wrong(Some(Guess::of(user.as_bytes())));
+            let charged = all.charge((Duration::ZERO, interval), (IpAddr::from([10, 0, 0, 1]), &user), attempt);
+            let Some((Duration::ZERO, Some(charge))) = charged else { panic!("{user} must wait") };
+            all.refund(interval, charge);
+        }
+        assert_eq!(flood(&mut all, "10.0.0.1"), flood(&mut all, "10.0.0.2"));
+        assert_eq!(judge(&mut all, 0, "10.0.0.1", "user 0", Attempt::Right), Some(0));
     }
 
     #[test]

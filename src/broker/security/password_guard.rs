@@ -1,7 +1,7 @@
 //! Shares the [limit on wrong passwords](coreline_security::wrong_passwords) among threads, and counts what it does.
 
 use coreline_io::Monotonic;
-use coreline_security::wrong_passwords::{Attempt, WrongPasswords};
+use coreline_security::wrong_passwords::{Attempt, Charge, WrongPasswords};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub const WITHHELD: &str = "too many wrong passwords from this address; the resu
 /// Numbers of attempts since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PasswordCounts {
-    /// Those with a wrong password or an unknown user.
+    /// Those with a wrong password or an unknown user, and those by HTTP whose password was left unchecked.
     pub wrong: u64,
     /// Those whose response has waited, right or wrong.
     pub delayed: u64,
@@ -38,16 +38,41 @@ impl PasswordGuard {
         client: (IpAddr, &str),
         attempt: Attempt,
     ) -> Option<Duration> {
+        let charged = self.charge(now, interval, client, attempt);
+        if attempt != Attempt::Right {
+            self.count_wrong();
+        }
+        charged.map(|(wait, _)| wait)
+    }
+
+    /// As [`Self::judge`], for a password that may yet turn out to be right. Then call [`Self::refund`], and otherwise
+    /// [`Self::count_wrong`].
+    #[must_use]
+    pub fn charge(
+        &self,
+        now: Monotonic,
+        interval: Duration,
+        client: (IpAddr, &str),
+        attempt: Attempt,
+    ) -> Option<(Duration, Option<Charge>)> {
+        if interval.is_zero() {
+            return Some((interval, None));
+        }
         let (state, counts) = &mut *self.lock();
-        let wait = if interval.is_zero() {
-            Some(interval)
-        } else {
-            state.judge((now.since_start(), interval), client, attempt)
-        };
-        counts.wrong += u64::from(attempt != Attempt::Right);
-        counts.delayed += u64::from(wait.is_some_and(|wait| !wait.is_zero()));
-        counts.withheld += u64::from(wait.is_none());
-        wait
+        let charged = state.charge((now.since_start(), interval), client, attempt);
+        counts.delayed += u64::from(charged.as_ref().is_some_and(|(wait, _)| !wait.is_zero()));
+        counts.withheld += u64::from(charged.is_none());
+        charged
+    }
+
+    /// See [`WrongPasswords::refund`].
+    pub fn refund(&self, interval: Duration, charge: Charge) {
+        self.lock().0.refund(interval, charge);
+    }
+
+    /// Counts a wrong password.
+    pub fn count_wrong(&self) {
+        self.lock().1.wrong += 1;
     }
 
     /// Returns the numbers of attempts at some guards together.
