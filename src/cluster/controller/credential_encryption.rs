@@ -295,7 +295,9 @@ pub fn convert(image: &ClusterImage, records: &mut [MetadataRecord], keys: &Keyr
 pub fn has_credentials(command: &Command) -> bool {
     match command {
         Command::Security(SecurityCommand::AlterScram(all)) => all.iter().any(|one| one.credential.is_some()),
-        Command::Mirror(_, MirrorCommand::Create(link)) => !link.access.security.is_empty(),
+        Command::Mirror(_, MirrorCommand::Create(link) | MirrorCommand::Reverse(link, _)) => {
+            !link.access.security.is_empty()
+        }
         Command::Mirror(_, MirrorCommand::Alter { access: Some(access), .. }) => !access.security.is_empty(),
         Command::AlterConfigs { changes, .. } => changes
             .iter()
