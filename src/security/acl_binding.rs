@@ -149,6 +149,17 @@ impl Acl {
                 PatternKind::Prefixed => name.starts_with(&self.name),
             }
     }
+
+    /// Returns its resource and its rule, for logs.
+    #[must_use]
+    pub fn in_words(&self) -> (String, String) {
+        let Self { resource, pattern, name, principal, host, operation, permission } = self;
+        let (permission, operation) = (permission.name(), operation.name());
+        (
+            format!("{} {} {name}", resource.name(), pattern.name()),
+            format!("{permission} {operation} for {principal} from {host}"),
+        )
+    }
 }
 
 /// Which patterns a filter finds.

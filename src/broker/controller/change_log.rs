@@ -88,7 +88,7 @@ impl Change {
         let principal = requester.and_then(known).map(tracing::field::display);
         if let Outcome::Decisions(Ok(decisions)) = outcome {
             let (shown, more) = decisions.split_at(match self {
-                Self::Trash => decisions.len().min(LINES_MAX),
+                Self::Trash | Self::Mirror => decisions.len().min(LINES_MAX),
                 _ => decisions.len(),
             });
             shown.iter().for_each(|text| tracing::info!(client, client_id, principal, "{}: {text}", self.name()));

@@ -12,7 +12,7 @@ pub(super) type Words = (String, String);
 /// outcome: see [`deleted_acls`]. `None` if the command is not logged.
 pub(super) fn in_words(command: &SecurityCommand) -> Option<(&'static str, Vec<Words>)> {
     match command {
-        SecurityCommand::CreateAcls(acls) => Some(("ACL created", acls.iter().map(of_acl).collect())),
+        SecurityCommand::CreateAcls(acls) => Some(("ACL created", acls.iter().map(Acl::in_words).collect())),
         SecurityCommand::DeleteAcls(_) => Some(("ACL deleted", Vec::new())),
         SecurityCommand::AlterScram(all) => Some(("credential changed", all.iter().map(of_credential).collect())),
         SecurityCommand::AlterQuotas(all) => Some(("quota changed", all.iter().map(of_quota).collect())),
@@ -23,28 +23,30 @@ pub(super) fn in_words(command: &SecurityCommand) -> Option<(&'static str, Vec<W
                 users.iter().map(|user| (format!("role {role}"), format!("User:{user} {done}"))).collect(),
             ))
         }
-        SecurityCommand::StoreToken(_)
-        | SecurityCommand::SetTokenEnd { .. }
-        | SecurityCommand::RemoveTokens(_)
-        | SecurityCommand::RemoveEndedTokens { .. } => None,
+        // The id of a token is its user name. Its password is derived from a key, and is not here.
+        SecurityCommand::StoreToken(token) => {
+            Some(("token created", vec![of_token(&token.id, format!("for {}", token.owner))]))
+        }
+        SecurityCommand::SetTokenEnd { id, expires_ms } => {
+            Some(("token expiry changed", vec![of_token(id, format!("expires_ms={expires_ms}"))]))
+        }
+        SecurityCommand::RemoveTokens(ids) => {
+            Some(("token removed", ids.iter().map(|id| of_token(id, "removed".to_owned())).collect()))
+        }
+        SecurityCommand::RemoveEndedTokens { .. } => None,
     }
 }
 
 /// Returns the words for ACLs that were deleted.
 pub(super) fn deleted_acls(outcome: &Outcome) -> Vec<Words> {
     match outcome {
-        Outcome::DeletedAcls(found) => found.iter().flatten().map(of_acl).collect(),
+        Outcome::DeletedAcls(found) => found.iter().flatten().map(Acl::in_words).collect(),
         _ => Vec::new(),
     }
 }
 
-fn of_acl(acl: &Acl) -> Words {
-    let Acl { resource, pattern, name, principal, host, operation, permission } = acl;
-    let (permission, operation) = (permission.name(), operation.name());
-    (
-        format!("{} {} {name}", resource.name(), pattern.name()),
-        format!("{permission} {operation} for {principal} from {host}"),
-    )
+fn of_token(id: &str, done: String) -> Words {
+    (format!("delegation token {id}"), done)
 }
 
 fn of_credential(alteration: &ScramAlteration) -> Words {
@@ -93,6 +95,9 @@ mod tests {
         let removed = ScramAlteration { credential: None, ..set.clone() };
         let (_, found) = in_words(&SecurityCommand::AlterScram(vec![set, removed])).expect("it is logged");
         assert_eq!(found, [words("user alice", "SCRAM-SHA-256 set"), words("user alice", "SCRAM-SHA-256 removed")]);
+
+        let removed = in_words(&SecurityCommand::RemoveTokens(vec!["t".to_owned()]));
+        assert_eq!(removed, Some(("token removed", vec![words("delegation token t", "removed")])));
 
         let entity = QuotaEntity {
             user: Some(EntityPart::Default),

@@ -6,9 +6,12 @@ use super::support::transaction_client::{check, fenced_since};
 use crate::Shard;
 use crate::coordinator::transactions::Transactions;
 use crate::net::RequestContext;
+use crate::security::audit;
+use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_cluster::controller::commands::PRODUCER_ID_BLOCK;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_coordinators::coordinator::Client;
+use coreline_coordinators::transactions::transaction::State;
 use coreline_coordinators::transactions::{Producer, Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
@@ -109,6 +112,8 @@ impl ProducerIds {
 /// The first version whose clients know `PRODUCER_FENCED`.
 const PRODUCER_FENCED: i16 = 4;
 
+const ABORTED: Action = Action::new(Verb::Update, "transactional id", "transaction aborted");
+
 pub(super) async fn handle<R: Runtime>(
     ids: &Rc<ProducerIds>,
     transactions: &Rc<Transactions<R>>,
@@ -153,7 +158,31 @@ async fn init<R: Runtime>(
         expected: (expected.id.0 != -1).then_some(expected),
         fresh,
     };
-    response_of!(call_with_new_id(ids, transactions, &id, init).await, transactions::InitProducerId)?
+    // A producer that names its own id and epoch only gives up its own transaction.
+    let open = if expected.id.0 == -1 { open_transaction(transactions, &id).await? } else { None };
+    let result =
+        response_of!(call_with_new_id(ids, transactions, &id, init).await, transactions::InitProducerId).flatten();
+    if let Some(producer) = open {
+        let status = match result {
+            Ok(_) | Err(ErrorCode::ConcurrentTransactions) => Status::Done,
+            Err(code @ ErrorCode::InvalidTransactionTimeout) => Status::Failed(code.name()),
+            Err(_) => Status::Unknown,
+        };
+        let mut changes = Changes::default();
+        changes.add(ABORTED, &id, status, format_args!("of producer {}", producer.0));
+        audit::changed(transactions.shard().audit.as_ref(), &context.actor(), changes);
+    }
+    result
+}
+
+/// Returns the producer whose open transaction a new producer with this transactional id aborts. Tools abort them that way.
+async fn open_transaction<R: Runtime>(
+    transactions: &Rc<Transactions<R>>,
+    id: &Arc<str>,
+) -> Result<Option<ProducerId>, ErrorCode> {
+    let found = transactions.call(id, &Client::default(), Request::Describe(Arc::clone(id))).await;
+    let found = response_of!(found, transactions::Describe)?;
+    Ok(found.ok().filter(|found| found.state == State::Ongoing).map(|found| found.producer.id))
 }
 
 /// Checks that the client may write as an idempotent producer. Who may write to some topic may do it so.

@@ -583,7 +583,10 @@ impl<S: Stream> Connection<S> {
         let identity = self.session.borrow().identity.clone();
         let Answer { frame, client, refusal, user } = gate.answer(&shard.runtime, message, &identity, image).await;
         if let Some(audit) = shard.service.audit() {
-            let proved = client.as_ref().map(|(identity, login)| (login.mechanism.name(), Ok(&*identity.principal)));
+            let proved = client.as_ref().map(|(identity, login)| {
+                let proof = if identity.by_token { "delegation token" } else { login.mechanism.name() };
+                (proof, Ok(&*identity.principal))
+            });
             if let Some((mechanism, result)) =
                 refusal.as_deref().map(|why| ("SASL", Err((user.as_deref(), why)))).or(proved)
             {

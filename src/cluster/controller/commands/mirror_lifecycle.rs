@@ -11,7 +11,8 @@ use crate::controller::mirrors::schemas::{origin_to_keep, own_log};
 use crate::controller::mirrors::{
     Link, LinkChange, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind, moved_from,
 };
-use crate::controller::records::MetadataRecord;
+use crate::controller::records::{ConfigResource, MetadataRecord};
+use crate::controller::security::SecurityChange;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::log::schema_ids;
@@ -112,9 +113,52 @@ pub(super) fn evaluate(
     context: &mut Context<'_>,
 ) -> Evaluated {
     match changes(image, name, command, context) {
-        Ok(Changes { records, texts }) => (records, Outcome::Decisions(Ok(texts))),
+        Ok(Changes { records, mut texts }) => {
+            let copies = records.iter().filter_map(|record| copy_in_words(image, record));
+            texts.extend(copies.map(|text| format!("{name} {text}")));
+            (records, Outcome::Decisions(Ok(texts)))
+        }
         Err(error) => (Vec::new(), Outcome::Decisions(Err(error))),
     }
+}
+
+/// Describes a change that a client could have made, too. The logs must tell as much about it as they would then.
+fn copy_in_words(image: &ClusterImage, record: &MetadataRecord) -> Option<String> {
+    let set = |key: &str, value: Option<String>| match value {
+        Some(value) => format!("set {key}={value}"),
+        None => format!("removed {key}"),
+    };
+    Some(match record {
+        MetadataRecord::Security(SecurityChange::Acl { acl, exists }) => {
+            let (resource, rule) = acl.in_words();
+            format!("{} ACL {rule} on {resource}", if *exists { "created" } else { "deleted" })
+        }
+        MetadataRecord::Security(SecurityChange::Quota { entity, key, limit }) => {
+            format!("{} for {entity}", set(key.name(), limit.map(|limit| limit.get().to_string())))
+        }
+        // A new topic has a text of its own.
+        MetadataRecord::ConfigChanged { resource: ConfigResource::Topic(id), name, value } => {
+            format!("{} for topic {}", set(name, value.clone()), image.topic_by_id(*id)?.name)
+        }
+        _ => return None,
+    })
+}
+
+fn selection_in_words(change: &LinkChange) -> String {
+    let LinkChange { topics, exclude_topics, groups, exclude_groups, acls, exclude_acls, tiers, schemas } = change;
+    let (tiers, schemas) = (tiers.map(|is_on| is_on.to_string()), schemas.map(|is_on| is_on.to_string()));
+    let all = [
+        ("topics", topics),
+        ("exclude-topics", exclude_topics),
+        ("groups", groups),
+        ("exclude-groups", exclude_groups),
+        ("acls", acls),
+        ("exclude-acls", exclude_acls),
+        ("tiered", &tiers),
+        ("schemas", &schemas),
+    ];
+    let changed = all.into_iter().filter_map(|(option, value)| Some(format!(", {option}={}", value.as_ref()?)));
+    format!("changed{}", changed.collect::<String>())
 }
 
 /// Returns the link with this name.
@@ -173,11 +217,13 @@ fn changes(
     }
     match command {
         MirrorCommand::Create(_) => create(image, name, link, context, &mut changes)?,
-        MirrorCommand::Select(change) => changes.link(name, change.applied_to(link.clone()), "changed"),
+        MirrorCommand::Select(change) => {
+            changes.link(name, change.applied_to(link.clone()), &selection_in_words(change))
+        }
         MirrorCommand::Forget(names) => moved_applications::forget(image, source, names, &mut changes)?,
         MirrorCommand::Reverse(_, topics) => {
             if image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == link.source_cluster_id) {
-                changes.link(name, link.clone(), "changed");
+                changes.link(name, link.clone(), &format!("changed, from {}", link.access.bootstrap));
             } else {
                 create(image, name, link, context, &mut changes)?;
             }
@@ -188,9 +234,12 @@ fn changes(
         MirrorCommand::EndRewind(ids) => mirror_reversal::end(image, name, ids, &mut changes),
         MirrorCommand::ReversedAtSource(topics) => mirror_reversal::note_reversed(image, name, topics, &mut changes),
         MirrorCommand::Alter { access, throttle } => {
+            let source = access.as_ref().map(|access| format!(", from {}", access.bootstrap)).unwrap_or_default();
+            let text =
+                format!("changed{source}{}", throttle.map(|rate| format!(", throttle={rate}")).unwrap_or_default());
             let (access, throttle) =
                 (access.as_ref().unwrap_or(&link.access).clone(), throttle.unwrap_or(link.throttle));
-            changes.link(name, Link { access, throttle, ..link.clone() }, "changed");
+            changes.link(name, Link { access, throttle, ..link.clone() }, &text);
         }
         MirrorCommand::Pause | MirrorCommand::Resume { .. } if link.state == LinkState::Promoted => {
             return refuse(format!("Mirror '{name}' was promoted. Delete it once the source is no longer used."));
@@ -222,11 +271,7 @@ fn changes(
         MirrorCommand::FollowTopics { topics, now_ms } => {
             follow_topics(image, (name, link), topics, *now_ms, context, &mut changes)?;
         }
-        MirrorCommand::FollowSecurity(source) => {
-            changes.records = security_records(image, name, source);
-            let count = changes.records.iter().filter(|record| matches!(record, MetadataRecord::Security(_))).count();
-            changes.texts.push(format!("{name} changed {count} ACLs and quotas"));
-        }
+        MirrorCommand::FollowSecurity(source) => changes.records = security_records(image, name, source),
         MirrorCommand::CaughtUp(ids) => {
             for (local, topic) in ids.iter().filter_map(mirroring) {
                 changes.topic(local.id, MirroredTopic { has_caught_up: true, ..(**topic).clone() });
@@ -247,11 +292,7 @@ fn changes(
         MirrorCommand::BeginPromotion(topics) | MirrorCommand::BeginMove(topics, _) => {
             if let MirrorCommand::BeginMove(_, application) = command {
                 moved_applications::record(image, source, application, &mut changes);
-                changes.texts.push(format!(
-                    "{name} moved {} topics and {} groups",
-                    application.topics.len(),
-                    application.groups.len()
-                ));
+                changes.texts.push(format!("{name} moved {}", application.in_words()));
             }
             for (id, ends) in topics {
                 let may_begin = |state: &TopicState| matches!(state, TopicState::Mirroring | TopicState::Stopped(_));
@@ -282,9 +323,9 @@ fn changes(
                     },
                 );
                 changes.records.push(new_leader_epochs(local, *source_epoch));
+                changes.texts.push(format!("{name} promoted topic {}", local.name));
                 promoted.insert(*id);
             }
-            changes.texts.push(format!("{name} promoted {} topics", promoted.len()));
             if *ends_link && image.mirrors.topics_of(name).all(|(id, _)| promoted.contains(&id) || own(&id).is_none()) {
                 changes.link(name, Link { state: LinkState::Promoted, ..link.clone() }, "no longer follows its source");
             }
