@@ -39,7 +39,7 @@ pub use blocking::Blocking;
 pub use counters::Counters;
 pub use disk::{DirContents, DirEntry, Disk, File, OpenOptions, PickFiles};
 pub use error::{IoError, IoErrorKind, IoResult, WriteSyncError};
-pub use give_way::{be_punctual, give_way};
+pub use give_way::{TURN_PIECE, be_punctual, give_way, take_turns};
 pub use net::{ListenOptions, Listener, Net, Stream};
 pub use prefetch::prefetch;
 pub use runtime::{Clock, Entropy, JoinHandle, Meter, Monotonic, Runtime, TaskGroup, Tasks, within};

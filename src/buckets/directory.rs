@@ -1,9 +1,10 @@
 //! An object store in a directory. Conditional writes take a file lock in the object's folder, so a network file system must
 //! support locks.
 
+use crate::turns::COPY_BYTES;
 use bytes::Bytes;
-use coreline_io::Blocking;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
+use coreline_io::{Blocking, take_turns};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
@@ -72,14 +73,19 @@ fn get(path: &Path, range: Option<Range<u64>>) -> io::Result<Option<(Bytes, Vers
     let len = end.min(file.metadata()?.len()).saturating_sub(start);
     let mut bytes = Vec::with_capacity(len as usize);
     file.seek(SeekFrom::Start(start))?;
-    file.take(len).read_to_end(&mut bytes)?;
+    let mut rest = file.take(len);
+    while let read @ 1.. = (&mut rest).take(COPY_BYTES as u64).read_to_end(&mut bytes)? {
+        take_turns(read);
+    }
     let version = if range.is_none() { version_of([&bytes[..]]) } else { Version::default() };
     Ok(Some((bytes.into(), version)))
 }
 
 fn write(path: &Path, parts: &[Bytes]) -> io::Result<()> {
     let mut file = File::create(path)?;
-    let written = parts.iter().try_for_each(|part| file.write_all(part)).and_then(|()| file.sync_all());
+    let mut pieces = parts.iter().flat_map(|part| part.chunks(COPY_BYTES));
+    let written = pieces.try_for_each(|piece| file.write_all(piece).map(|()| take_turns(piece.len())));
+    let written = written.and_then(|()| file.sync_all());
     // In a full store, partial files would take all the space that deletions free.
     written.inspect_err(|_| drop(fs::remove_file(path)))
 }

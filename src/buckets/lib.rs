@@ -7,6 +7,7 @@
 //! | `s3` | the settings of S3, credentials that rotate, and servers that differ in their conditional writes |
 //! | `http` | connects `cloud` to the HTTP client, and decides what goes through the proxy |
 //! | `permanent_errors` | tells lasting error responses from passing ones |
+//! | `turns` | divides the long work of a transfer, so that a shard on the same processor does not wait for it |
 
 mod cloud;
 mod directory;
@@ -15,6 +16,7 @@ mod permanent_errors;
 mod s3;
 #[cfg(test)]
 mod server_tests;
+mod turns;
 
 use coreline_config::BrokerConfig;
 use coreline_config::tiering::{KMS_KEY, URL};

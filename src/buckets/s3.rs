@@ -2,6 +2,7 @@
 
 use crate::cloud::Client;
 use crate::setting;
+use crate::turns::S3Crypto;
 use coreline_config::tiering::{
     ACCESS_KEY, AMBIENT, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, REGION, SECRET_KEY, SESSION_TOKEN,
 };
@@ -40,7 +41,7 @@ pub(crate) fn builder(config: &BrokerConfig, bucket: &str) -> Result<AmazonS3Bui
     s3 = setting(KMS_KEY).into_iter().fold(s3, AmazonS3Builder::with_sse_kms_encryption);
     // The signature needs this digest anyway.
     s3 = flag(CHECKSUM).then_some(Checksum::SHA256).into_iter().fold(s3, AmazonS3Builder::with_checksum_algorithm);
-    Ok(s3.with_bucket_name(bucket).with_disable_bulk_delete(true))
+    Ok(s3.with_crypto_provider(Arc::new(S3Crypto)).with_bucket_name(bucket).with_disable_bulk_delete(true))
 }
 
 fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, String> {

@@ -22,6 +22,8 @@ use tokio::time::{Instant, timeout};
 /// S3 closes connections that are idle for about 20 seconds.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(15);
 const IDLE_MAX: usize = 128;
+/// The most memory that is reserved for a response because of its header alone.
+const RESERVED_BYTES_MAX: usize = 16 << 20;
 
 /// The body of a request, whose length is known. One type for all callers, so that hyper is compiled once.
 pub(crate) type Body = BoxBody<Bytes, Failure>;
@@ -50,13 +52,20 @@ pub struct Client {
     tls: Option<Arc<ClientConfig>>,
     limits: Limits,
     idle: Arc<Mutex<Vec<Idle>>>,
+    on_read: fn(usize),
 }
 
 impl Client {
     /// Creates a client. Without `tls`, it can open only `http://` addresses.
     #[must_use]
     pub fn new(tls: Option<Arc<ClientConfig>>, limits: Limits) -> Self {
-        Self { tls, limits, idle: Arc::default() }
+        Self { tls, limits, idle: Arc::default(), on_read: |_| {} }
+    }
+
+    /// Calls `on_read` with the length of each piece of a response's body.
+    #[must_use]
+    pub fn with_read_hook(self, on_read: fn(usize)) -> Self {
+        Self { on_read, ..self }
     }
 
     /// Sends a request once, and reads the whole response. All requests to one server must take the same way.
@@ -72,7 +81,8 @@ impl Client {
                 opened.map_err(|error| error.downcast().map_or_else(HttpError::Connect, |refusal| *refusal))?
             }
         };
-        let exchange = async { read(sender.send_request(request).await?, self.limits.response_bytes).await };
+        let exchange =
+            async { read(sender.send_request(request).await?, self.limits.response_bytes, self.on_read).await };
         let response = timeout(self.limits.response_within, exchange).await.map_err(|_| HttpError::Timeout)??;
         self.keep_idle(Idle { origin, since: Instant::now(), sender });
         Ok(response)
@@ -168,7 +178,11 @@ fn prepare(request: &mut Request<Body>, via: Via<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<Response<Bytes>, HttpError> {
+async fn read(
+    response: Response<Incoming>,
+    bytes_max: usize,
+    on_read: fn(usize),
+) -> Result<Response<Bytes>, HttpError> {
     let (head, mut body) = response.into_parts();
     let ends_with_connection =
         !head.headers.contains_key(CONTENT_LENGTH) && !head.headers.contains_key(TRANSFER_ENCODING);
@@ -176,19 +190,20 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<Response
     let is_closed = |cause: &io::Error| {
         matches!(cause.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset)
     };
-    let (mut parts, mut bytes) = (Vec::new(), 0);
+    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    let mut bytes = Vec::with_capacity(announced.min(RESERVED_BYTES_MAX));
     while let Some(frame) = body.frame().await {
         let part = match frame.map_err(HttpError::from) {
             Err(error) if ends_with_connection && error.io_cause().is_some_and(is_closed) => break,
             frame => frame?.into_data().unwrap_or_default(),
         };
-        bytes += part.len();
-        if bytes > bytes_max {
+        if bytes.len() + part.len() > bytes_max {
             return Err(HttpError::TooLarge(bytes_max));
         }
-        parts.push(part);
+        bytes.extend_from_slice(&part);
+        on_read(part.len());
     }
-    Ok(Response::from_parts(head, if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() }))
+    Ok(Response::from_parts(head, bytes.into()))
 }
 
 #[cfg(test)]
