@@ -90,6 +90,8 @@ pub struct StoreOptions {
     pub cache_bytes_max: usize,
     /// The maximum may grow to this size when readers have to read flushed batches from the disk again.
     pub cache_bytes_grown: usize,
+    /// True if a thread of the store takes the page faults of that growth. Threads would make a simulation random.
+    pub maps_memory_ahead: bool,
     /// If set, a cache above 64 MiB grows and shrinks with the free memory.
     pub spare_memory: Option<SpareMemory>,
     /// Maximum number of open segment and index files.
@@ -184,6 +186,7 @@ impl StoreOptions {
             unflushed_bytes_max: 128 << 20,
             cache_bytes_max: 64 << 20,
             cache_bytes_grown: 64 << 20,
+            maps_memory_ahead: false,
             spare_memory: None,
             open_files_max: 4096,
             rebuild_at_once_bytes_max: 16 << 20,

@@ -2,6 +2,7 @@
 
 use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
+use crate::reads::read::CacheUse;
 use crate::types::{EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult};
 use coreline_formats::ids::LeaderEpoch;
 use coreline_io::Runtime;
@@ -14,8 +15,16 @@ impl<R: Runtime> PartitionLog<'_, R> {
     /// `OFFSET_OUT_OF_RANGE`, `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, `UNKNOWN_TOPIC_OR_PARTITION`,
     /// `NOT_LEADER_OR_FOLLOWER`, `KAFKA_STORAGE_ERROR`.
     pub fn read_local(self, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
+        self.read_for(request, CacheUse::MayGrow)
+    }
+
+    pub(super) fn read_for(
+        self,
+        request: ReadRequest,
+        cache_use: CacheUse,
+    ) -> impl Future<Output = Result<ReadResult, ReadError>> {
         self.wait(Patience::UntilHung, move |store, id| async move {
-            let result = store.reader.read_partition(id, &request).await?;
+            let result = store.reader.read_partition(id, &request, cache_use).await?;
             store.activity.was_read(id, &result);
             Ok(result)
         })

@@ -4,13 +4,29 @@
 use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
-use crate::types::{PartitionSpec, ReadError};
+use crate::reads::read::CacheUse;
+use crate::types::{PartitionSpec, ReadError, ReadRequest, ReadResult};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::Runtime;
 use std::ops::Range;
 
 impl<R: Runtime> PartitionLog<'_, R> {
+    /// As [`Self::read_local`], for an upload: the cache does not grow for it.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`].
+    pub fn read_local_once(self, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
+        self.read_for(request, CacheUse::Once)
+    }
+
+    /// Waits a moment for the current group commit, if the disk has light clients. Call it between the turns of a transfer.
+    pub async fn yield_to_light_clients(self) {
+        if let Some((store, _)) = self.store() {
+            store.reader.yield_to_light_clients().await;
+        }
+    }
+
     /// Describes a log that leads in `epoch`, and what `policy` would delete of it.
     ///
     /// # Errors

@@ -28,6 +28,7 @@ impl<R: Runtime> BatchCache<R> {
     pub(crate) fn keep_in_memory(self: &Rc<Self>, partition: &Rc<Partition>, runs: Vec<RunRef>) {
         let cache = &self.batches;
         cache.keep(partition, runs);
+        self.prepare_growth();
         let Some(spare_memory) = &self.options.spare_memory else { return };
         if cache.bytes() <= CACHE_SMALL || cache.adapting.replace(true) {
             return;
@@ -59,6 +60,10 @@ impl<R: Runtime> BatchCache<R> {
                 highest = cache.bytes();
             }
             let (is_short, is_small) = (spare < 0, cache.bytes() <= CACHE_SMALL);
+            if is_short {
+                cache.forget_growth();
+                self.next_step.mapped.set(None);
+            }
             if is_small && !is_short {
                 return;
             }

@@ -2,7 +2,8 @@
 //!
 //! The cache takes more memory only where that saves reads: a record that is kept costs its producer more, because memory
 //! that was not in use lately is slow. It grows by what a consumer has yet to read when its turn to be evicted comes, and by
-//! what readers had to get from the disk.
+//! what readers had to get from the disk. It does so in [steps](STEP), and each step needs another read. So it stops growing
+//! when its readers leave.
 
 use crate::partition::Partition;
 use crate::partition::tail::RunRef;
@@ -17,6 +18,8 @@ const BATCHES_MAX: usize = 128 << 10;
 /// A cache up to this size needs no care: it is small beside everything else that a shard keeps in memory. Less in
 /// tests, which fill smaller caches.
 pub(crate) const CACHE_SMALL: usize = if cfg!(test) { 64 << 10 } else { 64 << 20 };
+/// The limit of the cache is at most 2 of these steps above its size. 8 of them fit into a heap of the allocator. Less in tests.
+pub(crate) const STEP: usize = if cfg!(test) { 64 << 10 } else { (8 << 20) - (64 << 10) };
 /// While a task adapts the limit: the most runs that one flush evicts beyond the number that it adds, so that a lower
 /// limit does not hold the core.
 const EVICTED_AT_ONCE: usize = 16;
@@ -33,9 +36,14 @@ pub(crate) struct FlushedBatches {
     batches: Cell<usize>,
     /// The limit in bytes that the machine's free memory sets.
     allowed: Cell<usize>,
-    /// The limit while there is enough memory. Readers that are behind raise it, up to `grown`.
+    /// The limit while there is enough memory. Readers that are behind raise it: `initial ≤ most ≤ min(ceiling, grown)`.
     most: Cell<usize>,
+    initial: usize,
+    /// The end of the current step.
+    ceiling: Cell<usize>,
     grown: usize,
+    /// True if the cache has had a hit or a miss since the last step.
+    has_readers: Cell<bool>,
     /// A task adapts the limit to the free memory.
     pub(super) adapting: Cell<bool>,
     /// Bytes of removed batches that were freed since freed memory was given back to the operating system.
@@ -52,7 +60,10 @@ impl FlushedBatches {
             batches: Cell::new(0),
             allowed: Cell::new(usize::MAX),
             most: Cell::new(limit),
+            initial: limit,
+            ceiling: Cell::new(limit.saturating_add(STEP)),
             grown: grown.max(limit),
+            has_readers: Cell::new(false),
             adapting: Cell::new(false),
             freed: Cell::new(0),
         }
@@ -73,13 +84,36 @@ impl FlushedBatches {
     }
 
     fn grow(&self, bytes: usize) {
-        self.most.set(self.most.get().saturating_add(bytes).min(self.grown));
+        self.most.set(self.most.get().saturating_add(bytes).min(self.ceiling.get()).min(self.grown));
+    }
+
+    /// Returns true if the cache is being read, and has begun to fill its current step.
+    pub(super) fn wants_step(&self) -> bool {
+        let ceiling = self.ceiling.get();
+        self.has_readers.get() && self.bytes.get() > ceiling - STEP && ceiling < self.grown.min(self.allowed.get())
+    }
+
+    pub(super) fn take_step(&self) {
+        self.ceiling.set(self.ceiling.get().saturating_add(STEP));
+        self.has_readers.set(false);
+    }
+
+    /// Lowers the limit to the present size, so that the cache needs readers to grow again.
+    pub(super) fn forget_growth(&self) {
+        self.most.set(self.bytes.get().clamp(self.initial, self.most.get()));
+        self.ceiling.set(self.most.get().saturating_add(STEP));
+    }
+
+    /// Records that a consumer has found its next batch in memory.
+    pub(crate) fn hit(&self) {
+        self.has_readers.set(true);
     }
 
     /// Records that a reader got `bytes` from the disk, `behind` bytes before the end of their log. If a larger cache
     /// could have had them, it may grow by as much.
     pub(crate) fn missed(&self, bytes: usize, behind: u64) {
         if behind < self.grown as u64 {
+            self.has_readers.set(true);
             self.grow(bytes);
         }
     }
@@ -113,7 +147,8 @@ impl FlushedBatches {
 
     /// Evicts the next run, or grows by it. Returns false if there is none.
     fn take_turn(&self) -> bool {
-        let has_room = self.may_grow() && self.most.get() < self.allowed.get() && self.batches.get() <= BATCHES_MAX;
+        let room = self.allowed.get().min(self.ceiling.get()).min(self.grown);
+        let has_room = self.most.get() < room && self.batches.get() <= BATCHES_MAX;
         let stays = |cached: &Cached| has_room && is_awaited(cached);
         let (mut runs, mut awaited) = (self.runs.borrow_mut(), self.awaited.borrow_mut());
         let older = awaited.pop_front_if(|oldest| runs.is_empty() || !stays(oldest));
@@ -167,6 +202,23 @@ mod tests {
         let fixed = FlushedBatches::new(100, 0);
         fixed.missed(50, 0);
         assert_eq!(fixed.most(), 100);
+    }
+
+    #[test]
+    fn misses_raise_the_limit_by_one_step_until_that_is_used() {
+        let cache = FlushedBatches::new(100, 10 * STEP);
+        cache.missed(5 * STEP, 0);
+        assert_eq!((cache.most(), cache.wants_step()), (100 + STEP, false));
+        cache.bytes.set(101);
+        assert!(cache.wants_step());
+        cache.take_step();
+        cache.bytes.set(101 + STEP);
+        assert!(!cache.wants_step(), "nobody has read since");
+        cache.missed(5 * STEP, 0);
+        assert_eq!((cache.most(), cache.wants_step()), (100 + 2 * STEP, true));
+        cache.bytes.set(0);
+        cache.forget_growth();
+        assert_eq!(cache.most(), 100);
     }
 
     #[test]

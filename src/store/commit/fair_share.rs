@@ -73,6 +73,10 @@ impl<R: Runtime> Committer<R> {
         }
     }
 
+    pub(crate) fn has_light_clients(&self) -> bool {
+        self.options.disk.window(self.rt.now()).is_some()
+    }
+
     /// Returns `None` if heavy clients may use the disk as they like.
     pub(super) fn share(&self) -> Option<Share> {
         let now = self.rt.now();

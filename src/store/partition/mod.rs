@@ -71,6 +71,7 @@ use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::num::NonZeroI64;
+use std::ops::Range;
 use tail::{RemovedRuns, Tail};
 use unsynced::Unsynced;
 
@@ -291,8 +292,9 @@ pub(super) struct Log {
     pub(super) segments: Segments,
     segments_lock: SegmentsLock,
     pub(super) files: Files,
-    /// The highest offset that a consumer has asked for since the load.
-    consumer_offset: Option<i64>,
+    /// From the highest offset in memory that a consumer has asked for, to the log end at the last such read. Nothing shows that
+    /// a consumer is still there for later batches.
+    awaited: Range<i64>,
     /// `None` until it is read.
     pub(super) cleaner_checkpoint: Option<Box<CleanerCheckpoint>>,
     /// True if batches were appended since the load, or replayed from the journal by it.
@@ -324,7 +326,7 @@ impl Log {
             segments: Segments::new(segments),
             segments_lock: SegmentsLock::Free,
             files: Files::default(),
-            consumer_offset: None,
+            awaited: 0..0,
             cleaner_checkpoint: None,
             touched: false,
         }

@@ -156,14 +156,18 @@ impl Log {
         self.tail.len()
     }
 
-    /// Notes that a consumer reads from `offset` on.
-    pub(crate) fn consumer_is_at(&mut self, offset: Offset) {
-        self.consumer_offset = self.consumer_offset.max(Some(offset.0));
+    /// Notes that a consumer reads from `offset` on. Returns true if the batch with that offset is in memory.
+    pub(crate) fn consumer_is_at(&mut self, offset: Offset) -> bool {
+        if self.tail.start().is_none_or(|start| offset.0 < start) {
+            return false;
+        }
+        self.awaited = self.awaited.start.max(offset.0)..self.log_end;
+        offset.0 < self.log_end
     }
 
-    /// Returns true if the log has consumers, and none has got past a run yet.
+    /// Returns true if a consumer has read the log since a run was written, and none has got past it yet.
     pub(crate) fn is_unread(&self, run: RunRef) -> bool {
-        self.consumer_offset.is_some_and(|offset| self.tail.last_of_run(run.run).is_some_and(|last| offset <= last))
+        self.tail.last_of_run(run.run).is_some_and(|last| self.awaited.contains(&last))
     }
 
     /// Frees a run of batches that readers had a while to use, and those before it, as far as they are in segments.

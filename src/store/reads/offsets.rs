@@ -2,7 +2,7 @@
 
 use crate::partition::{Log, Partition, Segment};
 use crate::reads::Reader;
-use crate::reads::read::{check_epoch, epoch_of, with_ends};
+use crate::reads::read::{CacheUse, check_epoch, epoch_of, with_ends};
 use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
@@ -324,7 +324,7 @@ impl<R: Runtime> Reader<R> {
                 isolation: Isolation::ReadUncommitted,
                 current_leader_epoch: None,
             };
-            let (result, _) = self.read_next(partition.id, &request).await?;
+            let (result, _) = self.read_next(partition.id, &request, CacheUse::Once).await?;
             // A gigabyte of batches may be in memory: then no read waits.
             self.rt.yield_if_due().await;
             let bytes = Bytes::from(result.records.concat());

@@ -31,6 +31,15 @@ const SLACK_BYTES: usize = 16 << 10;
 /// long as that lasts.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Whether a read is a reason for the cache to grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CacheUse {
+    /// A consumer or a follower reads, and will ask for the next batches.
+    MayGrow,
+    /// A search or background work reads. What it would save is less than producers pay for new memory.
+    Once,
+}
+
 /// What a read from a segment has found so far.
 struct SegmentScan {
     /// Bytes of the segment from `position` on.
@@ -144,11 +153,12 @@ impl<R: Runtime> Reader<R> {
         self: &Rc<Self>,
         id: PartitionId,
         request: &ReadRequest,
+        cache_use: CacheUse,
     ) -> Result<ReadResult, ReadError> {
-        let (mut result, mut empty_to) = self.read_next(id, request).await?;
+        let (mut result, mut empty_to) = self.read_next(id, request, cache_use).await?;
         while let Some(offset) = empty_to.filter(|_| request.isolation != Isolation::Replica) {
             // In a box: otherwise the future of each read would have space for it.
-            match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request })).await {
+            match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request }, cache_use)).await {
                 Ok((next, to)) if !next.records.is_empty() => (result, empty_to) = (next, to),
                 _ => break,
             }
@@ -162,6 +172,7 @@ impl<R: Runtime> Reader<R> {
         self: &Rc<Self>,
         id: PartitionId,
         request: &ReadRequest,
+        cache_use: CacheUse,
     ) -> Result<(ReadResult, Option<Offset>), ReadError> {
         let partition = self.loader.loaded(id).await?;
         let mut after = None;
@@ -174,8 +185,9 @@ impl<R: Runtime> Reader<R> {
             let plan = self.partitions.with_log(&partition, |log, epoch| {
                 check_epoch(request.current_leader_epoch, epoch, log)?;
                 let plan = log.plan_read(request, after);
-                if plan.is_ok() && request.isolation != Isolation::Replica {
-                    log.consumer_is_at(request.offset);
+                let is_consumer = cache_use == CacheUse::MayGrow && request.isolation != Isolation::Replica;
+                if plan.is_ok() && is_consumer && log.consumer_is_at(request.offset) {
+                    self.cache.batches().hit();
                 }
                 plan
             })?;
@@ -189,7 +201,7 @@ impl<R: Runtime> Reader<R> {
                 ReadPlan::Wait => changed.await,
                 ReadPlan::Cold(cold) => {
                     let (segment, generation) = (cold.segment, cold.generation);
-                    let read = self.read_cold(&partition, request, cold).await;
+                    let read = self.read_cold(&partition, request, cold, cache_use).await;
                     if partition.with(|log| log.segments.generation()) != Some(generation) {
                         // Segments were truncated, deleted or compacted meanwhile, so the result may mix old and new
                         // bytes.
@@ -257,6 +269,7 @@ impl<R: Runtime> Reader<R> {
         partition: &Rc<Partition>,
         request: &ReadRequest,
         cold: ColdRead,
+        cache_use: CacheUse,
     ) -> Result<Option<(ReadResult, bool)>, ReadError> {
         let offset = request.offset.0;
         let (position, is_hint) = match cold.hint {
@@ -306,7 +319,7 @@ impl<R: Runtime> Reader<R> {
             self.read_ahead(&file, (cold.generation, cold.segment), end_position, wanted, cold.end_position);
         }
         self.counters.count(|s| s.cold_bytes += found.rope.len() as u64);
-        if self.cache.batches().may_grow() {
+        if cache_use == CacheUse::MayGrow && self.cache.batches().may_grow() {
             let behind = partition.with(|log| log.segments.bytes_from(cold.segment, found.position));
             self.cache.batches().missed(found.end - start, behind.unwrap_or(u64::MAX));
         }

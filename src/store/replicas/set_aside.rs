@@ -7,6 +7,7 @@
 //! after a failure or a crash replaces the files of the earlier one.
 
 use crate::partition::Partition;
+use crate::reads::read::CacheUse;
 use crate::replicas::{CheckRole, Replicas};
 use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
 use bytes::Bytes;
@@ -68,7 +69,7 @@ impl<R: Runtime> Replicas<R> {
             let (isolation, current_leader_epoch) = (Isolation::Replica, None);
             let request =
                 ReadRequest { offset, max_bytes: FILE_BYTES, at_least_one: true, isolation, current_leader_epoch };
-            let file = match self.reader.read_partition(id, &request).await {
+            let file = match self.reader.read_partition(id, &request, CacheUse::Once).await {
                 Ok(read) => Bytes::from(read.records.concat()),
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
                     let name = partition.dir_name();

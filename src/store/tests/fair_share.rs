@@ -5,7 +5,7 @@ use crate::*;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimOptions, SimWorld};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use futures_util::{FutureExt, poll};
 use std::pin::pin;
 use std::time::Duration;
@@ -64,6 +64,33 @@ fn a_light_append_overtakes_the_backlog_of_the_journal() {
             let syncs = light_append(node, store).await;
             assert!(syncs < 2.5 && poll!(&mut heavy).is_pending(), "{syncs} syncs");
             heavy.await;
+        },
+    );
+}
+
+#[test]
+fn a_transfer_waits_a_moment_only_for_the_commit_of_a_light_client() {
+    on_steady_disk(
+        |_| {},
+        async |node, store| {
+            let rt = node.runtime();
+            let micros_waited = async || {
+                let began = rt.now();
+                store.log(id(1)).yield_to_light_clients().await;
+                rt.now().since(began).as_micros()
+            };
+            let after = async |micros| {
+                rt.sleep(Duration::from_micros(micros)).await;
+                micros_waited().await
+            };
+            let (_, waited) = join(store.append(id(2), batch_of(&[1], 100), LOCAL), after(100)).await;
+            assert_eq!(waited, 0, "there is no light client");
+            let (_, waited) = join(light_append(node, store), after(100)).await;
+            assert!((500..600).contains(&waited), "{waited} µs of a long commit");
+            assert_eq!(after(100_000).await, 0, "there is no commit");
+            let (syncs, waited) = join(light_append(node, store), after(800)).await;
+            let rest = ((syncs * 1000.0) as u128 - 800).min(500);
+            assert!(waited.abs_diff(rest) < 100, "{waited} µs of the last {rest} of a commit");
         },
     );
 }
