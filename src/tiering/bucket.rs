@@ -16,6 +16,7 @@ use crate::TierError;
 use crate::encoding::Malformed;
 use crate::manifest::{Entry, Manifest, Name};
 use crate::object_format::Block;
+use crate::turns::checksum_in_pieces;
 use bytes::Bytes;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
@@ -229,6 +230,11 @@ impl Bucket {
 
     /// Downloads a part of an object, and checks its size and checksum.
     pub(crate) async fn read(&self, part: Part) -> Result<Bytes, TierError> {
+        self.checked(part, self.download(part).await?, &async || {}).await
+    }
+
+    /// Downloads a part of an object. Only its size is checked.
+    pub(crate) async fn download(&self, part: Part) -> Result<Bytes, TierError> {
         let key = self.key(part.id, part.name);
         let range = part.position..part.position.saturating_add(part.len.into());
         let found = self.store.get(&key, Some(range)).await?;
@@ -236,9 +242,14 @@ impl Bucket {
         if bytes.len() != part.len as usize {
             return Err(self.corrupt(part.id, part.name, "it is truncated"));
         }
+        Ok(bytes)
+    }
+
+    /// Returns the bytes of a download if their checksum is right. Calls `pause` between the steps of that.
+    pub(crate) async fn checked(&self, part: Part, bytes: Bytes, pause: &impl AsyncFn()) -> Result<Bytes, TierError> {
         // An index ends with its checksum. Checking it here keeps a corrupt download out of the cache.
         let is_intact = match part.checksum {
-            Some(checksum) => crc32c::crc32c(&bytes) == checksum,
+            Some(checksum) => checksum_in_pieces(0, &bytes, pause).await == checksum,
             None => coreline_formats::sealed::checked(&bytes).is_ok(),
         };
         if is_intact { Ok(bytes) } else { Err(self.corrupt(part.id, part.name, "a checksum does not match")) }

@@ -5,10 +5,12 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
+use crate::host::LocalLogs;
 use crate::request_timeouts_and_quotas::admit;
 use crate::shard::RETRY_AFTER;
+use crate::turns::{PIECE_BYTES, end_turn_if_due};
 use bytes::Bytes;
-use coreline_io::sync::Notify;
+use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Monotonic, Runtime, TaskGroup, within};
 use coreline_pacing::rate_limiter::RateLimiter;
 use std::cell::{Cell, RefCell};
@@ -56,6 +58,9 @@ struct Waiting {
 pub(crate) struct Cache<R> {
     rt: R,
     bucket: Bucket,
+    logs: Rc<dyn LocalLogs>,
+    /// Lets one large download at a time be checked. Many of them often arrive together.
+    checking: Rc<Semaphore>,
     bytes_max: usize,
     /// The sum of the charges. It exceeds `bytes_max` only if a single part does.
     pub(crate) bytes: Cell<usize>,
@@ -67,11 +72,19 @@ pub(crate) struct Cache<R> {
 }
 
 impl<R: Runtime> Cache<R> {
-    pub(crate) fn new(rt: R, bucket: Bucket, bytes_max: usize, bytes_per_second: u64) -> Rc<Self> {
+    pub(crate) fn new(
+        rt: R,
+        bucket: Bucket,
+        logs: Rc<dyn LocalLogs>,
+        bytes_max: usize,
+        bytes_per_second: u64,
+    ) -> Rc<Self> {
         let (bytes, slots, waiting, changed, next_warning) = Default::default();
         Rc::new(Self {
             rt,
             bucket,
+            logs,
+            checking: Semaphore::new(1),
             bytes_max,
             bytes,
             slots,
@@ -147,6 +160,17 @@ impl<R: Runtime> Cache<R> {
         }
     }
 
+    /// Downloads a part, and checks it in turns with producers.
+    async fn download(&self, part: Part) -> Result<Bytes, TierError> {
+        let bytes = self.bucket.download(part).await?;
+        if bytes.len() <= PIECE_BYTES {
+            return self.bucket.checked(part, bytes, &async || {}).await;
+        }
+        let _checking = self.checking.acquire(1).await;
+        self.logs.yield_to_producers(part.id).await;
+        self.bucket.checked(part, bytes, &async || end_turn_if_due(&self.rt, &*self.logs, part.id).await).await
+    }
+
     /// Begins a download, unless more than `pinned_max` bytes could not be evicted then. Returns false in that case.
     fn start(self: &Rc<Self>, part: Part, pinned_max: usize) -> bool {
         let (mut slots, now) = (self.slots.borrow_mut(), self.rt.now());
@@ -177,7 +201,7 @@ impl<R: Runtime> Cache<R> {
         let this = Rc::clone(self);
         drop(self.rt.spawn(TaskGroup::Background, "download", async move {
             admit(&this.pace, &this.rt, part.len.into()).await;
-            let result = this.bucket.read(part).await;
+            let result = this.download(part).await;
             if let Err(error) = &result
                 && this.rt.now() >= this.next_warning.get()
             {

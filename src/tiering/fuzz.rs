@@ -6,6 +6,7 @@ use crate::owner::Owner;
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId};
 use coreline_formats::log::batch::BatchBuilder;
+use futures_util::FutureExt;
 
 /// Decodes any bytes as each of the formats, and must not panic.
 pub fn fuzz(bytes: &[u8]) {
@@ -18,7 +19,7 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let batch = BatchBuilder::default().push(5, None, Some(b"a")).push(6, None, None).build(Offset(0), LeaderEpoch(0));
     let batches = Batches { records: batch.into(), end: 2, aborted: vec![(ProducerId(1), Offset(0))] };
     let (mut object, name) = (ObjectBuilder::default(), Name { base: 0, sequence: 0, random: 0, is_page: false });
-    object.add(&batches, 2).expect("a valid batch");
+    object.add(&batches, 2, &async || {}).now_or_never().expect("no pause").expect("a valid batch");
     let (entry, parts) = object.finish(name, 0).expect("not empty");
     let mut manifest = Manifest { topic: "t".to_owned(), end: 2, entries: vec![entry], ..Manifest::default() };
     manifest.expire(1, 0);

@@ -124,6 +124,10 @@ pub trait LocalLogs {
         offset: i64,
         max_bytes: usize,
     ) -> LocalBoxFuture<'_, Result<Batches, TierError>>;
+    /// Waits a moment if light producers wait for a commit on the disk of a partition.
+    fn yield_to_producers(&self, _id: PartitionId) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
     /// Deletes the local records before `start`.
     fn advance_start(
         &self,

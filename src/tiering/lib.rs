@@ -30,6 +30,7 @@
 //! | `held_records`, `export` | hold deleted records for kept backups; copy those of one backup to another store |
 //! | `upload` | which records are uploaded, and when |
 //! | `cache`, `remote_reads` | downloads in bounded memory; reads and searches |
+//! | `turns` | divides the work of uploads and downloads on the shard, so that producers go first |
 //! | `cleanup_round` | runs the next two, and takes requests to discard records |
 //! | `deleted_topics` | removes the objects of deleted and untiered topics |
 //! | `orphaned_objects` | deletes objects that no manifest names |
@@ -64,6 +65,7 @@ mod request_timeouts_and_quotas;
 mod retention;
 mod set_aside;
 mod shard;
+pub mod turns;
 mod upload;
 mod verify;
 mod whole_object_reads;

@@ -132,8 +132,8 @@ impl<R: Runtime> Tiers<R> {
                 return Err("a checksum does not match");
             }
             let batches = select(&block, (i64::MIN, i64::MAX), usize::MAX, true)?;
-            builder.add(&batches, i64::MAX).map_err(|_| "it has an invalid batch")?;
-            self.rt.yield_if_due().await;
+            let pause = async || self.rt.yield_if_due().await;
+            builder.add(&batches, i64::MAX, &pause).await.map_err(|_| "it has an invalid batch")?;
         }
         let epochs = builder.epochs.clone();
         let (entry, _) =

@@ -8,6 +8,7 @@
 
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use crate::manifest::{Entry, Name};
+use crate::turns::checksum_in_pieces;
 use bytes::{BufMut, Bytes};
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId};
 use coreline_formats::log::batch;
@@ -51,7 +52,13 @@ pub(crate) struct ObjectBuilder {
 
 impl ObjectBuilder {
     /// Adds those of the batches that begin before `limit` as a block. Returns their end offset; `None` if there are none.
-    pub(crate) fn add(&mut self, read: &Batches, limit: i64) -> Result<Option<i64>, String> {
+    /// Calls `pause` between the steps of that.
+    pub(crate) async fn add(
+        &mut self,
+        read: &Batches,
+        limit: i64,
+        pause: &impl AsyncFn(),
+    ) -> Result<Option<i64>, String> {
         let (mut end, mut len, mut max_timestamp) = (None, 0, -1);
         for found in batch::batches(&read.records) {
             let (header, range) = found.map_err(|error| error.to_string())?;
@@ -64,6 +71,7 @@ impl ObjectBuilder {
             self.epochs.note(header.partition_leader_epoch, header.base_offset);
             (end, len, max_timestamp) =
                 (Some(header.next_offset().0), range.end, header.max_timestamp.max(max_timestamp));
+            pause().await;
         }
         let Some(end) = end else { return Ok(None) };
         let mut head = Vec::new();
@@ -72,7 +80,7 @@ impl ObjectBuilder {
             out.put_i64(first.0);
         });
         let records = read.records.slice(..len);
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), &records);
+        let checksum = checksum_in_pieces(crc32c::crc32c(&head), &records, pause).await;
         let block = Block { end, max_timestamp, position: self.len, len: (head.len() + len) as u32, checksum };
         self.len += u64::from(block.len);
         self.record_bytes += len as u64;

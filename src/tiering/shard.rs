@@ -248,8 +248,14 @@ impl<R: Runtime> Tiers<R> {
         let for_indexes = options.cache_bytes / 8;
         let for_blocks = options.cache_bytes - for_indexes;
         Rc::new(Self {
-            blocks: Cache::new(rt.clone(), bucket.clone(), for_blocks, options.fetch_bytes_per_second),
-            indexes: Cache::new(rt.clone(), bucket.clone(), for_indexes, u64::MAX),
+            blocks: Cache::new(
+                rt.clone(),
+                bucket.clone(),
+                Rc::clone(&logs),
+                for_blocks,
+                options.fetch_bytes_per_second,
+            ),
+            indexes: Cache::new(rt.clone(), bucket.clone(), Rc::clone(&logs), for_indexes, u64::MAX),
             copy_pace: RateLimiter::new(options.copy_bytes_per_second),
             cleaned: RefCell::default(),
             unknown: RefCell::default(),

@@ -6,6 +6,7 @@ use crate::manifest::{Manifest, Name, bytes_of};
 use crate::object_format::{BLOCKS_MAX, ObjectBuilder};
 use crate::request_timeouts_and_quotas::admit;
 use crate::shard::{Led, Orphans, Tiers};
+use crate::turns::end_turn_if_due;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::Runtime;
@@ -83,18 +84,17 @@ impl<R: Runtime> Tiers<R> {
         let copies = copies(&self.leadership(led)?);
         led.lag.set(if copies { lag(&local, base) } else { (0, 0) });
         let (mut object, mut offset) = (ObjectBuilder::default(), base);
+        let pause = async || end_turn_if_due(&self.rt, &*self.logs, led.id).await;
         while copies
             && offset < limit
             && object.len < self.options.object_bytes as u64
             && object.blocks.len() < BLOCKS_MAX
         {
             let read = self.logs.read(led.id, led.term.epoch, offset, self.options.block_bytes).await?;
-            self.rt.yield_if_due().await;
-            match object.add(&read, limit).map_err(TierError::Local)? {
+            match object.add(&read, limit, &pause).await.map_err(TierError::Local)? {
                 Some(end) => offset = end,
                 None => break,
             }
-            self.rt.yield_if_due().await;
         }
         let name = Name { base, sequence: next.sequence, random: self.rt.next_u64(), is_page: false };
         for entry in object.epochs.entries() {

@@ -3,6 +3,7 @@
 use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::shard::Shard;
+use bytes::Bytes;
 use coreline_backup::{Archive, BackupError};
 use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, TopicImage};
@@ -14,6 +15,7 @@ use coreline_io::objects::{ObjectError, SharedObjectStore};
 use coreline_io::{Runtime, TaskGroup, within};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
+use coreline_tiering::turns::{PIECE_BYTES, end_turn_if_due};
 use coreline_tiering::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers, rehearsal,
 };
@@ -319,9 +321,23 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         let (offset, isolation, current_leader_epoch) = (Offset(offset), Isolation::ReadCommitted, Some(epoch));
         let request = ReadRequest { offset, max_bytes, at_least_one: true, isolation, current_leader_epoch };
         Box::pin(async move {
-            let read = self.shard()?.store.log(id).read_local(request).await.map_err(local_error)?;
+            let shard = self.shard()?;
+            let read = shard.store.log(id).read_local_once(request).await.map_err(local_error)?;
+            let mut records = Vec::with_capacity(read.records.iter().map(Bytes::len).sum());
+            for piece in read.records.iter().flat_map(|part| part.chunks(PIECE_BYTES)) {
+                records.extend_from_slice(piece);
+                end_turn_if_due(&shard.runtime, self, id).await;
+            }
             let aborted = read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect();
-            Ok(Batches { records: read.records.concat().into(), end: read.end.0, aborted })
+            Ok(Batches { records: records.into(), end: read.end.0, aborted })
+        })
+    }
+
+    fn yield_to_producers(&self, id: PartitionId) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Ok(shard) = self.shard() {
+                shard.store.log(id).yield_to_light_clients().await;
+            }
         })
     }
 

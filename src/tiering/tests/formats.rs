@@ -6,10 +6,14 @@ use crate::held_records::GivenUp;
 use crate::manifest::{Entry, Manifest, Name};
 use crate::object_format::{Batches, ObjectBuilder, decode_index, select, split_object};
 use crate::owner::{Incarnation, Owner};
+use crate::turns::PIECE_BYTES;
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker};
+use futures_util::FutureExt;
 use proptest::prelude::*;
+use std::cell::Cell;
 
 const NAME: Name = Name { base: 0, sequence: 1, random: 2, is_page: false };
 
@@ -43,7 +47,8 @@ fn manifest() -> impl Strategy<Value = Manifest> {
 fn object_of(records: Vec<u8>, aborted: &[(i64, i64)]) -> (Entry, Bytes) {
     let aborted = aborted.iter().map(|(producer, first)| (ProducerId(*producer), Offset(*first))).collect();
     let mut builder = ObjectBuilder::default();
-    builder.add(&Batches { records: records.into(), end: 0, aborted }, i64::MAX).expect("valid batches");
+    let batches = Batches { records: records.into(), end: 0, aborted };
+    builder.add(&batches, i64::MAX, &async || {}).now_or_never().expect("no pause").expect("valid batches");
     let (entry, parts) = builder.finish(NAME, 0).expect("not empty");
     (entry, parts.concat().into())
 }
@@ -117,6 +122,20 @@ fn a_read_gets_only_the_aborted_transactions_that_it_overlaps() {
 fn a_corrupt_local_batch_is_not_uploaded() {
     let mut records = new_batch(0, 0, 0).to_vec();
     *records.last_mut().expect("bytes") ^= 1;
-    let added = ObjectBuilder::default().add(&Batches { records: records.into(), ..Batches::default() }, 2);
+    let batches = Batches { records: records.into(), ..Batches::default() };
+    let added = ObjectBuilder::default().add(&batches, 2, &async || {}).now_or_never().expect("no pause");
     assert!(added.is_err_and(|error| error.contains("offset 0")));
+}
+
+#[test]
+fn a_large_block_is_checked_with_pauses() {
+    let value = vec![7; 3 * PIECE_BYTES];
+    let batch = BatchBuilder::default().push(5, None, Some(&value[..])).build(Offset(0), LeaderEpoch(0));
+    let batches = Batches { records: batch.into(), ..Batches::default() };
+    let (mut builder, pauses) = (ObjectBuilder::default(), Cell::new(0));
+    let added = builder.add(&batches, 1, &async || pauses.set(pauses.get() + 1)).now_or_never();
+    assert_eq!((added, pauses.get()), (Some(Ok(Some(1))), 1 + 4), "after the batch, and after each piece");
+    let checksum = builder.blocks[0].checksum;
+    let (_, parts) = builder.finish(NAME, 0).expect("not empty");
+    assert_eq!(checksum, crc32c::crc32c(&parts[..2].concat()));
 }
