@@ -206,13 +206,16 @@ impl Reserved {
 
 /// Returns `text` as bytes that keep `guard` until they are sent.
 pub(super) fn keep_until_sent(text: impl AsRef<[u8]> + Send + 'static, guard: impl Send + 'static) -> bytes::Bytes {
-    struct Guarded<T, G>(T, #[expect(dead_code, reason = "it is only dropped")] G);
+    struct Guarded<T, G> {
+        text: T,
+        _guard: G,
+    }
     impl<T: AsRef<[u8]>, G> AsRef<[u8]> for Guarded<T, G> {
         fn as_ref(&self) -> &[u8] {
-            self.0.as_ref()
+            self.text.as_ref()
         }
     }
-    bytes::Bytes::from_owner(Guarded(text, guard))
+    bytes::Bytes::from_owner(Guarded { text, _guard: guard })
 }
 
 impl Drop for Reserved {

@@ -175,7 +175,7 @@ impl Provider {
         let groups = if uses_groups {
             roles.groups_in(&claims).map_err(|why| Rejected(format!("the user's groups cannot be read: {why}")))?
         } else {
-            Groups::default().with_claim(Some(""))
+            Groups::unknown()
         };
         Ok((name_in(&claims, settings).map_err(Rejected)?, groups))
     }
