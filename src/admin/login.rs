@@ -235,6 +235,23 @@ struct Remembered {
     proof: Proof,
 }
 
+/// A password that is being checked. If it is dropped with a reason, it is counted and audited as a failure.
+struct Unproved<'a> {
+    guard: &'a PasswordGuard,
+    peer: SocketAddr,
+    name: &'a str,
+    why: Option<&'static str>,
+}
+
+impl Drop for Unproved<'_> {
+    fn drop(&mut self) {
+        if let Some(why) = self.why {
+            self.guard.count_wrong();
+            audit::http::login_failed(self.peer, "password", Some(self.name), why);
+        }
+    }
+}
+
 /// Checks passwords, tokens and cookies.
 #[derive(Debug)]
 pub(super) struct Logins {
@@ -407,11 +424,8 @@ impl Logins {
         known: &SecurityImage,
     ) -> Result<Proof, Refusal> {
         let plain = self.is_plain_user(name, password).then_some(Proof::Plain);
-        let proof = match plain.or_else(|| self.remembered_proof(name, password, known)) {
-            None => self.scram_proof(name, password, known).await,
-            remembered => remembered,
-        };
-        if proof.is_none()
+        let quick = plain.or_else(|| self.remembered_proof(name, password, known));
+        if quick.is_none()
             && let Some(why) = self.why_unreadable(name, known)
         {
             let why = format!("the password of user {name:?} cannot be checked: {why}");
@@ -420,11 +434,34 @@ impl Logins {
             let told = "the password cannot be checked: this node lacks the key that decrypts the user's credential";
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, told));
         }
-        if proof.is_none() {
-            // Before the wait, during which the client may hang up.
-            audit::http::login_failed(head.peer, "password", Some(name), "unknown user or invalid password");
+        // A password that needs a hash counts as wrong until that is done. Otherwise a right one that needs none would overtake any
+        // number of guesses, and their sender could hang up before they count.
+        let guess = || Guess::of(&[&name.len().to_be_bytes(), name.as_bytes(), password.expose()].concat());
+        let attempt = if quick.is_some() { Attempt::Right } else { Attempt::Wrong(Some(guess())) };
+        let (guard, interval) = &self.guard;
+        let Some((wait, charge)) = guard.charge(now(), *interval, (head.peer.ip(), name), attempt) else {
+            if quick.is_none() {
+                guard.count_wrong();
+            }
+            audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
+            self.fail(head, WITHHELD).await;
+            let why = "too many wrong passwords have come from this address: try again in a few seconds";
+            return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, why));
+        };
+        let mut unproved = Unproved { guard, peer: head.peer, name, why: Some("the client left during the check") };
+        let proof = match quick {
+            None => self.scram_proof(name, password, known).await,
+            quick => quick,
+        };
+        unproved.why = proof.is_none().then_some("unknown user or invalid password");
+        // Before the wait, during which the client may hang up, too.
+        drop(unproved);
+        if let Some(charge) = charge.filter(|_| proof.is_some()) {
+            guard.refund(*interval, charge);
         }
-        self.slow_down(head, name, proof.is_none().then_some(password)).await?;
+        if !wait.is_zero() {
+            sleep(wait).await;
+        }
         if proof.is_none() {
             let why = match self.excluded_users.iter().any(|user| user == name) {
                 true => format!("the PLAIN user {name:?} is not accepted by HTTP: {EXCLUDED_ADVICE}"),
@@ -435,28 +472,6 @@ impl Logins {
             audit::http::logged_in(head.peer, "password", name);
         }
         proof.ok_or_else(|| unauthorized("invalid user name or password"))
-    }
-
-    /// Holds the result of a check back, for as long as its source must [wait](coreline_security::wrong_passwords). `wrong` is
-    /// the password if that was wrong.
-    async fn slow_down(&self, head: &Head, name: &str, wrong: Option<&Secret>) -> Result<(), Refusal> {
-        let guess =
-            |password: &Secret| Guess::of(&[&name.len().to_be_bytes(), name.as_bytes(), password.expose()].concat());
-        let attempt = wrong.map_or(Attempt::Right, |password| Attempt::Wrong(Some(guess(password))));
-        let (guard, interval) = &self.guard;
-        match guard.judge(now(), *interval, (head.peer.ip(), name), attempt) {
-            Some(Duration::ZERO) => {}
-            Some(wait) => sleep(wait).await,
-            None => {
-                if wrong.is_none() {
-                    audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
-                }
-                self.fail(head, WITHHELD).await;
-                let why = "too many wrong passwords have come from this address: try again in a few seconds";
-                return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, why));
-            }
-        }
-        Ok(())
     }
 
     /// Logs a failed authentication, and makes its client wait.
