@@ -2,8 +2,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import subprocess
+import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from functools import partial
@@ -20,6 +22,7 @@ from nodes import reserve_ports, until
 NODES = (1, 2, 3)
 TOP = Path(__file__).parents[3]
 BROKER_CPU = os.environ["BROKER_CPU"]
+MEMORY = Path(os.environ.get("MEMORY_DIR", "/dev/shm"))
 # The longest time that anything may take which a part waits for.
 PATIENCE_S = 300
 # Fast loads must not fill the disk.
@@ -38,7 +41,8 @@ def process_of(pid_file: Path) -> int | None:
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
     except (FileNotFoundError, ProcessLookupError, ValueError):
         return None
-    return pid if os.fsencode(pid_file.parent / "server.properties") in command else None
+    config = pid_file.parent / "server.properties"
+    return pid if any(os.fsencode(path) in command for path in (config, config.resolve())) else None
 
 
 def end_process(pid_file: Path, how: signal.Signals) -> None:
@@ -58,7 +62,7 @@ def run_script(*command: str, **environment: str) -> None:
 
 
 class Cluster(ABC):
-    """Three nodes that are controllers and brokers, with new directories."""
+    """Three nodes that are controllers and brokers, with new directories. That of a cluster in memory is a link."""
 
     system: ClassVar[str]
     title: ClassVar[str]
@@ -67,9 +71,12 @@ class Cluster(ABC):
     pid_files: ClassVar[tuple[str, ...]]
     _numbers: ClassVar[Iterator[int]] = count(1)
 
-    def __init__(self, retention: tuple[str, ...] = RETENTION) -> None:
+    def __init__(self, retention: tuple[str, ...] = RETENTION, in_memory: bool = False) -> None:
         self._retention = retention
         self.directory = self.home / str(next(self._numbers))
+        if in_memory:
+            self.home.mkdir(parents=True, exist_ok=True)
+            self.directory.symlink_to(tempfile.mkdtemp(prefix="bench-cluster-", dir=MEMORY.resolve()))
         # Kafka needs 6 in a row, and the controllers of scripts/cluster listen 1000 higher.
         self.port = reserve_ports(6, 1000)
         # Kinds of loads that this cluster has had until their cost stood still.
@@ -118,6 +125,16 @@ class Cluster(ABC):
         for pattern in cls.pid_files:
             for pid_file in cls.home.glob(pattern):
                 end_process(pid_file, signal.SIGKILL)
+
+    @classmethod
+    def free_memory(cls) -> None:
+        """Removes the clusters in memory, whose nodes must have ended. Only their logs stay, in the place of the link."""
+        for link in [path for path in cls.home.glob("*") if path.is_symlink()]:
+            target = link.resolve()
+            link.unlink()
+            if target.exists():
+                shutil.copytree(target, link, ignore=shutil.ignore_patterns("data"))
+                shutil.rmtree(target)
 
     def _metadata(self, topic: str | None = None) -> ClusterMetadata:
         """Returns what the cluster tells; nothing while it does not answer."""

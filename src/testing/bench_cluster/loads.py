@@ -41,11 +41,11 @@ def probe(cluster: Cluster, topic: str) -> None:
     subprocess.run([BINARY, "bench", "probe", "--bootstrap-server", cluster.servers, "--topic", topic], stdout=subprocess.DEVNULL, check=True)
 
 
-def _produce(cluster: Cluster, load: Load, seconds: float, *arguments: str) -> dict:
-    """Runs a load, and returns its result as `coreline bench --json` writes it."""
+def run_load(cluster: Cluster, mode: str, load: Load, seconds: float, *arguments: str) -> dict:
+    """Runs a load in a mode of `coreline bench`, and returns its result as `--json` writes it."""
     file = cluster.directory / "load.json"
     file.unlink(missing_ok=True)
-    command = [BINARY, "bench", "produce", "--bootstrap-server", cluster.servers, "--topic", load.topic, "--seconds", str(seconds), "--json", str(file)]
+    command = [BINARY, "bench", mode, "--bootstrap-server", cluster.servers, "--topic", load.topic, "--seconds", str(seconds), "--json", str(file)]
     subprocess.run([*command, *load.arguments, *arguments], stdout=subprocess.DEVNULL, check=True)
     result = json.loads(file.read_text())
     if not result["records"]:
@@ -56,7 +56,7 @@ def _produce(cluster: Cluster, load: Load, seconds: float, *arguments: str) -> d
 def at_full_speed(cluster: Cluster, load: Load, seconds: float) -> Values:
     """Returns speed and cost of a load."""
     before = sum(cluster.cpu_s())
-    result = _produce(cluster, load, seconds, "--warmup", "0")
+    result = run_load(cluster, "produce", load, seconds, "--warmup", "0")
     cpu_s = sum(cluster.cpu_s()) - before
     return {
         "records_per_s": result["records"] / result["seconds"],
@@ -67,7 +67,7 @@ def at_full_speed(cluster: Cluster, load: Load, seconds: float) -> Values:
 
 def at_rate(cluster: Cluster, load: Load, rate: int, seconds: float) -> Values:
     """Returns the latencies of a load, from the moment when a record was to be sent."""
-    result = _produce(cluster, load, seconds, "--warmup", "1", "--rate", str(rate))
+    result = run_load(cluster, "produce", load, seconds, "--warmup", "1", "--rate", str(rate))
     return {"rate": rate, **{f"p{percent:g}_ms": us / 1000 for percent, us in result["latency"]["percentiles_us"]}}
 
 

@@ -2,11 +2,12 @@
 
     main.py FILE NAME=VALUE…       writes the figures to FILE as JSON; the names are those of `Options`
 
-Environment: BROKER_CPU, CORELINE_BIN, CORELINE_DATA, KAFKA_HOME_DIR, KAFKA_VERSION.
+Environment: BROKER_CPU, CORELINE_BIN, CORELINE_DATA, KAFKA_HOME_DIR, KAFKA_VERSION, MEMORY_DIR.
 """
 from __future__ import annotations
 
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -17,9 +18,11 @@ from pathlib import Path
 
 from confluent_kafka import KafkaException
 
-from clusters import RETENTION, Cluster, Coreline, Kafka
+from bench_report.conditions import CpuTimes, describe_machine, file_system_of, output_of
+from clusters import BROKER_CPU, MEMORY, RETENTION, Cluster, Coreline, Kafka
+from headline_table import PARTITIONS, STORAGES, headline_table
 from interrupts import INTERRUPTS
-from loads import Rates, prepare
+from loads import BINARY, Rates, prepare
 from options import Options
 from parts import AT_A_RATE, PARTS
 from report import Figure, figures_table, goals_table
@@ -36,6 +39,7 @@ def end_all() -> None:
     """Ends all nodes, and waits until the disk is at rest."""
     for system in (Coreline, Kafka):
         system.end_all()
+        system.free_memory()
     os.sync()
 
 
@@ -44,11 +48,11 @@ def remove_data() -> None:
         shutil.rmtree(system.home, ignore_errors=True)
 
 
-def start(system: type[Cluster], retention: tuple[str, ...] = RETENTION) -> Cluster:
+def start(system: type[Cluster], retention: tuple[str, ...] = RETENTION, in_memory: bool = False) -> Cluster:
     """Starts a new cluster in place of the one that runs."""
     end_all()
     say(f"{system.title}: three nodes start")
-    cluster = system(retention)
+    cluster = system(retention, in_memory)
     cluster.start()
     return cluster
 
@@ -87,15 +91,32 @@ class Benchmark:
         parts = [name for name in PARTS if name in self._options.only]
         has_many = "quiet" in parts and self._options.partitions > FEW_PARTITIONS
         # Only fast loads need nodes that look for old records every few seconds. Nodes at rest do it as seldom as by default.
-        cluster = start(system, () if has_many else RETENTION)
+        cluster = start(system, () if has_many else RETENTION, parts[0] == "in-memory")
         for name in parts:
             say(f"{system.title}: {name}")
             for figure, values in PARTS[name](cluster, self._options, self._rates):
                 self.figures.append(Figure(number, system.system, figure, values))
                 self._file.write_text(json.dumps([asdict(one) for one in self.figures], indent=1) + "\n")
             # The data of the earlier parts would not fit on the small disk that `stalls` freezes.
-            if name != parts[-1] and (name == "quiet" and has_many or parts[parts.index(name) + 1] == "stalls"):
-                cluster = start(system)
+            following = dict(zip(parts, parts[1:])).get(name)
+            if following and (name == "quiet" and has_many or following in ("stalls", *STORAGES)):
+                cluster = start(system, in_memory=following == "in-memory")
+
+
+def print_headline(benchmark: Benchmark, options: Options, titles: dict[str, str], steal_percent: float) -> None:
+    """Prints the tables of the headline's parts, and their conditions."""
+    on_disk = {system.title: file_system_of(system.home.parent) for system in benchmark.systems}
+    names = set(on_disk.values())
+    disk = names.pop() if len(names) == 1 else "; ".join(f"{title}: {name}" for title, name in on_disk.items())
+    for part in (part for part in STORAGES if part in options.only):
+        print(headline_table(benchmark.figures, part, titles, disk if part == "on-disk" else file_system_of(MEMORY)), end="\n\n")
+    load = f"{options.rate:,} records/s of 1 KiB over {PARTITIONS} partitions with 3 replicas and `acks=all`"
+    seconds, runs = math.ceil(options.records / options.rate), "1 run" if options.runs == 1 else f"medians of {options.runs} runs"
+    print(f"- **Load:** {load}, for {seconds} s. Java's clients have their defaults, except `linger.ms=0`.")
+    print(f"- **Run:** {time.strftime('%Y-%m-%d')}, by `scripts/bench/cluster --headline`; {runs}. Kafka's warm-up lasts at least {options.warmup} s.")
+    print(f"- **Software:** {output_of(BINARY, '--version').capitalize()}; {output_of('java', '--version').splitlines()[0]}.")
+    shared = f"The 3 nodes share CPU {BROKER_CPU}, and the clients have CPU {min(os.sched_getaffinity(0))}"
+    print(f"- **Machine:** {describe_machine(Coreline.home.parent)}. {shared}. CPU steal time during the run was {steal_percent:.1f} %.")
 
 
 def main() -> None:
@@ -103,7 +124,8 @@ def main() -> None:
     # What a run has left behind that was killed.
     end_all()
     remove_data()
-    benchmark, failure = Benchmark(Options.read(sys.argv[2:]), Path(sys.argv[1])), None
+    options, before = Options.read(sys.argv[2:]), CpuTimes.read()
+    benchmark, failure = Benchmark(options, Path(sys.argv[1])), None
     try:
         benchmark.run()
     except (KafkaException, OSError, RuntimeError, subprocess.CalledProcessError) as error:
@@ -115,9 +137,11 @@ def main() -> None:
                 remove_data()
     if failure is not None:
         sys.exit(f"scripts/bench/cluster: {failure}\nThe logs of the nodes are in {Coreline.home} and {Kafka.home} until the next run.")
-    print(figures_table(benchmark.figures, {system.system: system.title for system in reversed(benchmark.systems)}))
-    print()
-    print(goals_table(benchmark.figures))
+    titles = {system.system: system.title for system in reversed(benchmark.systems)}
+    if set(options.only) - set(STORAGES):
+        print(figures_table(benchmark.figures, titles), goals_table(benchmark.figures), sep="\n\n", end="\n\n")
+    if set(options.only) & set(STORAGES):
+        print_headline(benchmark, options, titles, CpuTimes.read().steal_percent_since(before))
 
 
 if __name__ == "__main__":

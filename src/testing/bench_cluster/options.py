@@ -25,6 +25,9 @@ class Options:
     partitions: int
     # How many of Coreline's nodes are killed, one after the other.
     kills: int
+    # Records per second of the headline's loads, and how many each of them measures.
+    rate: int
+    records: int
 
     @classmethod
     def read(cls, words: list[str]) -> Options:

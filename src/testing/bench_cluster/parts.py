@@ -5,9 +5,11 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 
+import headline
 import stalls
 from acknowledgements import History, Span, p99_ms, seconds_of, seconds_until_all_write
 from clusters import NODES, Cluster, eventually
+from headline_table import STORAGES
 from loads import LARGE, LARGE_BYTES, ONE, SMALL, TWELVE, Load, Rates, at_full_speed, at_rate, prepare, probe
 from options import Options
 from report import Values
@@ -157,10 +159,15 @@ def _percentiles(name: str, histories: list[History], span: Span, samples: list[
     }
 
 
+def _headline(part: str) -> Callable[[Cluster, Options, Rates], Figures]:
+    return lambda cluster, options, _rates: ((f"{part} {name}", values) for name, values in headline.measure(cluster, options))
+
+
 # In the order in which they run: `failover` and `stalls` leave a node behind that has ended.
 PARTS: dict[str, Callable[[Cluster, Options, Rates], Figures]] = {
     "quiet": quiet, "produce": produce, "latency": latency, "return": come_back, "failover": failover,
     "stalls": lambda cluster, options, _rates: stalls.measure(cluster, options),
+    **{part: _headline(part) for part in STORAGES},
 }
 # Parts that need to know what each cluster can take.
 AT_A_RATE: dict[str, Load] = {"latency": SMALL, "return": LARGE}

@@ -57,11 +57,17 @@ def output_of(*command: str | Path) -> str:
     return subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
+def file_system_of(directory: Path) -> str:
+    """Names a file system. Without its journal, ext4 needs fewer flushes of the device."""
+    kind, number = output_of("findmnt", "--noheadings", "--output", "FSTYPE,MAJ:MIN", "--target", directory).split()[-2:]
+    task = Path("/sys/fs/ext4", Path("/sys/dev/block", number).resolve().name, "journal_task")
+    return f"{kind} without a journal" if task.exists() and task.read_text().strip() == "<none>" else kind
+
+
 def describe_machine(data: Path) -> str:
     """Describes the processors, the memory, the kernel, and the file system of the directory `data`."""
     processors = Path("/proc/cpuinfo").read_text()
     model = re.search(r"^model name\s*: (.*)", processors, re.MULTILINE)
     cores = f"{os.cpu_count()} {'virtual ' if ' hypervisor' in processors else ''}cores ({model[1] if model else os.uname().machine})"
     memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
-    file_system = output_of("findmnt", "--noheadings", "--output", "FSTYPE", "--target", data).split()[-1]
-    return f"{cores}, {memory_gib:.0f} GiB of memory, Linux {os.uname().release.partition('-')[0]}, {file_system}"
+    return f"{cores}, {memory_gib:.0f} GiB of memory, Linux {os.uname().release.partition('-')[0]}, {file_system_of(data)}"
