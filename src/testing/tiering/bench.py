@@ -1,6 +1,7 @@
 """Measures tiered storage: bench.py DIRECTORY PART…. See scripts/bench/tier.
 
 The shard of the measured broker has the first CPU. The store and the clients share the others, where those that only make load have the lowest priority.
+For `latency`, the broker's other threads have only the first CPU, too: as on a machine with a shard on each core, they compete with the shard.
 """
 
 import json
@@ -190,6 +191,7 @@ def latency(cluster: Measured) -> None:
 
     # On a virtual machine, memory that the mock touches for the first time stops the producer's core for milliseconds.
     store.discards_data = True
+    cluster[1].launcher = ["taskset", "-c", CPUS[0]]
     for quota in (None, QUOTA):
         cluster.stop(1)
         cluster[1].configure({f"remote.log.manager.{kind}.max.bytes.per.second": quota for kind in ("copy", "fetch")})
@@ -198,7 +200,7 @@ def latency(cluster: Measured) -> None:
         rounds = [(p99(), *beside_tiering()) for _ in range(5)]
         alone, loaded, uploads, downloads = map(statistics.median, zip(*rounds, strict=True))
         what = f"p99 of a producer beside uploads of {uploads:.0f} MB/s and a replay of {downloads:.0f} MB/s"
-        show(what, f"{loaded:.2f} ms, {loaded / alone:.2f} times {alone:.2f} ms", "at most 1.5 times")
+        show(what, f"{loaded:.2f} ms, {loaded / alone:.2f} times {alone:.2f} ms", "at most 2 times")
 
 
 def write_history(store: Mock, key: str, count: int) -> None:
