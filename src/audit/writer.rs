@@ -32,6 +32,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A batch ends with the event that reaches this size.
 const BATCH_BYTES: usize = 128 << 10;
 
+/// The next step for a dedicated controller whose events no broker takes.
+const FOR_CONTROLLER: &str = "check that the controller reaches the inter-broker listener, has the settings and credentials for it \
+    (inter.broker.listener.name), and has ClusterAction on the cluster";
+
 /// The way from a node to the topic.
 pub trait Destination {
     /// The backend of the shard.
@@ -75,6 +79,8 @@ pub struct Writer<D> {
     job: Job,
     formatter: Formatter,
     settings: AuditLogSettings,
+    /// The next step if the leader does not take the events.
+    if_refused: &'static str,
     /// True once the topic has had these settings. Nodes whose settings differ then do not undo each other's for ever.
     has_applied_settings: bool,
     /// The events that have left the queue, and are not acknowledged.
@@ -92,6 +98,7 @@ impl<D: Destination> Writer<D> {
             pending: vec![formatter.lifecycle(true, runtime.wall_ms())],
             job: jobs.track(Kind::Audit, "").with_patience(PATIENCE),
             settings: AuditLogSettings::of_node(config),
+            if_refused: if config.quorum.is_broker { Kind::Audit.next_step() } else { FOR_CONTROLLER },
             log,
             destination,
             formatter,
@@ -217,7 +224,8 @@ impl<D: Destination> Writer<D> {
         let id = topic.partition_id(0);
         drop(image);
         let appended = self.destination.append(id, leader, batch.into()).await;
-        appended.map_err(|why| Obstacle::passing(format!("broker {leader} does not take the events: {why}")))
+        let refused = |why: String| Obstacle::passing(format!("broker {leader} does not take the events: {why}"));
+        appended.map_err(|why| Obstacle { next_step: self.if_refused, ..refused(why) })
     }
 
     async fn prepare_topic(&mut self) -> Result<(), Obstacle> {
