@@ -63,7 +63,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("CreateAcls", "ACL created", "TOPIC LITERAL orders", f"acl add {acl}")
     step("DeleteAcls", "ACL deleted", "TOPIC LITERAL orders", f"acl remove {acl}")
     step("AlterClientQuotas", "quota changed", "user alice", "quota set --user alice producer_byte_rate=10MiB")
-    step("AlterUserScramCredentials", "credential changed", "user bob", lambda: command("user create bob", input="bob-secret\n"))
+    step("AlterUserScramCredentials", "credential changed", "user bob", lambda: command("user create bob --mechanism SCRAM-SHA-256", input="bob-secret\n"))
     step("AlterRoles", "role changed", "role staff", "role add staff bob")
     token = step("CreateDelegationToken", "token created", None, "kafka-delegation-tokens --create --max-life-time-period -1")
     hmac = re.search(r"\S{86}==", token)[0]
@@ -104,6 +104,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     start = offsets[1]
     step("WriteTxnMarkers", "transaction ended", "orders", f"transaction abort --topic orders --partition 0 --start-offset {start}")
     wrong += ["the markers of a coordinator are audited"] * (len(find(server, None, None, "WriteTxnMarkers")) != 1)
+    step("InitProducerId", "transaction aborted", "payments", "transaction abort payments")
 
     others = [i for i in cluster.ids if i != leader]
     step("AlterPartitionReassignments", "partitions reassigned", "orders", f"reassignment start orders-0={others[0]},{others[1]},{leader}")

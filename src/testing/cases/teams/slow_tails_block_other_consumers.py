@@ -25,6 +25,8 @@ with Cluster(*ONE, "offsets.topic.replication.factor=1", "coreline.http.proxy=tr
     def tail():
         with socket.socket() as link:
             link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
+            # With the large segments of loopback, the node's socket would take megabytes before any event stays unread.
+            link.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
             link.connect(("127.0.0.1", cluster.port(1) + 3))
             link.sendall(b"GET /topics/history/events?from=earliest&format=json HTTP/1.1\r\nHost: localhost\r\n\r\n")
             while not done.wait(1) and link.recv(10_000):
@@ -37,17 +39,26 @@ with Cluster(*ONE, "offsets.topic.replication.factor=1", "coreline.http.proxy=tr
     requests.post(f"{instance}/subscription", json={"topics": ["orders"]}, headers=V2).raise_for_status()
     for _ in range(CLIENTS):
         threading.Thread(target=tail, daemon=True).start()
-    time.sleep(10)
+
+    def unread_now():
+        metrics = requests.get(f"{url}/metrics").text.splitlines()
+        return sum(int(line.split()[1]) for line in metrics if line.startswith('coreline_http_proxy_usage{limit="event_bytes"}'))
+
+    # The buffers of the sockets fill first, which takes long on a slow machine.
+    unread, has_grown, end = 0, time.time(), time.time() + 180
+    while time.time() < min(has_grown + 15, end):
+        if (now := unread_now()) > unread:
+            unread, has_grown = now, time.time()
+        time.sleep(1)
     reads, end = 0, time.time() + 30
     while time.time() < end:
         response, reads = requests.get(f"{instance}/records?timeout=200"), reads + 1
         refused, got = refused + (response.status_code == 429), got + (len(response.json()) if response.ok else 0)
         time.sleep(0.3)
     events = requests.get(f"{url}/topics/orders/events?from=earliest&limit=10", timeout=30).text.count("data: ")
-    metrics = requests.get(f"{url}/metrics").text.splitlines()
-    unread = sum(int(line.split()[1]) for line in metrics if line.startswith('coreline_http_proxy_usage{limit="event_bytes"}'))
+    unread = max(unread, unread_now())
     done.set()
     finish(
         (got, events, refused) == (10, 10, 0) and (CONTROL or 0 < unread <= 48 << 20),
-        f"beside {CLIENTS} slow streams with {unread >> 20} MiB unread, {refused} of {reads} reads got 429, and {got} records and {events} events of 10 arrived",
+        f"beside {CLIENTS} slow streams with at most {unread >> 20} MiB unread, {refused} of {reads} reads got 429, and {got} records and {events} events of 10 arrived",
     )
