@@ -72,23 +72,24 @@ fn results(found: &Found) -> Markup {
         @if let Some(at_ms) = found.stopped_at_ms {
             (notice(Mood::Doubtful, html! { "The search timed out at " (moment(at_ms)) ", so newer events are missing. Choose a shorter period, or use coreline audit." }))
         }
-        p.muted { "Matching events: " (number(found.matches as i64)) ". The newest " (found.events.len()) " are shown." }
-        (table(["Time", "User", "Event", "Resource", "Outcome", "Count", "Details"], found.events.iter().rev().map(cells)))
+        p.muted {
+            "Matching events: " (number(found.matches as i64)) "."
+            @if found.matches > found.events.len() as u64 { " The newest " (found.events.len()) " are shown." }
+        }
+        div.events { (table(["Time", "User", "Event", "Resource and details"], found.events.iter().rev().map(cells))) }
     }
 }
 
-fn cells(event: &Event) -> [Markup; 7] {
+fn cells(event: &Event) -> [Markup; 4] {
+    let mood = if event.is_failure { Mood::Bad } else { Mood::Doubtful };
     [
-        moment(event.time_ms),
-        html! { (event.user) br; span.muted { (event.address) } },
-        html! { (event.message) br; span.muted { (event.operation) " on node " (event.node) } },
-        html! { (event.resource) },
-        if event.is_failure {
-            badge(Mood::Bad, &event.outcome)
-        } else {
-            html! { (event.outcome) }
+        html! { (moment(event.time_ms)) @if event.count > 1 { div.muted { (event.count) " times" } } },
+        html! { div { (event.user) } div.muted { (event.address) } },
+        html! {
+            div { (event.message) }
+            div.muted { (event.operation) " on node " (event.node) }
+            @if event.outcome != "ok" { (badge(mood, &event.outcome)) }
         },
-        html! { (event.count) },
-        html! { (event.details) },
+        html! { div { (event.resource) } div.muted { (event.details) } },
     ]
 }
