@@ -221,7 +221,12 @@ const schemas = async ({ act, admin }) => {
   await admin.shows(/"note": "gift",\s+"amount": "123.45",\s+"count": 2/)
   await admin.picture('record')
   await act('delete-schema', { from: 'schemas/subject?subject=lone-value', form: { version: '' }, preview: /Version 1 of lone-value/, last: { confirm: 'lone-value' } })
-  assert.deepEqual(await get('subjects'), ['orders-value'])
+  assert.deepEqual([await get('subjects'), await get('subjects?deleted=true')], [['orders-value'], ['lone-value', 'orders-value']])
+  await admin.go('actions/purge-schema?subject=orders-value')
+  await admin.press('Preview')
+  await admin.shows(/was not deleted first/)
+  await act('purge-schema', { from: 'schemas', form: { subject: 'lone-value' }, preview: /Version 1 of lone-value will be deleted permanently/, last: { confirm: 'lone-value' } })
+  assert.deepEqual(await get('subjects?deleted=true'), ['orders-value'])
 }
 
 const security = async ({ act, admin, reader, client }) => {
@@ -378,3 +383,6 @@ exports.perform = async (browser, { binary, directory, screenshots }, problems) 
     for (const node of nodes.reverse()) await node.stop()
   }
 }
+
+exports.Visitor = Visitor
+exports.eventually = eventually

@@ -45,8 +45,8 @@ const start = async (binary, directory, member = {}) => {
 const freePort = () => Number(execFileSync('python3', ['-I', '-B', join(__dirname, '../nodes/ports.py'), `${process.pid}`, '1']))
 
 // Starts 3 brokers with an authorizer, and adds each to `nodes` once it runs. Their users are `admin` and `reader`, whose passwords are
-// their names with `-secret`.
-exports.startCluster = async (binary, directory, nodes) => {
+// their names with `-secret`. `more` returns further settings for the id of a node.
+exports.startCluster = async (binary, directory, nodes, more = () => ({})) => {
   const controller = `127.0.0.1:${freePort()}`
   const login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret" '
     + 'user_admin="admin-secret" user_reader="reader-secret";'
@@ -74,8 +74,10 @@ exports.startCluster = async (binary, directory, nodes) => {
       'transaction.state.log.replication.factor': 2,
       'transaction.state.log.min.isr': 1,
       'default.replication.factor': 2,
+      ...more(id),
     }))
   }
 }
 
+exports.freePort = freePort
 exports.start = start

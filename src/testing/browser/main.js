@@ -1,5 +1,5 @@
 // Walks through the console with a real browser, and performs its actions:
-//   node main.js CHROMIUM CORELINE DATA_DIRECTORY SCREENSHOTS [--long | actions].
+//   node main.js CHROMIUM CORELINE DATA_DIRECTORY SCREENSHOTS [--long | actions | sso].
 const { execFile } = require('node:child_process')
 const { resolve } = require('node:path')
 const { pathToFileURL } = require('node:url')
@@ -8,6 +8,7 @@ const { chromium } = require('playwright-core')
 const actions = require('./actions')
 const broker = require('./broker')
 const data = require('./data')
+const sso = require('./sso')
 const walk = require('./walk')
 
 const [browserPath, binary, directory, screenshots, mode] = process.argv.slice(2)
@@ -95,8 +96,11 @@ const walkThroughPages = async (browser, problems) => {
 const main = async () => {
   const [problems, browser] = [[], await chromium.launch({ executablePath: browserPath })]
   try {
-    if (mode !== 'actions') await walkThroughPages(browser, problems)
-    if (mode) await actions.perform(browser, { binary, directory, screenshots }, problems)
+    const places = { binary, directory, screenshots }
+    if (!mode || isLong) await walkThroughPages(browser, problems)
+    if (mode === 'actions' || isLong) await actions.perform(browser, places, problems)
+    if (mode !== 'actions') await sso.onOneNode(browser, places, problems)
+    if (mode === 'sso' || isLong) await sso.onCluster(browser, places, problems)
   } finally {
     await browser.close()
   }

@@ -18,7 +18,7 @@ const kindsOf = (address) => {
 // Returns a new window, which notes everything that a browser complains of, the security policy included, and keeps its pictures in a
 // directory.
 exports.open = async (browser, { width, colorScheme }, problems, directory) => {
-  const window = await browser.newContext({ viewport: { width, height: 900 }, colorScheme })
+  const window = await browser.newContext({ viewport: { width, height: 900 }, colorScheme, ignoreHTTPSErrors: true })
   // Not the usual 30 seconds: windows share the processors, and a long record takes one of them for half a minute.
   window.setDefaultTimeout(120_000)
   const page = await window.newPage()

@@ -22,3 +22,12 @@ python_clients() { # puts confluent-kafka with its Avro and Protobuf serializers
     --no-compile --target "$packages" 'confluent-kafka[avro,protobuf]==2.16.1' requests
   PYTHONPATH=$PYTHONPATH:$packages
 }
+
+find_nginx() { # unpacks Debian's package, because installing it would start a server
+  local work=$top/target/case-nginx
+  NGINX=${NGINX:-$(command -v nginx || echo "$work/usr/sbin/nginx")}
+  export NGINX
+  [ ! -x "$NGINX" ] || return 0
+  mkdir -p "$work"
+  (cd "$work" && apt-get download -qq nginx && dpkg-deb -x nginx_*.deb .) >&2
+}
