@@ -203,8 +203,11 @@ enum Proof {
     /// The settings, which do not change while the node runs.
     Plain,
     Scram(ScramHash, ScramCredential),
-    /// The identity provider, which has named these groups.
-    Provider(Groups),
+    /// The identity provider, which has named these groups. `claim` is where they were looked for; `None` while groups were off.
+    Provider {
+        groups: Groups,
+        claim: Option<String>,
+    },
 }
 
 impl Proof {
@@ -213,16 +216,16 @@ impl Proof {
         match self {
             Self::Plain => true,
             Self::Scram(hash, credential) => known.scram.get(&(name.to_owned(), *hash)) == Some(credential),
-            Self::Provider(groups) => {
+            Self::Provider { claim, .. } => {
                 let roles = known.acls.roles();
-                !roles.are_enabled() || groups.claim() == Some(roles.claim())
+                !roles.are_enabled() || claim.as_deref() == Some(roles.claim())
             }
         }
     }
 
     fn groups(&self) -> Groups {
         match self {
-            Self::Provider(groups) => groups.clone(),
+            Self::Provider { groups, .. } => groups.clone(),
             Self::Plain | Self::Scram(..) => Groups::default(),
         }
     }

@@ -122,6 +122,7 @@ impl Logins {
         let (cookie, state) = (super::cookie(head, &self.attempt_cookie_name()), head.query.get("state"));
         let attempt = attempts.resume(cookie, state.unwrap_or_default(), now_ms()).map_err(Failure::Rejected)?;
         let (next, response, roles) = (attempt.next.clone(), head.query.clone(), known.acls.roles().clone());
+        let claim = roles.are_enabled().then(|| roles.claim().to_owned());
         let user =
             provider.ask(head.peer.ip(), move |this, metadata| this.user_of(metadata, &attempt, &response, &roles));
         let ((name, groups), settings) = (user.await?, &provider.settings);
@@ -137,7 +138,15 @@ impl Logins {
         self.end_session(head);
         audit::http::logged_in(head.peer, MECHANISM, &name);
         tracing::info!(user = name.as_str(), client = %head.peer, mechanism = MECHANISM, "console login");
-        let session = self.sessions().begin(&name, Proof::Provider(groups), random, now().plus(settings.session));
+        if groups.are_unknown() && claim.as_ref().is_some_and(|claim| !claim.is_empty()) {
+            tracing::warn!(
+                user = name.as_str(),
+                "the denials of all groups apply to this session: the identity provider has named no group, and has not \
+                 confirmed all of coreline.http.oidc.scopes"
+            );
+        }
+        let session =
+            self.sessions().begin(&name, Proof::Provider { groups, claim }, random, now().plus(settings.session));
         Ok((next, super::set_cookie(&self.cookie_name, &session, provider.has_secure_cookies())))
     }
 
@@ -145,7 +154,7 @@ impl Logins {
     pub(crate) fn has_single_sign_on_session(&self, head: &Head) -> bool {
         let sessions = self.sessions();
         let session = super::cookie(head, &self.cookie_name).and_then(|cookie| sessions.find(cookie, now()));
-        matches!(session, Some((_, Proof::Provider(_))))
+        matches!(session, Some((_, Proof::Provider { .. })))
     }
 
     /// Returns the provider's logout page; `None` if it has none, or cannot be asked.

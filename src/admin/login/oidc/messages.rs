@@ -148,6 +148,8 @@ impl Metadata {
 pub(super) struct Tokens {
     pub id: String,
     pub access: String,
+    /// The granted scopes, separated by spaces; empty if the provider does not name them.
+    scope: String,
 }
 
 impl Tokens {
@@ -155,7 +157,7 @@ impl Tokens {
         let response: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = |name: &str| response[name].as_str().unwrap_or_default().to_owned();
         if status == 200 && response["id_token"].is_string() {
-            return Ok(Self { id: text("id_token"), access: text("access_token") });
+            return Ok(Self { id: text("id_token"), access: text("access_token"), scope: text("scope") });
         }
         let advice = match text("error").as_str() {
             "invalid_grant" => "log in again",
@@ -163,6 +165,12 @@ impl Tokens {
         };
         let why = quoted(&format!("{} {}", text("error"), text("error_description")));
         Err(format!("the identity provider issued no ID token (status {status}, {why}): {advice}"))
+    }
+
+    /// Returns true if the provider says that it has granted all scopes. Otherwise a missing claim proves nothing: the request
+    /// passes through the browser, whose user can remove a scope from it.
+    pub(super) fn confirm_scopes(&self, settings: &OidcSettings) -> bool {
+        settings.scope.split(' ').all(|wanted| self.scope.split(' ').any(|granted| granted == wanted))
     }
 }
 
@@ -213,8 +221,14 @@ pub(super) fn add_user_info(claims: &mut Claims, body: &[u8]) -> Result<(), Stri
     Ok(())
 }
 
-/// Returns the name in the user's principal.
-pub(super) fn name_in(claims: &Claims, settings: &OidcSettings) -> Result<String, String> {
+/// Returns true if a claim is missing on which the user's name depends.
+pub(super) fn lacks_name(claims: &Claims, settings: &OidcSettings) -> bool {
+    !claims.contains_key(&settings.user_claim)
+        || settings.user_claim == "email" && !claims.contains_key("email_verified")
+}
+
+/// Returns the name in the user's principal. For `has_all_scopes`, see [`Tokens::confirm_scopes`].
+pub(super) fn name_in(claims: &Claims, settings: &OidcSettings, has_all_scopes: bool) -> Result<String, String> {
     let claim = &settings.user_claim;
     // Names that look alike in ACLs and logs must not be different users.
     let is_plain = |name: &&str| {
@@ -230,6 +244,11 @@ pub(super) fn name_in(claims: &Claims, settings: &OidcSettings) -> Result<String
     let is_true = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
     if claim == "email" && claims.get("email_verified").is_some_and(|flag| !is_true(flag)) {
         return Err("the identity provider has not verified the user's email address".to_owned());
+    }
+    if !has_all_scopes && lacks_name(claims, settings) {
+        return Err("the identity provider has sent no claim email_verified, and has not confirmed all of \
+                    coreline.http.oidc.scopes: allow them all, or choose another coreline.http.oidc.user.claim"
+            .to_owned());
     }
     Ok(format!("{}{name}", settings.user_prefix))
 }
@@ -351,13 +370,28 @@ mod tests {
         let name = |changes: Value| {
             let mut claims = Claims::from_iter([("sub".to_owned(), json!("1"))]);
             add_user_info(&mut claims, changed(json!({"sub": "1", "email": "a@b"}), &changes).to_string().as_bytes())?;
-            name_in(&claims, &by_email)
+            name_in(&claims, &by_email, true)
         };
         assert_eq!(name(json!({"email_verified": "true"})).as_deref(), Ok("oidc:a@b"));
         assert_outcome(name(json!({"email_verified": false})), "not verified");
         assert_outcome(name(json!({"sub": "2"})), "about the user of the ID token");
         for wrong in [json!(""), json!(" a"), json!("a\nb"), json!("a".repeat(256)), json!(7)] {
             assert_outcome(name(json!({"email": wrong})), "in the claim email");
+        }
+    }
+
+    #[test]
+    fn a_missing_claim_counts_only_if_all_scopes_are_confirmed() {
+        let by_email = OidcSettings { user_claim: "email".to_owned(), ..settings() };
+        let claims = Claims::from_iter([("email".to_owned(), json!("a@b"))]);
+        for (scope, expected) in [
+            (json!("email more openid profile"), ""),
+            (json!("openid profile emails"), "no claim email_verified"),
+            (Value::Null, "no claim email_verified"),
+        ] {
+            let body = json!({"id_token": "t", "scope": scope}).to_string();
+            let tokens = Tokens::parse(200, body.as_bytes()).expect("valid");
+            assert_outcome(name_in(&claims, &by_email, tokens.confirm_scopes(&by_email)), expected);
         }
     }
 

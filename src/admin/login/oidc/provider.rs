@@ -2,7 +2,7 @@
 //! limited, so that a slow provider delays only the logins that need it.
 
 use super::attempt::Attempt;
-use super::messages::{Metadata, Tokens, add_user_info, claims_of, name_in};
+use super::messages::{Metadata, Tokens, add_user_info, claims_of, lacks_name, name_in};
 use crate::now;
 use crate::request::Params;
 use coreline_broker::security::provider_request::ProviderRequest;
@@ -167,7 +167,7 @@ impl Provider {
         let lacks_groups = uses_groups
             && !claims.contains_key(roles.claim())
             && roles.groups_in(&claims).is_ok_and(|groups| groups.is_empty());
-        let is_incomplete = lacks_groups || !claims.contains_key(&settings.user_claim);
+        let is_incomplete = lacks_groups || lacks_name(&claims, settings);
         if let Some(url) = metadata.userinfo_endpoint.as_ref().filter(|_| is_incomplete) {
             let bearer = Secret::new(format!("Bearer {}", tokens.access));
             self.get(url, Some(bearer), |body| add_user_info(&mut claims, body)).map_err(Unavailable)?;
@@ -177,7 +177,9 @@ impl Provider {
         } else {
             Groups::unknown()
         };
-        Ok((name_in(&claims, settings).map_err(Rejected)?, groups))
+        let has_all_scopes = tokens.confirm_scopes(settings);
+        let groups = if groups.is_empty() && !has_all_scopes { Groups::unknown() } else { groups };
+        Ok((name_in(&claims, settings, has_all_scopes).map_err(Rejected)?, groups))
     }
 }
 
