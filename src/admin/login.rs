@@ -443,9 +443,6 @@ impl Logins {
         let attempt = if quick.is_some() { Attempt::Right } else { Attempt::Wrong(Some(guess())) };
         let (guard, interval) = &self.guard;
         let Some((wait, charge)) = guard.charge(now(), *interval, (head.peer.ip(), name), attempt) else {
-            if quick.is_none() {
-                guard.count_wrong();
-            }
             audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
             self.fail(head, WITHHELD).await;
             let why = "too many wrong passwords have come from this address: try again in a few seconds";

@@ -12,7 +12,8 @@ pub const WITHHELD: &str = "too many wrong passwords from this address; the resu
 /// Numbers of attempts since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PasswordCounts {
-    /// Those with a wrong password or an unknown user, and those by HTTP whose password was left unchecked.
+    /// Those with a wrong password or an unknown user, and those by HTTP whose password was left unchecked. All withheld ones
+    /// count, or the metric would tell their result.
     pub wrong: u64,
     /// Those whose response has waited, right or wrong.
     pub delayed: u64,
@@ -39,14 +40,14 @@ impl PasswordGuard {
         attempt: Attempt,
     ) -> Option<Duration> {
         let charged = self.charge(now, interval, client, attempt);
-        if attempt != Attempt::Right {
+        if charged.is_some() && attempt != Attempt::Right {
             self.count_wrong();
         }
         charged.map(|(wait, _)| wait)
     }
 
     /// As [`Self::judge`], for a password that may yet turn out to be right. Then call [`Self::refund`], and otherwise
-    /// [`Self::count_wrong`].
+    /// [`Self::count_wrong`]. A withheld attempt needs neither.
     #[must_use]
     pub fn charge(
         &self,
@@ -62,6 +63,7 @@ impl PasswordGuard {
         let charged = state.charge((now.since_start(), interval), client, attempt);
         counts.delayed += u64::from(charged.as_ref().is_some_and(|(wait, _)| !wait.is_zero()));
         counts.withheld += u64::from(charged.is_none());
+        counts.wrong += u64::from(charged.is_none());
         charged
     }
 
