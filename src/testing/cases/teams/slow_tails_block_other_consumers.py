@@ -1,6 +1,6 @@
 """Clients that read an event stream slowly must not stop the node's other HTTP consumers, nor its other streams.
 
-255 clients replay a topic as server-sent events, each at 10 KB/s, as over a mobile link. The manual allows 256 streams.
+255 clients replay a topic as server-sent events, each at 2.5 KB/s, as over a poor mobile link. The manual allows 256 streams.
 A consumer and a further stream, which read at once whatever they get, must still receive the 10 records of their own topic.
 The unread events must stay within 75 % of the buffer for responses. With --control the 255 clients do not connect.
 """
@@ -29,11 +29,12 @@ with Cluster(*ONE, "offsets.topic.replication.factor=1", "coreline.http.proxy=tr
             link.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
             link.connect(("127.0.0.1", cluster.port(1) + 3))
             link.sendall(b"GET /topics/history/events?from=earliest&format=json HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            while not done.wait(1) and link.recv(10_000):
+            while not done.wait(1) and link.recv(2_500):
                 pass
 
-    for _ in range(60):
-        produce("history", 500)
+    # Each page fetches whole batches. With large ones, a slow node would not get ahead of its clients.
+    for _ in range(400):
+        produce("history", 20)
     produce("orders", 10)
     instance = requests.post(f"{url}/consumers/billing", json={"format": "json", "auto.offset.reset": "earliest"}, headers=V2).json()["base_uri"]
     requests.post(f"{instance}/subscription", json={"topics": ["orders"]}, headers=V2).raise_for_status()
@@ -46,7 +47,7 @@ with Cluster(*ONE, "offsets.topic.replication.factor=1", "coreline.http.proxy=tr
 
     # The buffers of the sockets fill first, which takes long on a slow machine.
     unread, has_grown, end = 0, time.time(), time.time() + 180
-    while time.time() < min(has_grown + 15, end):
+    while time.time() < min(has_grown + 30, end):
         if (now := unread_now()) > unread:
             unread, has_grown = now, time.time()
         time.sleep(1)
