@@ -450,7 +450,7 @@ impl<R: Runtime> Follower<R> {
             return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
         }
         fetcher.connecting.idle();
-        let (mut commits, mut work) = (Vec::new(), 0);
+        let (mut commits, mut work) = (Vec::with_capacity(response.partitions.len()), 0);
         for news in response.partitions {
             if work >= UNINTERRUPTED_BYTES {
                 work = 0;

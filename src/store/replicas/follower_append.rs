@@ -47,7 +47,8 @@ impl<R: Runtime> Replicas<R> {
             committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
             if let Some(start) = start {
                 check_stays(&partition)?;
-                self.take_over_start(&partition, start).await?;
+                // In a box: otherwise each partition of each response would copy many kilobytes for it.
+                Box::pin(self.take_over_start(&partition, start)).await?;
             }
             Ok((end, last_epoch))
         })
