@@ -201,7 +201,8 @@ impl<R: Runtime> Reader<R> {
                 ReadPlan::Wait => changed.await,
                 ReadPlan::Cold(cold) => {
                     let (segment, generation) = (cold.segment, cold.generation);
-                    let read = self.read_cold(&partition, request, cold, cache_use).await;
+                    // In a box: otherwise each read from memory would copy the space for it.
+                    let read = Box::pin(self.read_cold(&partition, request, cold, cache_use)).await;
                     if partition.with(|log| log.segments.generation()) != Some(generation) {
                         // Segments were truncated, deleted or compacted meanwhile, so the result may mix old and new
                         // bytes.
