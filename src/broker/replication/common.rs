@@ -38,9 +38,26 @@ pub(super) fn spawn<R: Runtime>(shard: &Rc<Shard<R>>, name: &'static str, task: 
     drop(shard.runtime.spawn(TaskGroup::Replication, name, until_stopped));
 }
 
-/// Returns a setting of replication.
-pub(super) fn setting<R: Runtime>(shard: &Shard<R>, key: &str) -> i32 {
-    i32::try_from(shard.config.integer(key)).unwrap_or(i32::MAX)
+/// The settings that each request of a follower needs. They do not change while a node runs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FetchSettings {
+    /// `replica.fetch.wait.max.ms`.
+    pub(super) wait_ms: i32,
+    /// `replica.fetch.max.bytes`.
+    pub(super) partition_bytes: i32,
+    /// `replica.fetch.response.max.bytes`.
+    pub(super) response_bytes: i32,
+}
+
+impl FetchSettings {
+    pub(super) fn of<R: Runtime>(shard: &Shard<R>) -> Self {
+        let setting = |key: &str| i32::try_from(shard.config.integer(key)).unwrap_or(i32::MAX);
+        Self {
+            wait_ms: setting("replica.fetch.wait.max.ms"),
+            partition_bytes: setting("replica.fetch.max.bytes"),
+            response_bytes: setting("replica.fetch.response.max.bytes"),
+        }
+    }
 }
 
 /// Returns the partitions of a topic that this shard owns.

@@ -6,7 +6,7 @@ mod backlog;
 mod catching_up;
 mod keeping_up;
 
-use super::common::{LeaderCore, is_in_sync_again, setting, spawn};
+use super::common::{FetchSettings, LeaderCore, is_in_sync_again, spawn};
 use super::full_disk_leaves_isr::WithoutRoom;
 use super::guarded_truncation::TruncationGuard;
 use super::removed_tombstones::CheckedLogs;
@@ -155,6 +155,7 @@ fn pause_after(code: i16) -> Duration {
 /// The partitions of this shard that other brokers lead, and the connections to these.
 pub(super) struct Follower<R: Runtime> {
     shard: Rc<Shard<R>>,
+    settings: FetchSettings,
     throttles: Rc<RefCell<Throttles>>,
     without_room: Rc<WithoutRoom<R>>,
     /// Where the leader of each partition is, and in which epoch.
@@ -185,6 +186,7 @@ impl<R: Runtime> Follower<R> {
     ) -> Rc<Self> {
         Rc::new(Self {
             shard: Rc::clone(shard),
+            settings: FetchSettings::of(shard),
             throttles: Rc::clone(throttles),
             without_room: Rc::clone(without_room),
             followed: RefCell::default(),
@@ -376,20 +378,20 @@ impl<R: Runtime> Follower<R> {
 
     /// Returns the most bytes of records that a response may have now.
     fn response_bytes_max(&self) -> i32 {
-        let wanted = setting(&self.shard, "replica.fetch.response.max.bytes").unsigned_abs() as usize;
+        let wanted = self.settings.response_bytes.unsigned_abs() as usize;
         let (memory, connections) = (self.shard.config.replica_fetch_bytes, self.fetch_connections.get());
         i32::try_from(response_size::of_follower(memory, connections, wanted)).unwrap_or(i32::MAX)
     }
 
     /// Returns the most bytes that a response has of one partition.
     fn part_bytes(&self) -> u32 {
-        setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs()
+        self.settings.partition_bytes.unsigned_abs()
     }
 
     fn keep_up_terms(&self, max_bytes: i32) -> Terms {
         Terms {
             session: self.shard.id.0.into(),
-            max_wait_ms: setting(&self.shard, "replica.fetch.wait.max.ms"),
+            max_wait_ms: self.settings.wait_ms,
             max_bytes,
             lag_bytes_max: i64::try_from(lag_bytes_max(self.part_bytes().into())).unwrap_or(i64::MAX),
         }

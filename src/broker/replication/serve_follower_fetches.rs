@@ -1,6 +1,6 @@
 //! Answers the followers of partitions that this shard owns and leads.
 
-use super::common::{is_in_sync, setting};
+use super::common::{FetchSettings, is_in_sync};
 use super::leading::Leader;
 use super::removed_tombstones::tell_removed_end;
 use super::sessions::{Serving, Sessions};
@@ -52,6 +52,7 @@ struct Limits {
 /// Answers the requests of followers.
 pub(super) struct Server<R: Runtime> {
     shard: Rc<Shard<R>>,
+    settings: FetchSettings,
     sessions: Rc<Sessions>,
     leader: Rc<Leader<R>>,
     throttles: Rc<RefCell<Throttles>>,
@@ -66,6 +67,7 @@ impl<R: Runtime> Server<R> {
     ) -> Rc<Self> {
         Rc::new(Self {
             shard: Rc::clone(shard),
+            settings: FetchSettings::of(shard),
             sessions: Rc::clone(sessions),
             leader: Rc::clone(leader),
             throttles: Rc::clone(throttles),
@@ -105,7 +107,7 @@ impl<R: Runtime> Server<R> {
                 self.sessions.live(self.now()),
                 wanted,
             ),
-            partition_max: setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs() as usize,
+            partition_max: self.settings.partition_bytes.unsigned_abs() as usize,
             lag_bytes_max: u64::try_from(request.lag_bytes_max).ok(),
         };
         // A follower whose disk hangs may still ask for more records.

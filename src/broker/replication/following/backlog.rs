@@ -3,7 +3,7 @@
 
 use super::{Fetcher, Follower, Purpose, Terms};
 use crate::peers::Connection;
-use crate::replication::common::{LeaderCore, is_in_sync, setting};
+use crate::replication::common::{LeaderCore, is_in_sync};
 use coreline_cluster::replication::backlog::ANY_LAG;
 use coreline_cluster::replication::following::LogEnd;
 use coreline_formats::ids::PartitionId;
@@ -54,7 +54,7 @@ impl<R: Runtime> Follower<R> {
     pub(super) fn backlog_terms(&self, max_bytes: i32) -> Terms {
         Terms {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
-            max_wait_ms: setting(&self.shard, "replica.fetch.wait.max.ms").min(WAIT_MS_MAX),
+            max_wait_ms: self.settings.wait_ms.min(WAIT_MS_MAX),
             max_bytes,
             lag_bytes_max: ANY_LAG,
         }

@@ -6,7 +6,7 @@
 
 use super::{End, Fetcher, Follower, Purpose, Received, Terms};
 use crate::peers::Connection;
-use crate::replication::common::{LeaderCore, is_in_sync, setting};
+use crate::replication::common::{LeaderCore, is_in_sync};
 use crate::replication::throttles::ASKED_EVERY;
 use coreline_balancer::move_rate_controller;
 use coreline_cluster::controller::PartitionImage;
@@ -186,13 +186,13 @@ impl<R: Runtime> Follower<R> {
     }
 
     fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
-        let (all, part) = (self.response_bytes_max(), setting(&self.shard, "replica.fetch.max.bytes"));
+        let (all, part) = (self.response_bytes_max(), self.settings.partition_bytes);
         let paced =
             self.paced_rate(fetcher).and_then(|rate| i32::try_from(move_rate_controller::response_bytes(rate)).ok());
         let part = part.min(paced.unwrap_or(part));
         Terms {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
-            max_wait_ms: setting(&self.shard, "replica.fetch.wait.max.ms").min(WAIT_MS_MAX),
+            max_wait_ms: self.settings.wait_ms.min(WAIT_MS_MAX),
             // Clients of both brokers wait while a large answer is read, sent and written.
             max_bytes: if fetcher.behind.borrow().is_in_sync() { all } else { all.min(part) },
             lag_bytes_max: -1,
