@@ -1,8 +1,9 @@
 //! What a leader remembers of the partitions that a follower fetches on one connection. A round costs something only
 //! for partitions with new records or offsets: the others are not looked at.
 
+use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 
 /// The number of dropped partitions that may be left in the list of those that are due.
 const DROPPED_MAX: usize = 16;
@@ -61,7 +62,7 @@ pub struct FetchSession {
     /// The number of partitions with records that are sent and not acknowledged.
     unacknowledged: usize,
     next_number: i32,
-    partitions: HashMap<PartitionId, Fetched>,
+    partitions: IdMap<Fetched>,
     /// Partitions that may have records for the follower. Those that it has dropped stay for a while.
     due: VecDeque<PartitionId>,
     /// Partitions with new records of light clients.
@@ -99,7 +100,7 @@ impl FetchSession {
         let offsets = SentOffsets { high_watermark: -1, log_start: -1 };
         let (answered, queued, is_light, has_offsets) = Default::default();
         let new = Fetched { position, sent_end: position.end, offsets, answered, queued, is_light, has_offsets };
-        let fetched = self.partitions.entry(id).or_insert(new);
+        let fetched = self.partitions.get_or_insert_with(id, || new);
         self.unacknowledged -= usize::from(fetched.is_unacknowledged());
         let continues = self.streams && !fetched.answered && fetched.position.leader_epoch == position.leader_epoch;
         fetched.sent_end = if continues { fetched.sent_end.max(position.end) } else { position.end };
@@ -216,7 +217,7 @@ impl FetchSession {
 /// Takes the first partition from a queue that may get records, and clears the flag that says that it is in that queue.
 fn next_of(
     queue: &mut VecDeque<PartitionId>,
-    partitions: &mut HashMap<PartitionId, Fetched>,
+    partitions: &mut IdMap<Fetched>,
     is_queued: impl Fn(&mut Fetched) -> &mut bool,
 ) -> Option<(PartitionId, Position)> {
     while let Some(id) = queue.pop_front() {
