@@ -185,10 +185,12 @@ impl<R: Runtime> Leader<R> {
                 self.watch(id, led);
                 led.sessions.retain(|session| !session.is_over());
                 self.expect_followers(id, led);
+                // Most followers were sent the records while this broker wrote them.
+                let lacking = led.sessions.iter().filter(|serving| !serving.session.borrow().has_sent(id, end));
+                lacking.filter(|serving| serving.has_records(id, false)).for_each(|serving| serving.wake());
             }
             None => return,
         }
-        self.wake_followers(id, false);
         self.move_high_watermark(id);
     }
 

@@ -310,6 +310,11 @@ impl<R: Runtime> Server<R> {
             if left == 0 && !is_first {
                 return serving.session.borrow_mut().put_back(id);
             }
+            if lag_bytes_max.is_some() && self.is_log_end(id, position) {
+                // Most positions acknowledge all that the log has, so a read would find nothing.
+                serving.session.borrow_mut().has_offsets(id);
+                continue;
+            }
             let lag_bytes = self.shard.store.log(id).bytes_from(Offset(position.end));
             if lag_bytes_max.is_some_and(|most| lag_bytes > most) && self.leader.leads(id, position.leader_epoch) {
                 // Others would wait for its old records.
@@ -369,6 +374,12 @@ impl<R: Runtime> Server<R> {
             }
             news.push((found, records));
         }
+    }
+
+    /// Returns true if this broker leads a partition in the epoch of a position, and its log ends there.
+    fn is_log_end(&self, id: PartitionId, position: Position) -> bool {
+        self.shard.store.log(id).local_end_offsets().is_some_and(|ends| ends.log_end.0 == position.end)
+            && self.leader.leads(id, position.leader_epoch)
     }
 
     /// Returns false for a follower that has all committed records: it has received the tombstones and markers that have expired.

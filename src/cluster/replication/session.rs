@@ -115,6 +115,12 @@ impl FetchSession {
         self.partitions.contains_key(&id)
     }
 
+    /// Returns true if the follower has the records of a partition up to `end`, or they were sent.
+    #[must_use]
+    pub fn has_sent(&self, id: PartitionId, end: i64) -> bool {
+        self.partitions.get(&id).is_some_and(|fetched| fetched.sent_end >= end)
+    }
+
     /// Forgets a partition.
     pub fn drop(&mut self, id: PartitionId) {
         self.unacknowledged -=
