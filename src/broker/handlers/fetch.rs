@@ -448,10 +448,13 @@ impl<R: Runtime> FetchHandler<R> {
         timeline.mark(Stage::Parse, now.nanos);
         let mut deadline = now.plus(limits.max_wait);
         let mut due: BTreeSet<ShardId> = items.iter().filter_map(|i| i.target.map(|(shard, _)| shard)).collect();
+        let (first_index, mut was_woken) = (image_index, false);
         loop {
             pauses.after(items.len()).await;
             let entered = self.enter_gate(items, limits, &mut image_index, &mut due).await;
-            let took = self.read(items, &due, limits, pauses).await;
+            // With newer metadata, a partition may have another leader epoch, although its offsets are the same.
+            let only_changed = std::mem::take(&mut was_woken) && image_index == first_index;
+            let took = self.read(items, &due, only_changed, limits, pauses).await;
             drop(entered);
             pauses.after(items.len()).await;
             timeline.mark(Stage::Read, now.plus(took).nanos);
@@ -467,6 +470,7 @@ impl<R: Runtime> FetchHandler<R> {
                 now = runtime.now();
                 timeline.mark(Stage::Wait, now.nanos);
                 if !due.is_empty() {
+                    was_woken = true;
                     continue;
                 }
                 // The time is over, or the node stops.
@@ -541,12 +545,22 @@ impl<R: Runtime> FetchHandler<R> {
         }
     }
 
+    /// Returns true for a partition of this shard whose offsets are still those of its last read.
+    fn is_unchanged(&self, item: &Item) -> bool {
+        let (Some((shard, read)), Ok(last)) = (&item.target, &item.result) else { return false };
+        let seen = (last.log_start_offset, last.last_stable_offset, last.high_watermark);
+        let ends = || self.shard.store.log(read.id).end_offsets();
+        *shard == self.shard.id
+            && ends().is_some_and(|ends| (ends.log_start, ends.last_stable, ends.high_watermark) == seen)
+    }
+
     /// Reads the partitions of the shards in `due`, and drops records beyond the request's size limit. Returns how long the
-    /// read took on the slowest shard.
+    /// read took on the slowest shard. With `only_changed`, [unchanged](Self::is_unchanged) partitions keep their results.
     async fn read(
         &self,
         items: &mut [Item],
         due: &BTreeSet<ShardId>,
+        only_changed: bool,
         limits: Limits,
         pauses: &Pauses<'_, R>,
     ) -> Duration {
@@ -554,6 +568,7 @@ impl<R: Runtime> FetchHandler<R> {
         for (place, item) in items.iter().enumerate() {
             if let Some((shard, mut read)) = item.target
                 && due.contains(&shard)
+                && !(only_changed && self.is_unchanged(item))
             {
                 read.request.offset = item.more_from.unwrap_or(read.request.offset);
                 places.push(place);
