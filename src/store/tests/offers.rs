@@ -76,6 +76,7 @@ fn a_follower_receives_while_it_commits_but_leaves_no_gap() {
         };
         node.disk_faults(|faults| faults.stuck(DiskOp::Sync, ""));
         let (first, second) = (receive(0).await.expect("added"), receive(1).await.expect("added"));
+        assert!(size_of_val(&first) <= 2048, "each partition of a response copies {} bytes", size_of_val(&first));
         assert_eq!(receive(3).await.err().map(|error| error.code), Some(ErrorCode::OffsetNotAvailable));
         assert_eq!((store.log(id(0)).appended_end(), ends(&store)), (Some(2), (0, 0, 0)));
         node.disk_faults(DiskFaults::clear);

@@ -19,6 +19,7 @@ mod partitions_elsewhere;
 mod pauses;
 mod producing;
 mod quotas;
+mod record_cost;
 mod repeated_names;
 mod replica_deletions;
 mod replicas;
