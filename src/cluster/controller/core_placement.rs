@@ -26,6 +26,7 @@ use super::image::{ClusterImage, PartitionImage};
 use super::records::MetadataRecord;
 use super::topic_cores::{self, is_spread, set_spreading, spreading};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId, mix};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of cores of a broker whose journals may be those of other cores than the metadata say, until its next
@@ -130,10 +131,16 @@ fn slot_on(core: usize, cores: usize, turn: u64) -> u16 {
 /// Returns the slot of a partition that is about to get further replicas. The brokers that have it keep it on their cores.
 #[must_use]
 pub fn slot_of_shared(image: &ClusterImage, id: PartitionId, partition: &PartitionImage) -> u16 {
+    // A slot that all replicas have left may date from an earlier limit of the topic, also if that has none now. The new replicas
+    // follow those of the largest broker.
+    if partition.replicas.iter().all(|broker| partition.moved.of(*broker).is_some())
+        && let Some(model) =
+            partition.replicas.iter().min_by_key(|broker| (Reverse(image.shards_of(**broker)), **broker))
+    {
+        return partition.slot_on(*model);
+    }
     if image.topic_by_id(id.topic).is_some_and(|topic| topic_cores::limit(&topic.configs).is_some()) {
-        // The new replicas go to the core to which all others have moved.
-        let mut slots = partition.replicas.iter().map(|broker| partition.slot_on(*broker));
-        return slots.next().filter(|first| slots.all(|slot| slot == *first)).unwrap_or(partition.shard);
+        return partition.shard;
     }
     let [broker] = partition.replicas[..] else { return partition.shard };
     match image.shards_of(broker) {

@@ -154,6 +154,23 @@ fn a_new_replica_of_a_narrowed_topic_needs_no_move() {
 }
 
 #[test]
+fn a_new_replica_of_a_widened_topic_is_as_wide_as_the_others() {
+    for (cores, limit, expected) in [([8, 8, 8], 0, 8), ([8, 8, 8], 4, 4), ([2, 8, 8], 0, 8)] {
+        let mut image = brokers_with(&cores);
+        let mut topics = limited("t", 64, 2, 1);
+        (topics[0].partitions, topics[0].replication_factor) = (-1, -1);
+        topics[0].assignments = (0..64).map(|partition| (partition, vec![1, 2])).collect();
+        assert!(create(&mut image, topics)[0].is_ok());
+        assert_eq!(set_limit(&mut image, "t", limit), Ok(()));
+        settle(&mut image, "t");
+        let replaced = |partition| Reassignment { topic: "t".into(), partition, replicas: Some(vec![1, 3]) };
+        let reassignments = (0..64).map(replaced).collect();
+        run(&mut image, &Command::AlterReassignments { reassignments, factor_may_change: true, unclean: false });
+        assert_eq!(used(&image, "t", 3), expected, "{cores:?}, limit {limit}");
+    }
+}
+
+#[test]
 fn a_broker_with_more_cores_spreads_a_topic_once() {
     let mut image = brokers_with(&[2; 3]);
     assert!(create(&mut image, limited("t", 12, 3, 4))[0].is_ok());
