@@ -98,8 +98,11 @@ async fn advance_one<R: Runtime>(shard: &Rc<Shard<R>>, topics: &mut BTreeMap<Top
     let now = shard.runtime.now();
     let mut due: Vec<_> = topics.iter_mut().filter(|(_, topic)| topic.retry_at <= now).collect();
     due.sort_unstable_by_key(|(_, topic)| topic.number);
-    for (id, topic) in due {
+    let mut due = due.into_iter();
+    while let Some((id, topic)) = due.next() {
         if let Some(pause) = topic.advance(shard, *id).await {
+            // Those that had begun are not stuck: they wait for this topic, and their last obstacles may be gone.
+            due.for_each(|(_, later)| later.job.idle());
             return pause;
         }
         shard.runtime.yield_if_due().await;
