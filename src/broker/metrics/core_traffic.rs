@@ -43,7 +43,7 @@ async fn peaks<R: Runtime>(shard: &Shard<R>, steps: &Steps<'_, R>) -> Vec<TopicP
             cores: number(cores.in_use().count()),
             widest: number(cores.widest()),
             load,
-            measured_seconds: signed(peaks.measured().as_secs()),
+            measured_seconds: signed(peaks.measured(id).as_secs()),
         });
     }
     rows

@@ -34,8 +34,10 @@ impl TopicLoads {
 /// See the [module](self). Loads are in cores: 0.5 is half of the time of one core.
 #[derive(Clone, Debug, Default)]
 pub struct TopicPeaks {
-    /// The peaks of the period before, and of this one.
-    peaks: BTreeMap<TopicId, [f64; 2]>,
+    /// The peaks of the period before and of this one, and the value of `age` when the topic became busy.
+    peaks: BTreeMap<TopicId, ([f64; 2], Duration)>,
+    /// The sum of all intervals.
+    age: Duration,
     /// How much of these periods was measured.
     measured: [Duration; 2],
 }
@@ -46,18 +48,20 @@ impl TopicPeaks {
     pub fn note(&mut self, interval: Duration, loads: TopicLoads) {
         if self.measured[1] >= PERIOD {
             self.measured = [self.measured[1], Duration::ZERO];
-            self.peaks.retain(|_, peaks| {
+            self.peaks.retain(|_, (peaks, _)| {
                 *peaks = [peaks[1], 0.0];
                 peaks[0] > 0.0
             });
         }
+        let began = self.age;
+        self.age += interval;
         self.measured[1] += interval;
         let seconds = interval.as_secs_f64().max(f64::EPSILON);
         for (topic, (load, nanos)) in loads.0 {
             let cores = nanos as f64 / 1e9 / seconds;
             let is_busy = load.bytes_in > 0 && load.requests as f64 / seconds >= REQUESTS_PER_SECOND_MIN;
             if is_busy || self.peaks.contains_key(&topic) {
-                let peak = &mut self.peaks.entry(topic).or_default()[1];
+                let ([_, peak], _) = self.peaks.entry(topic).or_insert(([0.0; 2], began));
                 *peak = peak.max(cores);
             }
         }
@@ -65,13 +69,15 @@ impl TopicPeaks {
 
     /// Returns the topics with their highest load.
     pub fn all(&self) -> impl Iterator<Item = (TopicId, f64)> {
-        self.peaks.iter().map(|(topic, peaks)| (*topic, peaks[0].max(peaks[1])))
+        self.peaks.iter().map(|(topic, (peaks, _))| (*topic, peaks[0].max(peaks[1])))
     }
 
-    /// Returns the time that the peaks cover.
+    /// Returns the time that the peak of a topic covers. The time before it became busy does not count: it may not have existed,
+    /// or have been on other brokers.
     #[must_use]
-    pub fn measured(&self) -> Duration {
-        self.measured[0] + self.measured[1]
+    pub fn measured(&self, topic: TopicId) -> Duration {
+        let known = self.peaks.get(&topic).map_or(Duration::ZERO, |(_, since)| self.age.saturating_sub(*since));
+        known.min(self.measured[0] + self.measured[1])
     }
 }
 
@@ -109,13 +115,22 @@ mod tests {
     }
 
     #[test]
+    fn the_time_before_a_topic_was_busy_is_not_part_of_its_measurement() {
+        let mut peaks = TopicPeaks::default();
+        peaks.note(3600 * SECOND, TopicLoads::default());
+        peaks.note(SECOND, loads(1000, 4_000_000, 0));
+        peaks.note(SECOND, TopicLoads::default());
+        assert_eq!(peaks.measured(TopicId::default()), 2 * SECOND);
+    }
+
+    #[test]
     fn a_peak_is_kept_for_at_least_a_day() {
         let mut peaks = TopicPeaks::default();
         peaks.note(SECOND, loads(1000, 484_000_000, 0));
         peaks.note(PERIOD, TopicLoads::default());
         peaks.note(SECOND, loads(1000, 4_000_000, 0));
         peaks.note(PERIOD, TopicLoads::default());
-        assert_eq!((percent(&peaks), peaks.measured()), (Some(100), 2 * (PERIOD + SECOND)));
+        assert_eq!((percent(&peaks), peaks.measured(TopicId::default())), (Some(100), 2 * (PERIOD + SECOND)));
         peaks.note(PERIOD, TopicLoads::default());
         assert_eq!(percent(&peaks), Some(4));
         peaks.note(SECOND, TopicLoads::default());
