@@ -27,8 +27,7 @@ use coreline_cluster::controller::security::SecurityImage;
 use coreline_security::Principal;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
-use messages::{Claims, Metadata, Tokens, add_user_info};
-use provider::Failure;
+use messages::{Claims, Metadata, add_user_info};
 use ring::hmac;
 use std::sync::Arc;
 
@@ -37,6 +36,15 @@ pub(crate) use provider::THREADS_MAX;
 
 /// The name of this way to log in, for the audit log.
 const MECHANISM: &str = "OpenID Connect";
+
+/// Why a user is not logged in.
+#[derive(Debug)]
+enum Failure {
+    /// The user is told the reason.
+    Rejected(String),
+    /// Only the log has the reason, which may name internal addresses and files.
+    Unavailable(String),
+}
 
 /// Where a browser goes next, and the `Set-Cookie` header that it gets.
 type Redirect = (String, HeaderValue);
@@ -107,7 +115,7 @@ impl Logins {
         let ((provider, attempts), name) = (self.provider_and_attempts()?, self.attempt_cookie_name());
         let cookie = attempt::cookie(super::cookie(head, &name), random()?);
         let attempt = attempts.begin(&cookie, next, random()?, now_ms());
-        let url = provider.ask(head.peer.ip(), move |this, metadata| Ok(metadata.login_url(&this.settings, &attempt)));
+        let url = provider.ask(head.peer.ip(), move |this, metadata| metadata.login_url(&this.settings, &attempt));
         let value = format!("{cookie}; Max-Age={}", MINUTES_MAX * 60);
         Ok((url.await?, super::set_cookie(&name, &value, provider.has_secure_cookies())))
     }
@@ -173,7 +181,6 @@ pub fn fuzz_single_sign_on(data: &[u8]) {
     if let Ok(metadata) = Metadata::parse(data, "https://idp") {
         let _ = metadata.code_in(&Params::parse(data));
     }
-    let _ = [200, 400].map(|status| Tokens::parse(status, data));
     let _ = add_user_info(&mut Claims::new(), data);
     let (key, text) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), String::from_utf8_lossy(data));
     assert!(Attempts { key: &key, node: 1 }.resume(Some("cookie"), &text, 0).is_err(), "no login has begun");

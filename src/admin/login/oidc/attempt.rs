@@ -12,7 +12,6 @@
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use coreline_security::Secret;
-use ring::digest::{SHA256, digest};
 use ring::hmac;
 
 /// How long a user may take at the provider.
@@ -26,11 +25,6 @@ pub(super) struct Attempt {
     pub verifier: String,
     /// The page that the user wanted.
     pub next: String,
-}
-
-/// Returns PKCE's code challenge for the method S256.
-pub(super) fn challenge(verifier: &str) -> String {
-    BASE64.encode(digest(&SHA256, verifier.as_bytes()))
 }
 
 /// Returns the cookie for a new login. A browser keeps the one that it has, so that it can log in from several tabs.
@@ -93,12 +87,6 @@ mod tests {
 
     fn key(text: &str) -> hmac::Key {
         hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes())
-    }
-
-    #[test]
-    fn the_challenge_is_that_of_rfc_7636() {
-        let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
-        assert_eq!(challenge(verifier), "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM");
     }
 
     #[test]

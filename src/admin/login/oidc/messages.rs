@@ -1,15 +1,25 @@
 //! What the console and an identity provider say to each other (OpenID Connect Core 1.0, section 3.1, and Discovery 1.0).
-//! Signatures and times are checked as for OAUTHBEARER. No I/O.
+//! The crate `oauth2` implements the code flow with PKCE. Signatures and times are checked as for OAUTHBEARER. No I/O.
 
-use super::attempt::{Attempt, challenge};
+use super::Failure;
+use super::attempt::Attempt;
 use crate::request::Params;
 use coreline_config::OidcSettings;
 use coreline_security::Secret;
 use coreline_security::oauth::KeySet;
 use coreline_security::oauth::claims::SignedRules;
-use coreline_security::oauth::token_request::ClientCredentials;
-use serde::Deserialize;
+use oauth2::basic::{
+    BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse,
+    BasicTokenType,
+};
+use oauth2::{
+    AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointNotSet, EndpointSet,
+    ExtraTokenFields, HttpRequest, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope,
+    StandardRevocableToken, StandardTokenResponse, TokenResponse, TokenUrl, http,
+};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use std::io;
 
 /// How much the clocks of the provider and the node may differ.
 const CLOCK_SKEW_MS: i64 = 30_000;
@@ -25,21 +35,34 @@ fn quoted(text: &str) -> String {
     format!("{:?}", text.trim().chars().take(QUOTED_CHARS).collect::<String>())
 }
 
-fn form(pairs: &[(&str, &str)]) -> String {
-    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+/// What OpenID Connect adds to the token response of OAuth.
+#[derive(Debug, Deserialize, Serialize)]
+struct IdToken {
+    id_token: String,
 }
 
-/// The endpoints of some providers have a query of their own.
-fn with_query(endpoint: &str, pairs: &[(&str, &str)]) -> String {
-    format!("{endpoint}{}{}", if endpoint.contains('?') { '&' } else { '?' }, form(pairs))
-}
+impl ExtraTokenFields for IdToken {}
+
+/// The console as a client of OAuth, with or without the endpoints for authorization and tokens.
+type Client<Endpoint> = oauth2::Client<
+    BasicErrorResponse,
+    StandardTokenResponse<IdToken, BasicTokenType>,
+    BasicTokenIntrospectionResponse,
+    StandardRevocableToken,
+    BasicRevocationErrorResponse,
+    Endpoint,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    Endpoint,
+>;
 
 /// What a provider publishes about itself.
 #[derive(Debug, Deserialize)]
 pub(super) struct Metadata {
     issuer: String,
-    authorization_endpoint: String,
-    pub token_endpoint: String,
+    authorization_endpoint: AuthUrl,
+    token_endpoint: TokenUrl,
     pub jwks_uri: String,
     pub userinfo_endpoint: Option<String>,
     end_session_endpoint: Option<String>,
@@ -69,7 +92,7 @@ impl Metadata {
             let has_scheme = url.starts_with("https://") || url.starts_with("http://") && issuer.starts_with("http://");
             has_scheme && url.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#')
         };
-        let needed = [&read.authorization_endpoint, &read.token_endpoint, &read.jwks_uri];
+        let needed = [&*read.authorization_endpoint, &*read.token_endpoint, &read.jwks_uri];
         let mut endpoints = needed.iter().copied().chain(&read.userinfo_endpoint).chain(&read.end_session_endpoint);
         if let Some(url) = endpoints.find(|url| !is_allowed(url)) {
             return Err(format!("expected https:// URLs as its endpoints, got {}", quoted(url)));
@@ -80,26 +103,41 @@ impl Metadata {
         Ok(read)
     }
 
+    fn client(&self, settings: &OidcSettings) -> Result<Client<EndpointSet>, Failure> {
+        let redirect = RedirectUrl::new(settings.redirect_url.clone()).map_err(|why| {
+            Failure::Unavailable(format!("coreline.http.oidc.redirect.url is not a valid URL: {why}"))
+        })?;
+        let wants_form = lacks(self.token_endpoint_auth_methods_supported.as_deref(), "client_secret_basic");
+        let client = Client::<EndpointNotSet>::new(ClientId::new(settings.client_id.clone()))
+            .set_auth_uri(self.authorization_endpoint.clone())
+            .set_token_uri(self.token_endpoint.clone())
+            .set_redirect_uri(redirect)
+            .set_auth_type(if wants_form { AuthType::RequestBody } else { AuthType::BasicAuth });
+        Ok(match &settings.client_secret {
+            Some(secret) => {
+                client.set_client_secret(ClientSecret::new(String::from_utf8_lossy(secret.expose()).into_owned()))
+            }
+            None => client,
+        })
+    }
+
     /// Returns the provider's login page.
-    pub(super) fn login_url(&self, settings: &OidcSettings, attempt: &Attempt) -> String {
-        with_query(
-            &self.authorization_endpoint,
-            &[
-                ("response_type", "code"),
-                ("client_id", &settings.client_id),
-                ("redirect_uri", &settings.redirect_url),
-                ("scope", &settings.scope),
-                ("state", &attempt.state),
-                ("nonce", &attempt.nonce),
-                ("code_challenge", &challenge(&attempt.verifier)),
-                ("code_challenge_method", "S256"),
-            ],
-        )
+    pub(super) fn login_url(&self, settings: &OidcSettings, attempt: &Attempt) -> Result<String, Failure> {
+        let (client, verifier) = (self.client(settings)?, PkceCodeVerifier::new(attempt.verifier.clone()));
+        let (url, _) = client
+            .authorize_url(|| CsrfToken::new(attempt.state.clone()))
+            .add_scopes(settings.scope.split(' ').map(|scope| Scope::new(scope.to_owned())))
+            .add_extra_param("nonce", attempt.nonce.as_str())
+            .set_pkce_challenge(PkceCodeChallenge::from_code_verifier_sha256(&verifier))
+            .url();
+        Ok(url.into())
     }
 
     /// Returns the provider's logout page, if it has one.
     pub(super) fn logout_url(&self, settings: &OidcSettings) -> Option<String> {
-        Some(with_query(self.end_session_endpoint.as_ref()?, &[("client_id", &settings.client_id)]))
+        let mut url = oauth2::url::Url::parse(self.end_session_endpoint.as_ref()?).ok()?;
+        url.query_pairs_mut().append_pair("client_id", &settings.client_id);
+        Some(url.into())
     }
 
     /// Returns the authorization code that a browser brings from the provider. `iss` (RFC 9207) keeps the code of another
@@ -116,31 +154,45 @@ impl Metadata {
         response.get("code").ok_or_else(|| "the identity provider's response has no code".to_owned())
     }
 
-    /// Returns the header `Authorization` and the form that exchange a code for tokens.
-    pub(super) fn token_request(
+    /// Exchanges a code for tokens. `post` gets a URL, the header `Authorization` and a form, and returns a status and a body.
+    pub(super) fn exchange(
         &self,
         settings: &OidcSettings,
         attempt: &Attempt,
         code: &str,
-    ) -> (Option<Secret>, String) {
-        let request = form(&[
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", &settings.redirect_url),
-            ("code_verifier", &attempt.verifier),
-        ]);
-        let id = ("client_id", settings.client_id.as_str());
-        match settings.client_secret.clone() {
-            None => (None, format!("{request}&{}", form(&[id]))),
-            Some(secret) if lacks(self.token_endpoint_auth_methods_supported.as_deref(), "client_secret_basic") => {
-                let secret = String::from_utf8_lossy(secret.expose());
-                (None, format!("{request}&{}", form(&[id, ("client_secret", &*secret)])))
+        post: impl Fn(&str, Option<Secret>, String) -> Result<(u16, Vec<u8>), String>,
+    ) -> Result<Tokens, Failure> {
+        let send = |request: HttpRequest| {
+            let header = request.headers().get("authorization").and_then(|value| value.to_str().ok());
+            let form = String::from_utf8_lossy(request.body()).into_owned();
+            let (status, body) =
+                post(self.token_endpoint.as_str(), header.map(Secret::new), form).map_err(io::Error::other)?;
+            http::Response::builder().status(status).body(body).map_err(io::Error::other)
+        };
+        let client = self.client(settings)?;
+        let request = client.exchange_code(AuthorizationCode::new(code.to_owned()));
+        let check_client = "check coreline.http.oidc.client.id and coreline.http.oidc.client.secret";
+        let (why, advice) = match request
+            .set_pkce_verifier(PkceCodeVerifier::new(attempt.verifier.clone()))
+            .request(&send)
+        {
+            Ok(tokens) => {
+                return Ok(Tokens {
+                    id: tokens.extra_fields().id_token.clone(),
+                    access: tokens.access_token().secret().clone(),
+                    scopes: tokens.scopes().cloned().unwrap_or_default(),
+                });
             }
-            Some(secret) => {
-                let client = ClientCredentials { id: settings.client_id.clone(), secret, scope: None, encodes: true };
-                (Some(client.authorization()), request)
+            Err(RequestTokenError::Request(why)) => return Err(Failure::Unavailable(why.to_string())),
+            Err(RequestTokenError::ServerResponse(error)) => {
+                let is_stale = *error.error() == BasicErrorResponseType::InvalidGrant;
+                (error.to_string(), if is_stale { "log in again" } else { check_client })
             }
-        }
+            // The parser's message is left out, because it may quote a token.
+            Err(RequestTokenError::Parse(error, _)) => (format!("invalid response at {}", error.path()), check_client),
+            Err(RequestTokenError::Other(why)) => (why, check_client),
+        };
+        Err(Failure::Rejected(format!("the identity provider issued no ID token ({}): {advice}", quoted(&why))))
     }
 }
 
@@ -148,29 +200,15 @@ impl Metadata {
 pub(super) struct Tokens {
     pub id: String,
     pub access: String,
-    /// The granted scopes, separated by spaces; empty if the provider does not name them.
-    scope: String,
+    /// The granted scopes; empty if the provider does not name them.
+    scopes: Vec<Scope>,
 }
 
 impl Tokens {
-    pub(super) fn parse(status: u16, body: &[u8]) -> Result<Self, String> {
-        let response: Value = serde_json::from_slice(body).unwrap_or_default();
-        let text = |name: &str| response[name].as_str().unwrap_or_default().to_owned();
-        if status == 200 && response["id_token"].is_string() {
-            return Ok(Self { id: text("id_token"), access: text("access_token"), scope: text("scope") });
-        }
-        let advice = match text("error").as_str() {
-            "invalid_grant" => "log in again",
-            _ => "check coreline.http.oidc.client.id and coreline.http.oidc.client.secret",
-        };
-        let why = quoted(&format!("{} {}", text("error"), text("error_description")));
-        Err(format!("the identity provider issued no ID token (status {status}, {why}): {advice}"))
-    }
-
     /// Returns true if the provider says that it has granted all scopes. Otherwise a missing claim proves nothing: the request
     /// passes through the browser, whose user can remove a scope from it.
     pub(super) fn confirm_scopes(&self, settings: &OidcSettings) -> bool {
-        settings.scope.split(' ').all(|wanted| self.scope.split(' ').any(|granted| granted == wanted))
+        settings.scope.split(' ').all(|wanted| self.scopes.iter().any(|granted| granted.as_str() == wanted))
     }
 }
 
@@ -260,8 +298,23 @@ mod tests {
     use coreline_security::oauth::test_provider::Provider;
     use proptest::prelude::*;
     use serde_json::json;
+    use std::cell::Cell;
 
     const ISSUER: &str = "https://idp";
+    /// The example of RFC 7636.
+    const VERIFIER: &str = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
+    const CHALLENGE: &str = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";
+
+    fn attempt() -> Attempt {
+        let [state, nonce, verifier, next] = ["s", "n", VERIFIER, "/"].map(str::to_owned);
+        Attempt { state, nonce, verifier, next }
+    }
+
+    /// Returns what becomes of a response of the token endpoint.
+    fn tokens(status: u16, body: &Value) -> Result<Tokens, Failure> {
+        let provider = metadata(&json!({})).expect("valid");
+        provider.exchange(&settings(), &attempt(), "c", |_, _, _| Ok((status, body.to_string().into_bytes())))
+    }
 
     fn settings() -> OidcSettings {
         let config = BrokerConfig::of(&[
@@ -323,15 +376,22 @@ mod tests {
 
     #[test]
     fn the_client_authenticates_as_the_provider_wants_it() {
-        let [state, nonce, verifier, next] = ["s", "n", "hidden", "/"].map(str::to_owned);
-        let (attempt, public) = (Attempt { state, nonce, verifier, next }, settings());
+        let (attempt, public) = (attempt(), settings());
         let confidential = OidcSettings { client_secret: Some(Secret::new("a&b")), ..public.clone() };
         let request = |settings: &OidcSettings, methods: Value| {
             let provider = metadata(&json!({"token_endpoint_auth_methods_supported": methods})).expect("valid");
-            let url = provider.login_url(settings, &attempt);
-            assert!(url.starts_with("https://idp/a?p=1&response_type=code&") && !url.contains("hidden"), "{url}");
-            let (header, form) = provider.token_request(settings, &attempt, "c");
-            (header, form.split_once("&code_verifier=hidden").expect("PKCE").1.to_owned())
+            let url = provider.login_url(settings, &attempt).expect("valid");
+            assert!(url.starts_with("https://idp/a?p=1&response_type=code&"), "{url}");
+            assert!(url.contains(CHALLENGE) && !url.contains(VERIFIER), "{url}");
+            let sent = Cell::new(None);
+            let failed = provider.exchange(settings, &attempt, "c", |_, header, form| {
+                sent.set(Some((header, form)));
+                Err("no response".to_owned())
+            });
+            assert!(matches!(failed, Err(Failure::Unavailable(why)) if why == "no response"));
+            let (header, form) = sent.take().expect("a request");
+            let (_, rest) = form.split_once(&format!("&code_verifier={VERIFIER}")).expect("PKCE");
+            (header, rest.split_once("&redirect_uri=").expect("the callback").0.to_owned())
         };
         assert_eq!(request(&public, Value::Null), (None, "&client_id=me".to_owned()));
         assert_eq!(request(&confidential, Value::Null), (Some(Secret::new("Basic bWU6YSUyNmI=")), String::new()));
@@ -389,8 +449,8 @@ mod tests {
             (json!("openid profile emails"), "no claim email_verified"),
             (Value::Null, "no claim email_verified"),
         ] {
-            let body = json!({"id_token": "t", "scope": scope}).to_string();
-            let tokens = Tokens::parse(200, body.as_bytes()).expect("valid");
+            let body = json!({"id_token": "t", "access_token": "a", "token_type": "Bearer", "scope": scope});
+            let tokens = tokens(200, &body).expect("valid");
             assert_outcome(name_in(&claims, &by_email, tokens.confirm_scopes(&by_email)), expected);
         }
     }
@@ -398,9 +458,11 @@ mod tests {
     proptest! {
         #[test]
         fn an_error_of_the_provider_is_one_short_line_without_tokens(text in "(?s).{0,400}", status in 201..600_u16) {
-            let body = json!({"error_description": text, "id_token": "hunter2-hunter2"}).to_string();
-            let why = Tokens::parse(status, body.as_bytes()).err().expect("only status 200 has tokens");
-            prop_assert!(why.len() < 2500 && !why.contains(['\n', '\r']) && !why.contains("hunter2-hunter2"));
+            let error = json!({"error": "e", "error_description": text, "id_token": "hunter2-hunter2"});
+            for (status, body) in [(status, error), (200, json!("hunter2-hunter2"))] {
+                let Err(Failure::Rejected(why)) = tokens(status, &body) else { panic!("{body} has no tokens") };
+                prop_assert!(why.len() < 2500 && !why.contains(['\n', '\r']) && !why.contains("hunter2-hunter2"));
+            }
             prop_assert!(Metadata::parse(text.as_bytes(), ISSUER).is_err());
         }
     }

@@ -1,8 +1,9 @@
 //! Requests to the identity provider. They block, so each has a thread; the number of threads and of waiting browsers is
 //! limited, so that a slow provider delays only the logins that need it.
 
+use super::Failure;
 use super::attempt::Attempt;
-use super::messages::{Metadata, Tokens, add_user_info, claims_of, lacks_name, name_in};
+use super::messages::{Metadata, add_user_info, claims_of, lacks_name, name_in};
 use crate::now;
 use crate::request::Params;
 use coreline_broker::security::provider_request::ProviderRequest;
@@ -30,15 +31,6 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 /// How long its metadata, or the failure to get them, are remembered. The time is short, so that the console and not the
 /// browser reports a provider that is down.
 const METADATA_KEPT: Duration = Duration::from_secs(3);
-
-/// Why a user is not logged in.
-#[derive(Debug)]
-pub(super) enum Failure {
-    /// The user is told the reason.
-    Rejected(String),
-    /// Only the log has the reason, which may name internal addresses and files.
-    Unavailable(String),
-}
 
 type Discovery = Result<Arc<Metadata>, String>;
 
@@ -155,9 +147,8 @@ impl Provider {
     ) -> Result<(String, Groups), Failure> {
         use Failure::{Rejected, Unavailable};
         let settings = &self.settings;
-        let (client, form) = metadata.token_request(settings, attempt, metadata.code_in(response).map_err(Rejected)?);
-        let (status, body) = self.send(&metadata.token_endpoint, client, Some(form)).map_err(Unavailable)?;
-        let tokens = Tokens::parse(status, &body).map_err(Rejected)?;
+        let post = |url: &str, authorization, form| self.send(url, authorization, Some(form));
+        let tokens = metadata.exchange(settings, attempt, metadata.code_in(response).map_err(Rejected)?, post)?;
         // Only users whom the provider knows get this far, so the keys need no cache: new and withdrawn ones count at once.
         let keys = self.get(&metadata.jwks_uri, None, KeySet::parse).map_err(Unavailable)?;
         let mut claims = claims_of(&tokens.id, &keys, settings, &attempt.nonce, now_ms()).map_err(Rejected)?;
