@@ -176,7 +176,8 @@ fn the_cache_stops_growing_when_its_readers_leave() {
             fill(&store).await;
             fill(&store).await;
             let after = store.stats().cache_bytes;
-            let allowed = if reader == "kept up" { 10_100 } else { 2 * STEP as u64 };
+            // The limit may be 2 steps ahead, and the last read allows one more.
+            let allowed = if reader == "kept up" { 10_100 } else { 3 * STEP as u64 };
             assert!(after <= before + allowed, "{reader}: from {before} to {after} bytes");
         });
     }
