@@ -4,6 +4,7 @@ use super::answer::Refusal;
 use super::cluster_status::Answers;
 use super::history::History;
 use super::login::Logins;
+use super::places::{Place, Places};
 use super::registry::SharedRegistry;
 use super::{in_process_client, sampler};
 use coreline_broker::http_link::HttpLink;
@@ -14,7 +15,6 @@ use coreline_config::BrokerConfig;
 use hyper::StatusCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// Pages and requests that wait for brokers at a time. Each has a thread meanwhile.
@@ -37,8 +37,8 @@ pub struct App {
     pub(super) statuses: Answers,
     link: HttpLink,
     history: Mutex<History>,
-    work: Arc<Semaphore>,
-    live: Arc<Semaphore>,
+    work: Places,
+    live: Places,
 }
 
 /// What work on a thread of its own needs.
@@ -82,8 +82,8 @@ impl App {
             statuses: Answers::default(),
             link,
             history: Mutex::default(),
-            work: Arc::new(Semaphore::new(WORK_MAX)),
-            live: Arc::new(Semaphore::new(LIVE_MAX)),
+            work: Places::new(WORK_MAX, WORK_MAX * 3 / 4),
+            live: Places::new(LIVE_MAX, LIVE_MAX * 3 / 4),
         })
     }
 
@@ -128,7 +128,7 @@ impl App {
         asker: Asker,
         work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let Ok(Ok(place)) = timeout(WAIT_MAX, Arc::clone(&self.work).acquire_owned()).await else {
+        let Ok(place) = timeout(WAIT_MAX, self.work.take(&asker)).await else {
             let why = "too many page requests are waiting for brokers: try again shortly";
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
         };
@@ -146,11 +146,10 @@ impl App {
     /// Takes a place for a page that is kept up to date.
     ///
     /// # Errors
-    /// All are taken.
-    pub(super) fn live_place(&self) -> Result<OwnedSemaphorePermit, Refusal> {
-        let place = Arc::clone(&self.live).try_acquire_owned();
+    /// All are taken, or all that one user may have.
+    pub(super) fn live_place(&self, asker: &Asker) -> Result<Place, Refusal> {
         let why = "too many pages with live updates are open: close some, or reload this page to refresh it";
-        place.map_err(|_| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
+        self.live.try_take(asker).ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
     /// Returns the queues to the cores.

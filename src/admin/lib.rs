@@ -16,6 +16,7 @@
 //! | `endpoint` | metrics and health checks; the site of the metrics listener |
 //! | `metrics` | what the HTTP listener itself counts |
 //! | `app` | what all pages of a node share |
+//! | `places` | shares threads and live pages between users |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
 //! | `in_process_client` | the client of `src/client` on the queues to the cores |
 //! | `history`, `sampler` | what was measured in the last hour; measures it |
@@ -32,6 +33,7 @@ pub mod history;
 mod in_process_client;
 mod login;
 mod metrics;
+mod places;
 mod proxy;
 pub mod registry;
 pub mod request;

@@ -23,7 +23,7 @@ const AFTER_REFUSAL: Duration = Duration::from_secs(5);
 
 /// Answers with the content of a page, again and again.
 pub(super) fn follow(app: &Arc<App>, asked: &Asked) -> Result<Answer, Refusal> {
-    let place = app.live_place()?;
+    let place = app.live_place(&asked.user.asker())?;
     let (events, sent) = channel(1);
     let (app, asked) = (Arc::clone(app), asked.clone());
     tokio::task::spawn_local(async move {

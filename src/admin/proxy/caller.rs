@@ -5,6 +5,7 @@ use super::schema_source::ParsedSchemas;
 use crate::User;
 use crate::answer::Refusal;
 use crate::app::App;
+use crate::places::Places;
 use bytes::{BufMut, BytesMut};
 use coreline_broker::http_link::{Metered, NotAnswered};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
@@ -46,12 +47,12 @@ pub(super) struct Shared {
     pub(super) stream_fetches: Semaphore,
     throttles: Throttles,
     image: RefCell<Option<(Instant, Arc<ClusterImage>)>>,
-    workers: Arc<Semaphore>,
+    workers: Places,
 }
 
 impl Shared {
     pub(super) fn new(app: Arc<App>) -> Self {
-        let (limits, workers) = (Limits::new(&app.config), Arc::new(Semaphore::new(WORKERS_MAX)));
+        let (limits, workers) = (Limits::new(&app.config), Places::new(WORKERS_MAX, WORKERS_MAX));
         Self {
             app,
             limits,
@@ -217,7 +218,7 @@ impl Caller {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let permit = Arc::clone(&self.shared.workers).acquire_owned().await;
+        let permit = self.shared.workers.take(&self.user.asker()).await;
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             work()
