@@ -66,6 +66,8 @@ pub(crate) struct Host {
     pub(crate) log_dirs: Vec<&'static str>,
     /// A process with an offline disk goes on. Otherwise it is restarted, as an operator would do after a repair.
     pub(crate) keeps_offline_disks: bool,
+    /// The operator has left one of the machine's disks out of `log_dirs`.
+    pub(crate) has_unlisted_disk: bool,
     /// [`Hosts::pass`] does not start a process before this time.
     starts_at: Monotonic,
     /// The settings name no other server, although there may be some.
@@ -137,6 +139,7 @@ impl Host {
             shards,
             log_dirs,
             keeps_offline_disks,
+            has_unlisted_disk: false,
             starts_at,
             is_alone,
             added,
@@ -158,7 +161,8 @@ impl Host {
         let scenario = self.world.scenario.clone();
         let processes = &self.world.servers[self.server].processes;
         processes.set(processes.get() + 1);
-        self.world.servers[self.server].has_other_disks.set(self.other_dirs().next().is_some());
+        let has_other_disks = self.has_unlisted_disk || self.other_dirs().next().is_some();
+        self.world.servers[self.server].has_other_disks.set(has_other_disks);
         self.world.trace(|| format!("{} starts with {} shards", self.name(), self.shards));
         self.world.trace(|| format!("files of {}: {:?}", self.name(), self.node().files()));
         let ready = Arc::new(AtomicBool::new(false));

@@ -202,7 +202,9 @@ impl Operator<'_> {
         self.world.trace(|| format!("{dir} is not listed; the metadata is in {DATA_DIR}"));
         self.shut_down().await;
         self.host().log_dirs.retain(|other| *other != dir);
+        self.host().has_unlisted_disk = true;
         self.run_with_mistake(ExitReason::DataDirectory).await;
+        self.host().has_unlisted_disk = false;
         self.host().log_dirs = all;
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct Server {
     pub(crate) is_broker: bool,
     /// The number of processes that the server has had.
     pub(crate) processes: Cell<u32>,
-    /// Its last process has a log directory beside that of the metadata, so it can serve while one is offline.
+    /// Its last process has a disk beside that of the metadata, listed or not, so it can serve while one is offline.
     pub(crate) has_other_disks: Cell<bool>,
 }
 
