@@ -6,6 +6,9 @@ use coreline_security::time_quota::TimeQuota;
 use std::any::Any;
 use std::rc::Rc;
 
+/// Work on fewer entries, such as partitions, stays on the core, so that it does not wait behind the long work of others.
+pub(crate) const ENTRIES_ON_CORE_MAX: usize = 512;
+
 /// The result of any job. With its type erased, the pool's queues are compiled once instead of once for each caller.
 type Output = Box<dyn Any + Send>;
 

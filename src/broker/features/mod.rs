@@ -16,7 +16,7 @@ mod schema_registry;
 mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
-mod topic_cores;
+pub(crate) mod topic_cores;
 mod topic_restore;
 mod trash;
 

@@ -8,14 +8,16 @@ use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::Shard;
 use crate::cores::partition_moves::run_move;
+use crate::long_work::ENTRIES_ON_CORE_MAX;
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::obstacle_to_move;
 use coreline_cluster::controller::topic_cores::{MAX_CORES, Step, TopicCores, has_rules, limit, next_step};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
-use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::ids::TopicId;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_jobs::{Job, Kind};
 use coreline_pacing::backoff::Backoff;
+use coreline_security::time_quota::TimeQuota;
 use futures_util::future::select;
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -69,11 +71,11 @@ async fn run<R: Runtime>(shard: &Rc<Shard<R>>) {
     let mut topics: BTreeMap<TopicId, Unsettled> = BTreeMap::new();
     loop {
         let image = shard.image();
-        for (_, topic) in image.changed_topics(&seen) {
-            if let Some(topic) = topic.filter(|topic| is_unsettled(&image, topic, shard.node_id())) {
+        for topic in image.changed_topics(&seen).into_iter().filter_map(|(_, topic)| topic) {
+            if is_unsettled(shard, &image, topic).await {
                 number += 1;
                 topics.entry(topic.id).or_insert_with(|| Unsettled::new(shard, topic, number));
-            } else if let Some(topic) = topic {
+            } else {
                 topics.remove(&topic.id);
             }
             shard.runtime.yield_if_due().await;
@@ -89,8 +91,59 @@ async fn run<R: Runtime>(shard: &Rc<Shard<R>>) {
     }
 }
 
-fn is_unsettled(image: &ClusterImage, topic: &TopicImage, broker: BrokerId) -> bool {
-    has_rules(&topic.configs) && topic.trashed.is_none() && !TopicCores::of(image, topic, broker).is_settled()
+/// Runs work that walks all partitions of a topic, on a helper thread if it has many. Returns `None` for an unknown topic.
+async fn examine<R: Runtime, T: Send + 'static>(
+    shard: &Shard<R>,
+    image: &Arc<ClusterImage>,
+    id: TopicId,
+    work: impl FnOnce(&ClusterImage, &TopicImage) -> T + Send + 'static,
+) -> Option<T> {
+    let (image, topic) = (Arc::clone(image), Arc::clone(image.topic_by_id(id)?));
+    if topic.partitions.len() < ENTRIES_ON_CORE_MAX {
+        return Some(work(&image, &topic));
+    }
+    Some(shard.long_work.run(&shard.runtime, TimeQuota::default(), move || work(&image, &topic)).await)
+}
+
+async fn is_unsettled<R: Runtime>(shard: &Shard<R>, image: &Arc<ClusterImage>, topic: &TopicImage) -> bool {
+    if !has_rules(&topic.configs) || topic.trashed.is_some() {
+        return false;
+    }
+    let node = shard.node_id();
+    let is_settled = move |image: &ClusterImage, topic: &TopicImage| TopicCores::of(image, topic, node).is_settled();
+    examine(shard, image, topic.id, is_settled).await == Some(false)
+}
+
+/// The next move of a topic on this broker.
+pub(crate) struct Plan {
+    step: Step,
+    /// The number of cores that the topic uses now.
+    used: usize,
+    /// The layouts on the brokers with a lower id that have yet to move replicas.
+    ahead: Vec<TopicCores>,
+}
+
+/// Returns `None` if no replica has to move. For `failures`, see [`Unsettled`].
+pub(crate) async fn plan<R: Runtime>(
+    shard: &Shard<R>,
+    image: &Arc<ClusterImage>,
+    id: TopicId,
+    failures: BTreeMap<usize, u32>,
+) -> Option<Plan> {
+    let node = shard.node_id();
+    let work = move |image: &ClusterImage, topic: &TopicImage| {
+        let hindrance = |index: usize| {
+            let partition = &topic.partitions[index];
+            let has_obstacle = obstacle_to_move(image, partition, node).is_some();
+            (has_obstacle, partition.is_reassigning(), failures.get(&index).copied())
+        };
+        let step = next_step(image, topic, node, hindrance)?;
+        let mut all = TopicCores::of_all(image, topic);
+        let used = all.get(&node)?.in_use().count();
+        all.retain(|broker, cores| *broker < node && image.is_active(*broker) && !cores.is_settled());
+        Some(Plan { step, used, ahead: all.into_values().collect() })
+    };
+    examine(shard, image, id, work).await.flatten()
 }
 
 /// Advances the first topic that can. Returns the pause after that.
@@ -125,20 +178,21 @@ impl Unsettled {
 
     /// Moves a replica, or waits for another broker's turn. Returns the pause after that; `None` if no replica can move.
     async fn advance<R: Runtime>(&mut self, shard: &Rc<Shard<R>>, id: TopicId) -> Option<Duration> {
-        let (image, node, began) = (shard.image(), shard.node_id(), shard.runtime.now());
+        let (image, node) = (shard.image(), shard.node_id());
         let topic = image.visible_topic_by_id(id)?;
-        let obstacle = |index: usize| obstacle_to_move(&image, &topic.partitions[index], node);
-        let is_reassigning = |index: usize| topic.partitions[index].is_reassigning();
-        let hindrance = |index| (obstacle(index).is_some(), is_reassigning(index), self.failures.get(&index).copied());
-        let Step { index, to } = next_step(&image, topic, node, hindrance)?;
-        let partition = topic.partition_id(index);
-        let (used, name) = (TopicCores::of(&image, topic, node).in_use().count(), image.partition_name(partition));
+        let Plan { step: Step { index, to }, used, ahead } = plan(shard, &image, id, self.failures.clone()).await?;
+        // The plan may have waited for a helper thread.
+        if shard.image().visible_topic_by_id(id)?.configs != topic.configs {
+            return Some(PAUSE_MIN);
+        }
+        let (partition, found, began) = (topic.partition_id(index), &topic.partitions[index], shard.runtime.now());
+        let name = image.partition_name(partition);
         let remedy = match limit(&topic.configs).filter(|limit| used > *limit) {
             Some(limit) => format!("resolve that, or raise the setting from {limit} to {used}"),
             None => "resolve that, so that the topic can use more cores".to_owned(),
         };
-        if let Some(obstacle) = obstacle(index) {
-            if is_reassigning(index) {
+        if let Some(obstacle) = obstacle_to_move(&image, found, node) {
+            if found.is_reassigning() {
                 // That may take hours, and has a job of its own.
                 self.job.idle();
             } else {
@@ -147,7 +201,7 @@ impl Unsettled {
             self.retry_at = began.plus(PAUSE_MAX);
             return None;
         }
-        if topic.partitions[index].replicas.len() > 1 && self.is_turn_of_another(&image, topic, node, began) {
+        if found.replicas.len() > 1 && self.is_turn_of_another(ahead, began) {
             return Some(PAUSE_MIN);
         }
         self.job.working();
@@ -166,10 +220,7 @@ impl Unsettled {
     }
 
     /// Returns true while a broker with a lower id is moving replicas of the topic.
-    fn is_turn_of_another(&mut self, image: &ClusterImage, topic: &TopicImage, node: BrokerId, now: Monotonic) -> bool {
-        let mut all = TopicCores::of_all(image, topic);
-        all.retain(|broker, cores| *broker < node && image.is_active(*broker) && !cores.is_settled());
-        let ahead: Vec<TopicCores> = all.into_values().collect();
+    fn is_turn_of_another(&mut self, ahead: Vec<TopicCores>, now: Monotonic) -> bool {
         if ahead != self.ahead.0 {
             self.job.advanced();
             self.ahead = (ahead, now);

@@ -4,7 +4,7 @@
 use crate::Shard;
 use crate::controller::ControllerHandle;
 use crate::cores::core_brokers::CoreBrokers;
-use crate::long_work::LongWork;
+use crate::long_work::{ENTRIES_ON_CORE_MAX, LongWork};
 use crate::net::RequestContext;
 use crate::security::quota_usage::Usage;
 use coreline_cluster::controller::{ClusterImage, CommandError};
@@ -14,9 +14,6 @@ use coreline_io::Runtime;
 use coreline_security::time_quota::TimeQuota;
 use coreline_security::{Identity, Rights};
 use std::sync::Arc;
-
-/// A listing of fewer entries stays on the core, so that it does not wait behind the long work of other clients.
-const LISTED_ON_CORE_MAX: usize = 512;
 
 /// See the [module](self).
 pub(crate) struct MetadataAccess<'a, R: Runtime> {
@@ -68,7 +65,7 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
         list: impl FnOnce(&ClusterImage) -> T + Send + 'static,
     ) -> T {
         let image = self.image();
-        match self.long_work.filter(|_| entries(&image) >= LISTED_ON_CORE_MAX) {
+        match self.long_work.filter(|_| entries(&image) >= ENTRIES_ON_CORE_MAX) {
             Some(queue) => queue.run(self.runtime, TimeQuota::of_request(), move || list(&image)).await,
             None => list(&image),
         }
@@ -79,7 +76,7 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        self.list(|_| LISTED_ON_CORE_MAX, |_| work()).await
+        self.list(|_| ENTRIES_ON_CORE_MAX, |_| work()).await
     }
 
     /// Returns the newest metadata on this shard.

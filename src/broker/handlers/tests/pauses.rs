@@ -5,16 +5,20 @@ use super::fetching::{fetch, wanted};
 use super::groups::{commit, commit_codes, ready};
 use super::harness::*;
 use super::transactions::load_coordinators;
+use crate::features::topic_cores;
 use crate::handlers::support::metadata_access::MetadataAccess;
 use crate::handlers::{
     alter_configs, describe_configs, describe_producers, describe_topic_partitions, find_coordinator,
     incremental_alter_configs, list_groups, list_offsets, list_partition_reassignments, list_transactions, metadata,
     offset_fetch,
 };
+use crate::long_work::ENTRIES_ON_CORE_MAX;
 use crate::net::request_memory::RequestMemory;
 use crate::net::timeline::RequestTimeline;
 use crate::net::{Presence, RequestContext, Session};
 use crate::security::quota_usage::Usage;
+use coreline_cluster::controller::topic_cores::MAX_CORES;
+use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::ListenerId;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::client_frame::decode_answer;
@@ -48,6 +52,7 @@ use std::future::poll_fn;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The types of a topic and of a group in requests about settings.
@@ -119,6 +124,28 @@ fn a_huge_request_waits_for_a_helper_thread_and_a_small_one_does_not() {
         assert_eq!(small.ask(4, &find(1)).await.coordinators.len(), 1);
         drop(turns);
         assert_eq!(asking.await.coordinators.len(), 1000);
+    });
+}
+
+#[test]
+fn the_moves_of_a_large_topic_are_planned_on_a_helper_thread() {
+    let node = Node::start(4, &[]);
+    node.world.block_on(async {
+        drop(node.connect().await);
+        let shard = Rc::clone(node.handlers.borrow()[0].shard());
+        for (name, partitions) in [("small", 6), ("large", ENTRIES_ON_CORE_MAX)] {
+            node.create(name, partitions as i32, &[]).await;
+            let mut image = (*node.image()).clone();
+            let id = image.topic(name).expect("created").id;
+            let (resource, value) = (ConfigResource::Topic(id), Some("1".to_owned()));
+            image.apply(&MetadataRecord::ConfigChanged { resource, name: MAX_CORES.to_owned(), value });
+            let image = Arc::new(image);
+            let plan = || topic_cores::plan(&shard, &image, id, Default::default());
+            let turn = shard.long_work.occupy();
+            assert_eq!(plan().now_or_never().is_some(), name == "small");
+            drop(turn);
+            assert!(plan().await.is_some(), "{name} is on more than 1 core");
+        }
     });
 }
 
