@@ -93,6 +93,11 @@ impl FlushedBatches {
         self.has_readers.get() && self.bytes.get() > ceiling - STEP && ceiling < self.grown.min(self.allowed.get())
     }
 
+    /// Returns how much of the next step is within the size to which the cache may grow.
+    pub(super) fn next_step_bytes(&self) -> usize {
+        self.grown.saturating_sub(self.ceiling.get()).min(STEP)
+    }
+
     pub(super) fn take_step(&self) {
         self.ceiling.set(self.ceiling.get().saturating_add(STEP));
         self.has_readers.set(false);
@@ -219,6 +224,15 @@ mod tests {
         cache.bytes.set(0);
         cache.forget_growth();
         assert_eq!(cache.most(), 100);
+    }
+
+    #[test]
+    fn no_step_reaches_beyond_the_largest_size() {
+        let cache = FlushedBatches::new(100, 100 + 2 * STEP + 7);
+        for expected in [STEP, 7, 0] {
+            assert_eq!(cache.next_step_bytes(), expected);
+            cache.take_step();
+        }
     }
 
     #[test]

@@ -7,7 +7,6 @@
 //! which has a low priority on the shard's core.
 
 use crate::cache::BatchCache;
-use crate::cache::flushed_batches::STEP;
 use coreline_io::{Blocking, Runtime, TURN_PIECE, TaskGroup, give_way, take_turns};
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -44,11 +43,13 @@ impl<R: Runtime> BatchCache<R> {
             cache.take_step();
             return;
         };
-        // Before the last step is freed: otherwise this would be the same memory.
-        let memory = Vec::with_capacity(STEP);
-        if next.mapped.take().is_some() {
+        let ready = next.mapped.take();
+        if ready.is_some() {
             cache.take_step();
         }
+        // Before the last step is freed: otherwise this would be the same memory.
+        let memory = Vec::with_capacity(cache.next_step_bytes());
+        drop(ready);
         next.is_at_helper.set(true);
         let this = Rc::clone(self);
         drop(self.rt.spawn(TaskGroup::Background, "map memory", async move {
