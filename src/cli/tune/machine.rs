@@ -74,6 +74,19 @@ impl<'a> Machine<'a> {
         &self.online_cpus - &self.shard_cpus
     }
 
+    /// Returns the CPUs that share no physical core with a shard.
+    pub(super) fn cpus_of_free_cores(&self) -> Cpus {
+        let taken: Cpus = self.physical_cores(&self.shard_cpus).into_iter().flatten().collect();
+        &self.online_cpus - &taken
+    }
+
+    /// Returns the CPUs for interrupts and packets; none if all run shards. Work on the other hyper-thread of a shard's core
+    /// slows the shard down, but less than work that interrupts it.
+    pub(super) fn interrupt_cpus(&self) -> Cpus {
+        let free = self.cpus_of_free_cores();
+        if free.is_empty() { self.spare_cpus() } else { free }
+    }
+
     /// Returns the hyper-threads of each physical core that has one of `cpus`. A CPU without a known topology is a core.
     pub(super) fn physical_cores(&self, cpus: &Cpus) -> BTreeSet<Cpus> {
         let core = |cpu: &usize| {

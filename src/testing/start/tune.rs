@@ -161,7 +161,7 @@ fn checks_show_the_present_and_the_wanted_value_and_change_nothing() {
         "optional | numa | nvme0n1 | near CPUs 0-1,4-5 | near CPUs 2-7",
         "manual | irqbalance | machine | running | not running",
         "ok | interrupts | nvme0n1 | managed by the kernel | managed by the kernel",
-        "change | interrupts | eth0 | 2 on CPUs 0-7 | on CPUs 0-1",
+        "change | interrupts | eth0 | 2 on CPUs 0-7 | on CPUs 0-1 (no physical core is free)",
         "n/a | interrupt-cores | - | - | -",
         "n/a | receive-queues | - | - | -",
         "n/a | rps | - | - | -",
@@ -229,6 +229,15 @@ fn apply_changes_only_what_is_safe_and_undo_restores_it() {
     assert!(code == Some(0) && out.contains("something else has since set it to 9000"), "{out}");
     assert_eq!(fixture.changed_since(&before), BTreeMap::from([(BACKLOG.to_owned(), "9000".to_owned())]));
     assert!(fixture.tune(&["--undo"]).1.starts_with("Nothing to undo"));
+}
+
+#[test]
+fn interrupts_avoid_the_hyper_threads_of_shards() {
+    let fixture = Fixture::untuned();
+    for (cores, expected) in [("1,2,3", "0,4"), ("0,1,2,3", "4-7")] {
+        fixture.json(&["--apply", "--override", &format!("coreline.cores={cores}")], 0);
+        assert_eq!(fixture.values()["proc/irq/50/smp_affinity_list"], expected, "shards on {cores}");
+    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Checks of the interrupts of disks and network cards.
 //!
-//! If some CPUs run no shard, interrupts belong there. Otherwise each one belongs on a single CPU, in turn, so that they
-//! neither wander nor pile up on one shard. The kernel itself ties each queue of an NVMe or virtio disk to the CPUs that
-//! use it, and refuses to change that.
+//! If some CPUs run no shard, interrupts belong there, and if possible not on the other hyper-thread of a shard's core.
+//! Otherwise each one belongs on a single CPU, in turn, so that they neither wander nor pile up on one shard. The kernel
+//! itself ties each queue of an NVMe or virtio disk to the CPUs that use it, and refuses to change that.
 
 use super::super::changes::Change;
 use super::super::kernel_text::{Cpus, cpu_list, parse_cpus};
@@ -19,7 +19,14 @@ pub(super) fn irqbalance(machine: &Machine<'_>) -> Option<Finding> {
 }
 
 pub(super) fn affinity(machine: &Machine<'_>) -> Vec<Finding> {
-    let spare = machine.spare_cpus();
+    let spare = machine.interrupt_cpus();
+    let wanted = if spare.is_empty() {
+        "each on one CPU".to_owned()
+    } else if machine.cpus_of_free_cores().is_empty() {
+        format!("on CPUs {} (no physical core is free)", cpu_list(&spare))
+    } else {
+        format!("on CPUs {}", cpu_list(&spare))
+    };
     let (mut turns, mut seen) = (machine.shard_cpus.iter().cycle(), Vec::new());
     let finding = |device: &Device| {
         // The namespaces of one NVMe drive share their interrupts.
@@ -41,11 +48,8 @@ pub(super) fn affinity(machine: &Machine<'_>) -> Vec<Finding> {
         if count == 0 {
             return Some(Finding::new(&device.name, "managed by the kernel", "managed by the kernel"));
         }
-        let wanted =
-            if spare.is_empty() { "each on one CPU".to_owned() } else { format!("on CPUs {}", cpu_list(&spare)) };
-        Some(
-            Finding::new(&device.name, format!("{count} on CPUs {}", cpu_list(&present)), wanted).with_changes(changes),
-        )
+        let present = format!("{count} on CPUs {}", cpu_list(&present));
+        Some(Finding::new(&device.name, present, &wanted).with_changes(changes))
     };
     machine.disks.iter().chain(&machine.network_cards).filter_map(finding).collect()
 }

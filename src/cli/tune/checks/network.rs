@@ -39,10 +39,10 @@ fn in_queues(card: &Device, command: &str) -> String {
     format!("Run: cd /sys/class/net/{}/queues && {command}", shell_word(&card.name))
 }
 
-/// Returns the CPUs that should process the packets of a card: those without a shard if there are any, and of these the
+/// Returns the CPUs that should process the packets of a card: those for interrupts if there are any, and of these the
 /// ones on the card's NUMA node if there are any.
 fn receivers(machine: &Machine<'_>, card: &Device) -> Cpus {
-    let spare = machine.spare_cpus();
+    let spare = machine.interrupt_cpus();
     let all = if spare.is_empty() { machine.shard_cpus.clone() } else { spare };
     let near = machine.numa_node(card).map(|(_, near)| &near & &all);
     near.filter(|near| !near.is_empty()).unwrap_or(all)
