@@ -87,6 +87,21 @@ mod tests {
     }
 
     #[test]
+    fn a_length_above_the_limit_is_refused_before_the_body_comes() {
+        let (listener, url) = listen();
+        // The result keeps the connection open.
+        let server = std::thread::spawn(move || {
+            let (socket, _) = listener.accept().expect("the client connects");
+            BufReader::new(&socket).lines().map_while(Result::ok).find(String::is_empty);
+            write!(&socket, "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n").expect("written");
+            socket
+        });
+        let sent = client(Duration::from_secs(60)).send(Request::get(url), Bytes::new(), Via::Direct);
+        assert!(matches!(sent, Err(HttpError::TooLarge(9))), "{sent:?}");
+        drop(server.join().expect("it has responded"));
+    }
+
+    #[test]
     fn a_server_that_does_not_respond_is_not_waited_for() {
         // The system accepts connections for it.
         let (_mute, url) = listen();

@@ -191,6 +191,9 @@ async fn read(
         matches!(cause.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset)
     };
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if announced > bytes_max {
+        return Err(HttpError::TooLarge(bytes_max));
+    }
     let mut bytes = Vec::with_capacity(announced.min(RESERVED_BYTES_MAX));
     while let Some(frame) = body.frame().await {
         let part = match frame.map_err(HttpError::from) {
