@@ -3,7 +3,7 @@
 
 use super::error_reason;
 use super::in_words::counted;
-use super::settings::TOPIC;
+use super::settings::{BROKER, TOPIC};
 use super::status::Broker;
 use super::str_bytes;
 use coreline_cluster::controller::commands::PolicyCheck;
@@ -17,8 +17,6 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of brokers among the types of resources.
-const BROKER: i8 = 4;
 const TOPICS_PER_REQUEST: usize = 200;
 /// The text names this number of violations; JSON has all.
 const NAMED_MAX: usize = 10;

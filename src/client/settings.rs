@@ -7,8 +7,8 @@ use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 
-/// The number of topics among the types of resources.
-pub const TOPIC: i8 = 2;
+pub use coreline_config::resource_type::{BROKER, TOPIC};
+
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 

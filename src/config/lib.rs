@@ -41,6 +41,7 @@ pub mod racks;
 mod reference_document;
 mod reload;
 mod replication_throttles;
+pub mod resource_type;
 mod security_keys;
 pub mod share_keys;
 pub mod shared_defaults;

@@ -15,6 +15,7 @@
 use super::describe::{DynamicValues, Source, describe_broker};
 use super::find_key::broker_key;
 use super::key_definition::TopicDefinition;
+use super::resource_type::BROKER;
 use super::value::{Value, items, parse_value};
 use super::{BrokerConfig, TOPIC_KEYS, read_properties};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -26,8 +27,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The file in the metadata directory with the values that a broker has taken over.
 pub const FILE: &str = "cluster-defaults.properties";
 
-/// The number of brokers among the types of resources.
-const BROKER: i8 = 4;
 /// The sources of the value that a broker uses, in order of precedence.
 const EFFECTIVE: &[Source] = &[Source::DynamicBroker, Source::DynamicDefaultBroker, Source::StaticBroker];
 /// The same without the default that is set for all brokers, which a new one has, too, and only until it is removed.

@@ -6,6 +6,7 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::each_node::brokers;
+use coreline_client::settings::BROKER;
 use coreline_client::{Trouble, check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::Resource;
@@ -14,8 +15,6 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use maud::{Markup, html};
 
-/// The number of brokers among the types of resources.
-const BROKER: i8 = 4;
 const OF_TOPIC: i8 = 1;
 /// The source of values that nobody has set.
 const DEFAULT: i8 = 5;

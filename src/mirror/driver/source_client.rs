@@ -11,6 +11,7 @@ use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
 use coreline_config::Endpoint;
+use coreline_config::resource_type::TOPIC;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
@@ -42,8 +43,7 @@ const ATTEMPTS_MAX: usize = 4;
 /// The timestamps with which ListOffsets asks for the log start offset and for the high watermark.
 pub(super) const EARLIEST: i64 = -2;
 pub(super) const LATEST: i64 = -1;
-/// Kafka's number of the resource type of topics, and the number that stands for any value in an ACL filter.
-const TOPIC: i8 = 2;
+/// The number that stands for any value in an ACL filter.
 const ANY: i8 = 1;
 
 /// Which topics to list.

@@ -16,12 +16,7 @@ use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, roles};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Types of resources, as in `ConfigResource.Type` of Kafka's clients.
-pub(in crate::handlers) const TOPIC: i8 = 2;
-pub(in crate::handlers) const BROKER: i8 = 4;
-pub(in crate::handlers) const BROKER_LOGGER: i8 = 8;
-pub(in crate::handlers) const CLIENT_METRICS: i8 = 16;
-pub(in crate::handlers) const GROUP: i8 = 32;
+pub(in crate::handlers) use coreline_config::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 
 fn refuse<T>(code: ErrorCode, message: String) -> Result<T, CommandError> {
     Err(CommandError { code, message })

@@ -2,14 +2,13 @@
 
 use crate::table::joined;
 use crate::terminal::note;
+use coreline_client::settings::BROKER;
 use coreline_client::topic_changes::Mode;
 use coreline_client::{error_message, settings};
 use coreline_connection::{Client, ConnectOptions, host_port};
 use kafka_protocol::messages::DescribeClusterRequest;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::collections::{BTreeMap, BTreeSet};
-
-const BROKER: i8 = 4;
 
 /// The key of a setting, and its new value or none.
 pub(crate) type Change = (&'static str, Option<String>);
