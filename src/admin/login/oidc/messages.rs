@@ -167,7 +167,7 @@ impl Metadata {
             let form = String::from_utf8_lossy(request.body()).into_owned();
             let (status, body) =
                 post(self.token_endpoint.as_str(), header.map(Secret::new), form).map_err(io::Error::other)?;
-            http::Response::builder().status(status).body(body).map_err(io::Error::other)
+            http::Response::builder().status(status).body(without_expiry(body)).map_err(io::Error::other)
         };
         let client = self.client(settings)?;
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()));
@@ -194,6 +194,14 @@ impl Metadata {
         };
         Err(Failure::Rejected(format!("the identity provider issued no ID token ({}): {advice}", quoted(&why))))
     }
+}
+
+/// Removes `expires_in` from a token response. The console does not use it, and `oauth2` rejects the string that Microsoft
+/// Entra's v1 endpoint sends there.
+fn without_expiry(body: Vec<u8>) -> Vec<u8> {
+    let Ok(mut response) = serde_json::from_slice::<Map<String, Value>>(&body) else { return body };
+    response.remove("expires_in");
+    Value::Object(response).to_string().into_bytes()
 }
 
 /// What the provider gives for a code. It has no `Debug`, and is dropped at the end of the login.
@@ -452,6 +460,14 @@ mod tests {
             let body = json!({"id_token": "t", "access_token": "a", "token_type": "Bearer", "scope": scope});
             let tokens = tokens(200, &body).expect("valid");
             assert_outcome(name_in(&claims, &by_email, tokens.confirm_scopes(&by_email)), expected);
+        }
+    }
+
+    #[test]
+    fn the_lifetime_of_a_token_may_be_a_string() {
+        for expires_in in [json!(3599), json!("3599")] {
+            let body = json!({"id_token": "t", "access_token": "a", "token_type": "Bearer", "expires_in": expires_in});
+            assert_eq!(tokens(200, &body).expect("valid").id, "t");
         }
     }
 
