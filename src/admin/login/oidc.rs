@@ -91,7 +91,7 @@ impl Logins {
     }
 
     /// Logs a failure, and returns what its user is told.
-    async fn report<T>(&self, head: &Head, result: Result<T, Failure>) -> Result<T, Refusal> {
+    async fn report<T>(&self, head: &Head, user: Option<&str>, result: Result<T, Failure>) -> Result<T, Refusal> {
         let (refusal, why) = match result {
             Ok(done) => return Ok(done),
             Err(Failure::Rejected(why)) => (Refusal::new(StatusCode::FORBIDDEN, why.as_str()), why),
@@ -101,14 +101,14 @@ impl Logins {
                 (Refusal::new(StatusCode::SERVICE_UNAVAILABLE, told), why)
             }
         };
-        audit::http::login_failed(head.peer, MECHANISM, None, &why);
+        audit::http::login_failed(head.peer, MECHANISM, user, &why);
         self.fail(head, &format!("{MECHANISM}: {why}")).await;
         Err(refusal)
     }
 
     /// Sends a browser to the provider. `next` is the page that follows the login.
     pub(crate) async fn begin_single_sign_on(&self, head: &Head, next: &str) -> Result<Redirect, Refusal> {
-        self.report(head, self.send_to_provider(head, next).await).await
+        self.report(head, None, self.send_to_provider(head, next).await).await
     }
 
     async fn send_to_provider(&self, head: &Head, next: &str) -> Result<Redirect, Failure> {
@@ -122,10 +122,18 @@ impl Logins {
 
     /// Begins the session of a browser that comes back from the provider.
     pub(crate) async fn finish_single_sign_on(&self, head: &Head, known: &SecurityImage) -> Result<Redirect, Refusal> {
-        self.report(head, self.receive_from_provider(head, known).await).await
+        let mut user = None;
+        let result = self.receive_from_provider(head, known, &mut user).await;
+        self.report(head, user.as_deref(), result).await
     }
 
-    async fn receive_from_provider(&self, head: &Head, known: &SecurityImage) -> Result<Redirect, Failure> {
+    /// Sets `claimed` to the name of the user once the ID token has proved valid.
+    async fn receive_from_provider(
+        &self,
+        head: &Head,
+        known: &SecurityImage,
+        claimed: &mut Option<String>,
+    ) -> Result<Redirect, Failure> {
         let (provider, attempts) = self.provider_and_attempts()?;
         let (cookie, state) = (super::cookie(head, &self.attempt_cookie_name()), head.query.get("state"));
         let attempt = attempts.resume(cookie, state.unwrap_or_default(), now_ms()).map_err(Failure::Rejected)?;
@@ -133,7 +141,9 @@ impl Logins {
         let claim = roles.are_enabled().then(|| roles.claim().to_owned());
         let user =
             provider.ask(head.peer.ip(), move |this, metadata| this.user_of(metadata, &attempt, &response, &roles));
-        let ((name, groups), settings) = (user.await?, &provider.settings);
+        let (name, admission) = user.await?;
+        *claimed = Some(name);
+        let ((name, groups), settings) = (admission?, &provider.settings);
         // Nodes and local administrators are named there, and a user may be able to choose its name at the provider.
         let is_super_user =
             self.authorizer.as_ref().is_some_and(|rules| rules.super_users.contains(&Principal::user(name.as_str())));

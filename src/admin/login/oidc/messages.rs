@@ -273,6 +273,12 @@ pub(super) fn lacks_name(claims: &Claims, settings: &OidcSettings) -> bool {
         || settings.user_claim == "email" && !claims.contains_key("email_verified")
 }
 
+/// Returns what the audit log calls a user who is turned away: the name, even an invalid one, or else the subject.
+pub(super) fn claimed_name(claims: &Claims, settings: &OidcSettings) -> String {
+    let name = [settings.user_claim.as_str(), "sub"].into_iter().find_map(|claim| claims.get(claim)?.as_str());
+    format!("{}{}", settings.user_prefix, name.unwrap_or_default())
+}
+
 /// Returns the name in the user's principal. For `has_all_scopes`, see [`Tokens::confirm_scopes`].
 pub(super) fn name_in(claims: &Claims, settings: &OidcSettings, has_all_scopes: bool) -> Result<String, String> {
     let claim = &settings.user_claim;
@@ -468,6 +474,15 @@ mod tests {
         for expires_in in [json!(3599), json!("3599")] {
             let body = json!({"id_token": "t", "access_token": "a", "token_type": "Bearer", "expires_in": expires_in});
             assert_eq!(tokens(200, &body).expect("valid").id, "t");
+        }
+    }
+
+    #[test]
+    fn a_user_without_a_name_is_audited_by_the_subject() {
+        let by_email = OidcSettings { user_claim: "email".to_owned(), ..settings() };
+        for (email, expected) in [(json!("a@b"), "oidc:a@b"), (json!(7), "oidc:1")] {
+            let claims = Claims::from_iter([("sub".to_owned(), json!("1")), ("email".to_owned(), email)]);
+            assert_eq!(claimed_name(&claims, &by_email), expected);
         }
     }
 

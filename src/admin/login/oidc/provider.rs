@@ -3,7 +3,7 @@
 
 use super::Failure;
 use super::attempt::Attempt;
-use super::messages::{Metadata, add_user_info, claims_of, lacks_name, name_in};
+use super::messages::{Claims, Metadata, Tokens, add_user_info, claimed_name, claims_of, lacks_name, name_in};
 use crate::now;
 use crate::request::Params;
 use coreline_broker::security::provider_request::ProviderRequest;
@@ -33,6 +33,8 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 const METADATA_KEPT: Duration = Duration::from_secs(3);
 
 type Discovery = Result<Arc<Metadata>, String>;
+/// The name and the groups of a user, or why the user is turned away.
+type Admission = Result<(String, Groups), Failure>;
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -137,14 +139,15 @@ impl Provider {
         found
     }
 
-    /// Returns the name and the groups of the user whose browser has come back with a response.
+    /// Returns the [`claimed_name`] and the admission of the user whose browser has come back with a response. Fails if that
+    /// yields no valid ID token.
     pub(super) fn user_of(
         &self,
         metadata: &Metadata,
         attempt: &Attempt,
         response: &Params,
         roles: &Roles,
-    ) -> Result<(String, Groups), Failure> {
+    ) -> Result<(String, Admission), Failure> {
         use Failure::{Rejected, Unavailable};
         let settings = &self.settings;
         let post = |url: &str, authorization, form| self.send(url, authorization, Some(form));
@@ -152,25 +155,32 @@ impl Provider {
         // Only users whom the provider knows get this far, so the keys need no cache: new and withdrawn ones count at once.
         let keys = self.get(&metadata.jwks_uri, None, KeySet::parse).map_err(Unavailable)?;
         let mut claims = claims_of(&tokens.id, &keys, settings, &attempt.nonce, now_ms()).map_err(Rejected)?;
+        let admission = self.admit(metadata, &tokens, &mut claims, roles);
+        Ok((claimed_name(&claims, settings), admission))
+    }
 
+    /// Completes the claims of a valid ID token, and reads the user from them.
+    fn admit(&self, metadata: &Metadata, tokens: &Tokens, claims: &mut Claims, roles: &Roles) -> Admission {
+        use Failure::{Rejected, Unavailable};
+        let settings = &self.settings;
         // A provider may keep all claims of the scopes for its UserInfo endpoint.
         let uses_groups = roles.are_enabled() && !roles.claim().is_empty();
         let lacks_groups = uses_groups
             && !claims.contains_key(roles.claim())
-            && roles.groups_in(&claims).is_ok_and(|groups| groups.is_empty());
-        let is_incomplete = lacks_groups || lacks_name(&claims, settings);
+            && roles.groups_in(claims).is_ok_and(|groups| groups.is_empty());
+        let is_incomplete = lacks_groups || lacks_name(claims, settings);
         if let Some(url) = metadata.userinfo_endpoint.as_ref().filter(|_| is_incomplete) {
             let bearer = Secret::new(format!("Bearer {}", tokens.access));
-            self.get(url, Some(bearer), |body| add_user_info(&mut claims, body)).map_err(Unavailable)?;
+            self.get(url, Some(bearer), |body| add_user_info(claims, body)).map_err(Unavailable)?;
         }
         let groups = if uses_groups {
-            roles.groups_in(&claims).map_err(|why| Rejected(format!("the user's groups cannot be read: {why}")))?
+            roles.groups_in(claims).map_err(|why| Rejected(format!("the user's groups cannot be read: {why}")))?
         } else {
             Groups::unknown()
         };
         let has_all_scopes = tokens.confirm_scopes(settings);
         let groups = if groups.is_empty() && !has_all_scopes { Groups::unknown() } else { groups };
-        Ok((name_in(&claims, settings, has_all_scopes).map_err(Rejected)?, groups))
+        Ok((name_in(claims, settings, has_all_scopes).map_err(Rejected)?, groups))
     }
 }
 
