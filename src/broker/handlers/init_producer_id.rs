@@ -11,7 +11,6 @@ use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_cluster::controller::commands::PRODUCER_ID_BLOCK;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_coordinators::coordinator::Client;
-use coreline_coordinators::transactions::transaction::State;
 use coreline_coordinators::transactions::{Producer, Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
@@ -158,31 +157,17 @@ async fn init<R: Runtime>(
         expected: (expected.id.0 != -1).then_some(expected),
         fresh,
     };
-    // A producer that names its own id and epoch only gives up its own transaction.
-    let open = if expected.id.0 == -1 { open_transaction(transactions, &id).await? } else { None };
-    let result =
-        response_of!(call_with_new_id(ids, transactions, &id, init).await, transactions::InitProducerId).flatten();
-    if let Some(producer) = open {
-        let status = match result {
-            Ok(_) | Err(ErrorCode::ConcurrentTransactions) => Status::Done,
-            Err(code @ ErrorCode::InvalidTransactionTimeout) => Status::Failed(code.name()),
-            Err(_) => Status::Unknown,
-        };
-        let mut changes = Changes::default();
-        changes.add(ABORTED, &id, status, format_args!("of producer {}", producer.0));
-        audit::changed(transactions.shard().audit.as_ref(), &context.actor(), changes);
+    loop {
+        match call_with_new_id(ids, transactions, &id, init).await {
+            // Tools abort transactions this way, too.
+            Ok(Response::Aborted(producer)) => {
+                let mut changes = Changes::default();
+                changes.add(ABORTED, &id, Status::Done, format_args!("of producer {}", producer.0));
+                audit::changed(transactions.shard().audit.as_ref(), &context.actor(), changes);
+            }
+            result => return response_of!(result, transactions::InitProducerId).flatten(),
+        }
     }
-    result
-}
-
-/// Returns the producer whose open transaction a new producer with this transactional id aborts. Tools abort them that way.
-async fn open_transaction<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
-    id: &Arc<str>,
-) -> Result<Option<ProducerId>, ErrorCode> {
-    let found = transactions.call(id, &Client::default(), Request::Describe(Arc::clone(id))).await;
-    let found = response_of!(found, transactions::Describe)?;
-    Ok(found.ok().filter(|found| found.state == State::Ongoing).map(|found| found.producer.id))
 }
 
 /// Checks that the client may write as an idempotent producer. Who may write to some topic may do it so.

@@ -237,9 +237,13 @@ impl Coordinator {
             return refused(ErrorCode::ProducerFenced);
         }
         if entry.txn.state == State::Ongoing {
-            // The new producer instance abandons the ongoing transaction. Its request continues when the abort is
-            // complete.
+            let owner = entry.txn.producer.id;
             self.abort(now, id, effects);
+            // A producer that names its own id and epoch only gives up its own transaction, and continues when the abort
+            // is complete. For any other, the audit log must learn of the abort even if its markers are never written.
+            if expected.is_none() {
+                return Verdict::Answer(Response::Aborted(owner));
+            }
         }
         let entry = self.entries.get_mut(id).expect("the id exists");
         if entry.txn.state.is_prepared() {

@@ -118,6 +118,8 @@ pub enum Response {
     EndTxn(Result<Producer, ErrorCode>),
     /// Repeat the request with a fresh producer id.
     NeedsProducerId,
+    /// An InitProducerId without `expected` has aborted the transaction of this producer. Repeat the request.
+    Aborted(ProducerId),
     Describe(Result<Described, ErrorCode>),
     List(ListPart<Listed>),
 }

@@ -272,10 +272,25 @@ fn a_new_producer_instance_aborts_the_ongoing_transaction() {
     let request = Request::InitProducerId { id: "t".into(), timeout_ms: TIMEOUT_MS, expected: None, fresh: None };
     let token = bed.send(request);
     assert_eq!(bed.answer(token), None, "after the abort is complete");
+    assert_eq!(bed.aborted, [old.id]);
     assert!(!bed.orders[0].commit);
     bed.write_markers();
     assert_eq!(bed.answer(token), Some(Response::InitProducerId(Ok(with_epoch(old, 2)))));
     assert_eq!(bed.end("t", old, true, true), Some(Err(ErrorCode::ProducerFenced)));
+}
+
+#[test]
+fn the_abort_of_a_transaction_that_began_while_the_request_waited_is_reported() {
+    let mut bed = TestBed::new();
+    let old = bed.init("t", None).expect("answered").expect("new");
+    bed.add("t", old, tp("a", 0), true);
+    let next = bed.end("t", old, true, true).expect("answered").expect("committed");
+    assert_eq!(bed.add("t", next, tp("a", 0), true), None, "it waits for the markers");
+    assert_eq!(bed.init("t", None), None);
+    assert!(bed.aborted.is_empty());
+    assert!(bed.write_markers().commit);
+    assert_eq!(bed.aborted, [old.id]);
+    assert!(!bed.write_markers().commit);
 }
 
 #[test]
@@ -295,6 +310,7 @@ fn a_producer_may_continue_with_its_epoch() {
             let token =
                 bed.send(Request::InitProducerId { id: "t".into(), timeout_ms: TIMEOUT_MS, expected, fresh: None });
             assert_eq!(bed.answer(token), None, "after its transaction is aborted");
+            assert!(bed.aborted.is_empty(), "the transaction was its own");
             let order = bed.write_markers();
             let next = with_epoch(me, 1);
             assert_eq!(bed.answer(token), Some(Response::InitProducerId(Ok(next))));

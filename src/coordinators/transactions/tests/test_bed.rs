@@ -17,9 +17,12 @@ pub(super) struct TestBed {
     /// Orders that are not carried out yet.
     pub(super) orders: Vec<Order>,
     pub(super) answers: Vec<(Token, Response)>,
+    /// The producers that [`Response::Aborted`] has named.
+    pub(super) aborted: Vec<ProducerId>,
     /// The largest batch that the log takes. The test fails if one is larger.
     pub(super) batch_bytes_max: usize,
-    next_token: u64,
+    /// All requests, in the order of their tokens, which begin at 1.
+    sent: Vec<Request>,
     next_id: i64,
 }
 
@@ -47,7 +50,8 @@ impl TestBed {
             orders: Vec::new(),
             answers: Vec::new(),
             batch_bytes_max: usize::MAX,
-            next_token: 0,
+            aborted: Vec::new(),
+            sent: Vec::new(),
             next_id: 1000,
         };
         bed.crash();
@@ -82,13 +86,21 @@ impl TestBed {
         if !effects.records.is_empty() {
             self.log.push(effects.records);
         }
-        self.answers.extend(effects.answers);
         self.orders.extend(effects.orders);
+        for (token, response) in effects.answers {
+            // As the handler does, the test bed repeats a request that has aborted a transaction.
+            if let Response::Aborted(producer) = response {
+                self.aborted.push(producer);
+                self.event(Event::Request { token, request: self.sent[token.0 as usize - 1].clone() });
+            } else {
+                self.answers.push((token, response));
+            }
+        }
     }
 
     pub(super) fn send(&mut self, request: Request) -> Token {
-        self.next_token += 1;
-        let token = Token(self.next_token);
+        self.sent.push(request.clone());
+        let token = Token(self.sent.len() as u64);
         self.event(Event::Request { token, request });
         token
     }
