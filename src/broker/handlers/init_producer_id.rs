@@ -159,15 +159,30 @@ async fn init<R: Runtime>(
     };
     loop {
         match call_with_new_id(ids, transactions, &id, init).await {
-            // Tools abort transactions this way, too.
-            Ok(Response::Aborted(producer)) => {
-                let mut changes = Changes::default();
-                changes.add(ABORTED, &id, Status::Done, format_args!("of producer {}", producer.0));
-                audit::changed(transactions.shard().audit.as_ref(), &context.actor(), changes);
-            }
+            Ok(Response::NeedsAbort(producer)) => abort(transactions, context, &id, producer).await?,
             result => return response_of!(result, transactions::InitProducerId).flatten(),
         }
     }
+}
+
+/// Aborts the transaction that `producer` had open a moment ago, and audits that. Tools abort transactions this way, too.
+async fn abort<R: Runtime>(
+    transactions: &Rc<Transactions<R>>,
+    context: &RequestContext,
+    id: &Arc<str>,
+    producer: ProducerId,
+) -> Result<(), ErrorCode> {
+    let result = transactions.call(id, &Client::default(), Request::Abort(Arc::clone(id))).await;
+    let result = response_of!(result, transactions::Abort);
+    let (status, producer) = match result {
+        Ok(None) => return Ok(()),
+        Ok(Some(aborted)) => (Status::Done, aborted),
+        Err(_) => (Status::Unknown, producer),
+    };
+    let mut changes = Changes::default();
+    changes.add(ABORTED, id, status, format_args!("of producer {}", producer.0));
+    audit::changed(transactions.shard().audit.as_ref(), &context.actor(), changes);
+    result.map(drop)
 }
 
 /// Checks that the client may write as an idempotent producer. Who may write to some topic may do it so.

@@ -194,6 +194,14 @@ impl Coordinator {
             Request::EndTxn { id, producer, commit, v2, fresh } => {
                 self.end_txn(now, id, *producer, (*commit, *v2, *fresh), effects)
             }
+            Request::Abort(id) => {
+                let ongoing = self.entries.get(id).filter(|entry| entry.txn.state == State::Ongoing);
+                let producer = ongoing.map(|entry| entry.txn.producer.id);
+                if producer.is_some() {
+                    self.abort(now, id, effects);
+                }
+                Verdict::Answer(Response::Abort(producer))
+            }
             Request::Describe(id) => {
                 let found = self.entries.get(id).map(|entry| Described::from(&entry.txn));
                 Verdict::Answer(Response::Describe(found.ok_or(ErrorCode::TransactionalIdNotFound)))
@@ -237,13 +245,11 @@ impl Coordinator {
             return refused(ErrorCode::ProducerFenced);
         }
         if entry.txn.state == State::Ongoing {
-            let owner = entry.txn.producer.id;
-            self.abort(now, id, effects);
-            // A producer that names its own id and epoch only gives up its own transaction, and continues when the abort
-            // is complete. For any other, the audit log must learn of the abort even if its markers are never written.
             if expected.is_none() {
-                return Verdict::Answer(Response::Aborted(owner));
+                return Verdict::Answer(Response::NeedsAbort(entry.txn.producer.id));
             }
+            // The producer gives up its own transaction. Its request continues when the abort is complete.
+            self.abort(now, id, effects);
         }
         let entry = self.entries.get_mut(id).expect("the id exists");
         if entry.txn.state.is_prepared() {
@@ -427,6 +433,7 @@ impl Request {
             Self::InitProducerId { id, .. }
             | Self::AddPartitions { id, .. }
             | Self::EndTxn { id, .. }
+            | Self::Abort(id)
             | Self::Describe(id) => Some(id),
             Self::List { .. } => None,
         }
@@ -439,6 +446,7 @@ impl Request {
             Self::InitProducerId { .. } => Response::InitProducerId(Err(code)),
             Self::AddPartitions { .. } => Response::AddPartitions(Err(code)),
             Self::EndTxn { .. } => Response::EndTxn(Err(code)),
+            Self::Abort(_) => Response::Abort(None),
             Self::Describe(_) => Response::Describe(Err(code)),
             Self::List { .. } => Response::List(ListPart { entries: Vec::new(), rest_after: None }),
         }

@@ -96,6 +96,8 @@ pub enum Request {
         /// Same as in `InitProducerId`.
         fresh: Option<ProducerId>,
     },
+    /// Aborts the ongoing transaction of an id, and fences its producer.
+    Abort(Arc<str>),
     /// DescribeTransactions, for one transactional id.
     Describe(Arc<str>),
     /// ListTransactions, for some of the transactional ids of this partition.
@@ -118,8 +120,11 @@ pub enum Response {
     EndTxn(Result<Producer, ErrorCode>),
     /// Repeat the request with a fresh producer id.
     NeedsProducerId,
-    /// An InitProducerId without `expected` has aborted the transaction of this producer. Repeat the request.
-    Aborted(ProducerId),
+    /// An InitProducerId without `expected` has met the ongoing transaction of this producer. Send [`Request::Abort`], and
+    /// repeat the request. The caller thus knows of each abort that it may have caused, even if its response is lost.
+    NeedsAbort(ProducerId),
+    /// The producer whose transaction was aborted; `None` if none was ongoing.
+    Abort(Option<ProducerId>),
     Describe(Result<Described, ErrorCode>),
     List(ListPart<Listed>),
 }

@@ -287,7 +287,8 @@ fn the_abort_of_a_transaction_that_began_while_the_request_waited_is_reported() 
     let next = bed.end("t", old, true, true).expect("answered").expect("committed");
     assert_eq!(bed.add("t", next, tp("a", 0), true), None, "it waits for the markers");
     assert_eq!(bed.init("t", None), None);
-    assert!(bed.aborted.is_empty());
+    bed.send(Request::Abort("t".into()));
+    assert!(bed.aborted.is_empty(), "a commit that is decided is not aborted");
     assert!(bed.write_markers().commit);
     assert_eq!(bed.aborted, [old.id]);
     assert!(!bed.write_markers().commit);

@@ -17,7 +17,7 @@ pub(super) struct TestBed {
     /// Orders that are not carried out yet.
     pub(super) orders: Vec<Order>,
     pub(super) answers: Vec<(Token, Response)>,
-    /// The producers that [`Response::Aborted`] has named.
+    /// The producers that [`Response::Abort`] has named.
     pub(super) aborted: Vec<ProducerId>,
     /// The largest batch that the log takes. The test fails if one is larger.
     pub(super) batch_bytes_max: usize,
@@ -88,12 +88,16 @@ impl TestBed {
         }
         self.orders.extend(effects.orders);
         for (token, response) in effects.answers {
-            // As the handler does, the test bed repeats a request that has aborted a transaction.
-            if let Response::Aborted(producer) = response {
-                self.aborted.push(producer);
-                self.event(Event::Request { token, request: self.sent[token.0 as usize - 1].clone() });
-            } else {
-                self.answers.push((token, response));
+            match response {
+                // The test bed acts as the handler does.
+                Response::NeedsAbort(_) => {
+                    let request = self.sent[token.0 as usize - 1].clone();
+                    let abort = Request::Abort(Arc::clone(request.id().expect("an InitProducerId")));
+                    self.event(Event::Request { token, request: abort });
+                    self.event(Event::Request { token, request });
+                }
+                Response::Abort(producer) => self.aborted.extend(producer),
+                response => self.answers.push((token, response)),
             }
         }
     }
