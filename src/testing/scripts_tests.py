@@ -1,7 +1,8 @@
-"""Checks that `scripts/apt-install` asks before it uses sudo."""
+"""Checks that `scripts/apt-install` asks before it uses sudo, and how `scripts/test --long` runs its parts."""
 
 import os
 import pty
+import shutil
 import subprocess
 import tempfile
 import unittest
@@ -48,6 +49,42 @@ class AptInstall(unittest.TestCase):
 
     def test_root_needs_no_sudo(self):
         self.assertEqual(install("one", user=0, answer="n"), (0, "Packages to install with apt-get: one\n", ""))
+
+
+def long_run(*arguments):
+    """Runs `scripts/test --long` in a repository whose suites only print how they were called. `kill` fails."""
+    with tempfile.TemporaryDirectory() as home:
+        for name in ("scripts/test", "src/testing/long.sh"):
+            Path(home, name).parent.mkdir(parents=True)
+            shutil.copy(TOP / name, Path(home, name))
+        Path(home, "scripts/tests").mkdir()
+        for name, text in {"kill": "exit 3", "streams-kill": "echo ran streams", "sim": "echo ran $CORELINE_BIAS $CORELINE_FIRST_SEED $1"}.items():
+            Path(home, "scripts/tests", name).write_text(f"#!/bin/sh\n{text}\n")
+            Path(home, "scripts/tests", name).chmod(0o755)
+        env = {"PATH": os.environ["PATH"]}
+        for words in (["init"], ["-c", "user.name=test", "-c", "user.email=", "commit", "--allow-empty", "-m", "empty"]):
+            subprocess.run(["git", *words], cwd=home, env=env, check=True, capture_output=True)
+        done = subprocess.run([f"{home}/scripts/test", "--long", *arguments], env=env, capture_output=True, text=True, timeout=60)
+        return done.returncode, done.stdout, [line for line in done.stdout.splitlines() if line.startswith("ran ")]
+
+
+class LongParts(unittest.TestCase):
+    def test_a_failure_ends_its_part_but_not_the_run(self):
+        code, said, ran = long_run("kills", "sim-features")
+        self.assertEqual((code, ran), (1, ["ran replicas,operator,queue,mirrors,bucket 0 1000"]))
+        self.assertRegex(said, r"\nkills +FAILED \(3\) +00:00:\d\d\nsim-features +passed +00:00:\d\d\n$")
+
+    def test_slices_have_each_seed_once(self):
+        self.assertEqual(long_run("sim-cluster")[::2], (0, ["ran cluster 0 2500", "ran cluster 2500 2500"]))
+        self.assertEqual(long_run("sim-4")[::2], (0, ["ran 15000 5000"]))
+
+    def test_the_list_has_only_names(self):
+        code, said, _ = long_run("--list")
+        self.assertEqual(code, 0)
+        self.assertRegex(said, r"^documents\n([a-z0-9-]+\n)+fuzz-3\n$")
+
+    def test_nothing_runs_if_a_name_is_wrong(self):
+        self.assertEqual(long_run("sim-1", "sim-5"), (2, "", []))
 
 
 if __name__ == "__main__":
