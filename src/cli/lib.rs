@@ -22,6 +22,8 @@ pub mod consume;
 pub mod debug_bundle;
 #[cfg(feature = "uring")]
 pub mod demo;
+#[cfg(feature = "uring")]
+mod dev;
 mod disk;
 mod disk_locality;
 mod dry_run;
@@ -134,6 +136,8 @@ enum Command {
     Start(start::StartArgs),
     #[cfg(feature = "uring")]
     Demo(demo::DemoArgs),
+    #[cfg(feature = "uring")]
+    Dev(dev::DevArgs),
     /// Check and explain the settings of a node without starting it.
     Config(config::ConfigArgs),
     Status(status::StatusArgs),
@@ -241,6 +245,8 @@ fn run(command: Command) -> ExitCode {
         Command::Start(args) => return start::run(&args),
         #[cfg(feature = "uring")]
         Command::Demo(args) => demo::run(&args),
+        #[cfg(feature = "uring")]
+        Command::Dev(args) => return dev::run(&args),
         Command::Config(args) => return config::run(&args),
         Command::Log(args) => return log::run(&args),
         Command::Status(args) => return status::run(&args),

@@ -21,6 +21,8 @@ mod command_rules;
 mod commands;
 #[path = "start/console_groups.rs"]
 mod console_groups;
+#[path = "start/dev.rs"]
+mod dev;
 #[path = "start/directories.rs"]
 mod directories;
 #[path = "start/features.rs"]

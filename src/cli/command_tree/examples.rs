@@ -4,6 +4,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "start --config server.properties",
     "start --config server.properties --join broker-1:9092",
     "demo",
+    "dev",
+    "dev --nodes 3 --json --control --override num.partitions=6",
     "config check --config server.properties",
     "config show --config server.properties --override num.partitions=6",
     "storage info --config server.properties",

@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 
 /// The commands by task.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Set up and run a node", &["start", "demo", "config", "storage", "tune", "registry", "manual"]),
+    ("Set up and run a node", &["start", "demo", "dev", "config", "storage", "tune", "registry", "manual"]),
     ("Work with topics and their clients", &["topic", "produce", "consume", "group", "transaction", "schema"]),
     (
         "Operate the cluster",

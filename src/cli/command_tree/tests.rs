@@ -13,7 +13,7 @@ const READ_ONLY: &str = "acl list, audit, backup list, backup verify, bench page
     tier verify, top, topic describe, topic list, topic trash, transaction describe, transaction find-hanging, \
     transaction list, transaction producers, user list, role list";
 /// Servers, and commands that only write their result to files.
-const WITHOUT_PREVIEW: [&str; 5] = ["start", "demo", "registry", "debug-bundle", "manual"];
+const WITHOUT_PREVIEW: [&str; 6] = ["start", "demo", "dev", "registry", "debug-bundle", "manual"];
 /// The commands whose dry runs the brokers validate in full.
 const VALIDATED: &str = "broker decommission, broker maintenance, broker recommission, cluster balance, feature downgrade, \
     feature upgrade, log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, \

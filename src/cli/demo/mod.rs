@@ -3,6 +3,7 @@
 mod shop;
 mod transaction;
 
+use crate::dev::end_of_log;
 use coreline_shards::signals;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write};
@@ -23,8 +24,6 @@ const OBJECT_STORE: &str = "bucket";
 const BUFFER_BYTES: usize = 64 << 20;
 /// After Ctrl-C has ended the broker, this process may learn of the signal so much later.
 const SIGNAL_MAX: Duration = Duration::from_secs(1);
-/// The lines of the broker's log that are shown if it fails.
-const LOG_LINES: usize = 5;
 
 /// Start a broker with a sample workload.
 ///
@@ -162,10 +161,7 @@ impl Broker {
     }
 
     fn why_it_failed(&self) -> String {
-        let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        let last = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
-        format!("the broker has exited:\n{last}")
+        format!("the broker has exited:\n{}", end_of_log(&self.log))
     }
 }
 
