@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from clusters import TOP, Cluster
-from headline_table import PARTITIONS
 from loads import SMALL, Load, prepare, run_load
 from options import Options
 from report import Values
 
+PARTITIONS = 12
 WARMING = Load("headline", PARTITIONS, SMALL.kind, SMALL.arguments)
 MEASURED = Load(WARMING.topic, PARTITIONS)
 
@@ -35,8 +35,14 @@ def _values(latency: dict[str, Any], cpu_percent: float) -> Values:
 
 
 def measure(cluster: Cluster, options: Options) -> Iterator[tuple[str, Values]]:
-    """Yields the figures by the names of `headline_table.LOADS`."""
-    warmup_s, seconds, rate = options.warmup_of(cluster.system), math.ceil(options.records / options.rate), ("--rate", str(options.rate))
+    """Yields the figures by the names of `report.HEADLINE_LOADS`."""
+    seconds = math.ceil(options.records / options.rate)
+    for name, values in _latencies(cluster, options, seconds):
+        yield name, {"rate": options.rate, "partitions": PARTITIONS, "seconds": seconds, **values}
+
+
+def _latencies(cluster: Cluster, options: Options, seconds: int) -> Iterator[tuple[str, Values]]:
+    warmup_s, rate = options.warmup_of(cluster.system), ("--rate", str(options.rate))
     prepare(cluster, WARMING, warmup_s)
     # That load has no consumer, so a JVM has not compiled the code for one yet.
     run_load(cluster, "both", MEASURED, max(warmup_s / 2, 1), "--warmup", "0", *rate)

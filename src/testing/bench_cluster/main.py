@@ -7,7 +7,6 @@ Environment: BROKER_CPU, CORELINE_BIN, CORELINE_DATA, KAFKA_HOME_DIR, KAFKA_VERS
 from __future__ import annotations
 
 import json
-import math
 import os
 import shutil
 import subprocess
@@ -18,14 +17,12 @@ from pathlib import Path
 
 from confluent_kafka import KafkaException
 
-from bench_report.conditions import CpuTimes, describe_machine, file_system_of, output_of
-from clusters import BROKER_CPU, MEMORY, RETENTION, Cluster, Coreline, Kafka
-from headline_table import PARTITIONS, STORAGES, headline_table
+from clusters import RETENTION, Cluster, Coreline, Kafka
 from interrupts import INTERRUPTS
-from loads import BINARY, Rates, prepare
+from loads import Rates, prepare
 from options import Options
 from parts import AT_A_RATE, PARTS
-from report import Figure, figures_table, goals_table
+from report import STORAGES, Figure, figures_table, goals_table
 
 # More quiet partitions than this would slow down the other parts.
 FEW_PARTITIONS = 1_000
@@ -103,29 +100,12 @@ class Benchmark:
                 cluster = start(system, in_memory=following == "in-memory")
 
 
-def print_headline(benchmark: Benchmark, options: Options, titles: dict[str, str], steal_percent: float) -> None:
-    """Prints the tables of the headline's parts, and their conditions."""
-    on_disk = {system.title: file_system_of(system.home.parent) for system in benchmark.systems}
-    names = set(on_disk.values())
-    disk = names.pop() if len(names) == 1 else "; ".join(f"{title}: {name}" for title, name in on_disk.items())
-    for part in (part for part in STORAGES if part in options.only):
-        print(headline_table(benchmark.figures, part, titles, disk if part == "on-disk" else file_system_of(MEMORY)), end="\n\n")
-    load = f"{options.rate:,} records/s of 1 KiB over {PARTITIONS} partitions with 3 replicas and `acks=all`"
-    seconds, runs = math.ceil(options.records / options.rate), "1 run" if options.runs == 1 else f"medians of {options.runs} runs"
-    print(f"- **Load:** {load}, for {seconds} s. Java's clients have their defaults, except `linger.ms=0`.")
-    print(f"- **Run:** {time.strftime('%Y-%m-%d')}, by `scripts/bench/cluster --headline`; {runs}. Kafka's warm-up lasts at least {options.warmup} s.")
-    print(f"- **Software:** {output_of(BINARY, '--version').capitalize()}; {output_of('java', '--version').splitlines()[0]}.")
-    shared = f"The 3 nodes share CPU {BROKER_CPU}, and the clients have CPU {min(os.sched_getaffinity(0))}"
-    print(f"- **Machine:** {describe_machine(Coreline.home.parent)}. {shared}. CPU steal time during the run was {steal_percent:.1f} %.")
-
-
 def main() -> None:
     INTERRUPTS.catch()
     # What a run has left behind that was killed.
     end_all()
     remove_data()
-    options, before = Options.read(sys.argv[2:]), CpuTimes.read()
-    benchmark, failure = Benchmark(options, Path(sys.argv[1])), None
+    benchmark, failure = Benchmark(Options.read(sys.argv[2:]), Path(sys.argv[1])), None
     try:
         benchmark.run()
     except (KafkaException, OSError, RuntimeError, subprocess.CalledProcessError) as error:
@@ -138,10 +118,7 @@ def main() -> None:
     if failure is not None:
         sys.exit(f"scripts/bench/cluster: {failure}\nThe logs of the nodes are in {Coreline.home} and {Kafka.home} until the next run.")
     titles = {system.system: system.title for system in reversed(benchmark.systems)}
-    if set(options.only) - set(STORAGES):
-        print(figures_table(benchmark.figures, titles), goals_table(benchmark.figures), sep="\n\n", end="\n\n")
-    if set(options.only) & set(STORAGES):
-        print_headline(benchmark, options, titles, CpuTimes.read().steal_percent_since(before))
+    print(figures_table(benchmark.figures, titles), goals_table(benchmark.figures), sep="\n\n")
 
 
 if __name__ == "__main__":

@@ -9,10 +9,9 @@ import headline
 import stalls
 from acknowledgements import History, Span, p99_ms, seconds_of, seconds_until_all_write
 from clusters import NODES, Cluster, eventually
-from headline_table import STORAGES
 from loads import LARGE, LARGE_BYTES, ONE, SMALL, TWELVE, Load, Rates, at_full_speed, at_rate, prepare, probe
 from options import Options
-from report import Values
+from report import STORAGES, Values
 from steal import Sample, StealWatcher, calm_parts
 from writers import Writer
 

@@ -37,6 +37,10 @@ def _latency(found: Values) -> str:
     return f"{short(found['p50_ms'])} ms; {short(found['p99_ms'])} ms; {short(found['p99.9_ms'])} ms"
 
 
+def _tail(found: Values) -> str:
+    return f"{_latency(found)}; {short(found['p99.99_ms'])} ms; {short(found['cpu_percent'])} %"
+
+
 def _rest(found: Values) -> str:
     return f"{each(found['cpu_percent'])} %; {each(found['memory_mib'])} MiB"
 
@@ -56,6 +60,12 @@ STALLS = {
     "stutter": ("the disk of a {role} hangs for 400 ms of each second", {"follower": 0.5, "leader": 2}),
 }
 
+# The parts of --headline, and the figures of each. src/testing/bench_report/three_nodes.py finds them by these names.
+STORAGES = {"on-disk": "on the disk", "in-memory": "in memory"}
+HEADLINE_LOADS = {
+    "own produce": "produce", "own end_to_end": "end to end", "java produce": "produce from Java", "java end_to_end": "end to end in Java",
+}
+
 # The name of a measurement, what the table says of it, and how the table writes its values.
 ROWS: list[tuple[str, str, Callable[[Values], str]]] = [
     ("one", "produce 1 KiB records, 1 partition", _speed),
@@ -70,6 +80,10 @@ ROWS: list[tuple[str, str, Callable[[Values], str]]] = [
     ),
     ("return", "the same in calm seconds, in which the host of a virtual machine took at most 5 %", _calm),
     *((name, f"{words.format(role=role)}: slowest record; p99 after 5 s", _stall(role)) for name, (words, roles) in STALLS.items() for role in roles),
+    *(
+        (f"{part} {name}", f"{{rate:,.0f}} records/s {place}, {words}: p50; p99; p99.9; p99.99; CPU of all nodes", _tail)
+        for part, place in STORAGES.items() for name, words in HEADLINE_LOADS.items()
+    ),
 ]
 
 

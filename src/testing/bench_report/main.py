@@ -15,26 +15,40 @@ from typing import Any
 
 import single_node
 import stalled_node
-from conditions import BUILDS, Conditions, CpuTimes, describe_machine, output_of
+import three_nodes
+from conditions import BUILDS, Conditions, CpuTimes, describe_machine, file_system_of, output_of
 from latency_figure import figure
 from markdown import has_block, with_block
 
 TOP = Path(__file__).resolve().parents[3]
 RESULTS = TOP / "target/bench"
 MANUAL, README, FIGURE = "src/docs/performance.md", "README.md", "src/docs/figures/latency.svg"
+# The script that measures each part, its arguments, and its file of results.
+PARTS = {
+    "three-nodes": ("cluster", ["--headline"], "cluster.json"),
+    "single-node": ("kafka", ["--only", "headline"], "results.json"),
+    "stalls": ("cluster", ["--only", "stalls"], "cluster.json"),
+}
 # Enough for the workloads at full speed, at 1.3 GB/s.
 FREE_BYTES_MIN = 40 * 10**9
 
 
 def read_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/bench/report")
-    parser.add_argument("part", choices=["single-node", "stalls"])
+    parser.add_argument("part", choices=list(PARTS))
     action = parser.add_mutually_exclusive_group(required=True)
     action.add_argument("--build", choices=list(BUILDS), help="measure; states how CORELINE_BIN was built")
     action.add_argument("--render", action="store_true", help="write the results of the last run again")
     parser.add_argument("--quick", action="store_true", help="a short run that leaves the manual unchanged")
     parser.add_argument("--with-kafka", action="store_true", help="stalls: also measure Kafka")
-    return parser.parse_args()
+    parser.add_argument("--runs", type=int, help="three-nodes: the number of runs, of which the tables show the medians")
+    parser.add_argument("--rate", type=int, help="three-nodes: records per second")
+    arguments = parser.parse_args()
+    for name in ("runs", "rate"):
+        value = getattr(arguments, name)
+        if value is not None and (arguments.part != "three-nodes" or value < 1):
+            parser.error(f"--{name} expects the part three-nodes and a positive number, but got {arguments.part} and {value}")
+    return arguments
 
 
 def prepare_environment(with_kafka: bool) -> Path:
@@ -54,10 +68,10 @@ def prepare_environment(with_kafka: bool) -> Path:
     return data
 
 
-def measure(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Returns everything that `render` needs. Whatever can fail early does so before the benchmark starts."""
+def measure(arguments: argparse.Namespace, saved: Path) -> None:
+    """Writes everything that `render` needs to `saved`. Whatever can fail early does so before the benchmark starts."""
     is_single = arguments.part == "single-node"
-    with_kafka = is_single or arguments.with_kafka
+    with_kafka = arguments.part != "stalls" or arguments.with_kafka
     if not has_block((TOP / MANUAL).read_text(), arguments.part):
         raise ValueError(f"cannot find the markers of the block {arguments.part} in {MANUAL}")
     data = prepare_environment(with_kafka)
@@ -67,16 +81,29 @@ def measure(arguments: argparse.Namespace) -> dict[str, Any]:
     version = output_of(os.environ["CORELINE_BIN"], "--version").split()[1]
     kafka = output_of(TOP / "scripts/kafka", "version") if with_kafka else None
     java = output_of("java", "--version").splitlines()[0] if with_kafka else None
+    run: dict[str, Any] = {}
+    if arguments.part == "three-nodes":
+        run["file_systems"] = {three_nodes.ON_DISK: file_system_of(data), three_nodes.IN_MEMORY: file_system_of(Path(os.environ.get("MEMORY_DIR", "/dev/shm")))}
     machine, date, before = describe_machine(data), time.strftime("%Y-%m-%d"), CpuTimes.read()
 
-    script, part = ("kafka", "headline") if is_single else ("cluster", "stalls")
-    subprocess.run([str(TOP / "scripts/bench" / script), *(["--quick"] if arguments.quick else []), "--only", part], check=True)
-
-    conditions = asdict(Conditions(date, version, arguments.build, kafka, java, machine, CpuTimes.read().steal_percent_since(before)))
-    if not is_single:
-        return {"conditions": conditions, "results": json.loads((RESULTS / "cluster.json").read_text())}
-    results = [json.loads(line) for line in (RESULTS / "results.json").read_text().splitlines()]
-    return {"conditions": conditions, "results": results, "notes": (RESULTS / "notes.md").read_text()}
+    script, options, name = PARTS[arguments.part]
+    more = [word for option in ("runs", "rate") if getattr(arguments, option) for word in (f"--{option}", str(getattr(arguments, option)))]
+    # The results of a benchmark that has failed are kept, too, but do not replace those of a complete one.
+    raw, kept = RESULTS / name, saved.with_suffix(".incomplete.json")
+    raw.unlink(missing_ok=True)
+    try:
+        subprocess.run([str(TOP / "scripts/bench" / script), *(["--quick"] if arguments.quick else []), *options, *more], check=True)
+        kept = saved
+    finally:
+        if raw.exists():
+            run["conditions"] = asdict(Conditions(date, version, arguments.build, kafka, java, machine, CpuTimes.read().steal_percent_since(before)))
+            if is_single:
+                run.update(results=[json.loads(line) for line in raw.read_text().splitlines()], notes=(RESULTS / "notes.md").read_text())
+            else:
+                run["results"] = json.loads(raw.read_text())
+            kept.parent.mkdir(parents=True, exist_ok=True)
+            kept.write_text(json.dumps(run))
+            print(f"kept the results in {kept}")
 
 
 def render(part: str, run: dict[str, Any], top: Path) -> dict[str, str]:
@@ -88,6 +115,9 @@ def render(part: str, run: dict[str, Any], top: Path) -> dict[str, str]:
     conditions = Conditions(**run["conditions"])
     if part == "stalls":
         return {MANUAL: with_block(page(MANUAL), part, stalled_node.section(conditions, run["results"]))}
+    if part == "three-nodes":
+        cluster = three_nodes.Results(conditions, run["results"], run["file_systems"])
+        return {MANUAL: with_block(page(MANUAL), part, cluster.section()), README: with_block(page(README), part, cluster.summary())}
     results = single_node.Results(conditions, run["results"])
     files = {MANUAL: with_block(page(MANUAL), part, results.section(run["notes"])), FIGURE: figure(results.panels(), conditions.caption())}
     if has_block(page(README), "summary"):
@@ -101,9 +131,7 @@ def main() -> None:
     saved = RESULTS / ("preview" if arguments.quick else "report") / f"{arguments.part}.json"
     try:
         if not arguments.render:
-            run = measure(arguments)
-            saved.parent.mkdir(parents=True, exist_ok=True)
-            saved.write_text(json.dumps(run))
+            measure(arguments, saved)
         for path, text in render(arguments.part, json.loads(saved.read_text()), top).items():
             (top / path).parent.mkdir(parents=True, exist_ok=True)
             (top / path).write_text(text)

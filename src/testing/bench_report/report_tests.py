@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 
 import single_node
 import stalled_node
+import three_nodes
 from conditions import Conditions
 from latency_figure import BOTTOM, LEFT, RIGHT, TOP, Curve, Panel, figure
 from markdown import has_block, number, with_block
@@ -39,6 +40,46 @@ def results(count=100_000):
     ]
 
 
+def cluster_results(count=100_000, without=None):
+    """3 runs. The Nth figure of a part has N times the latencies of the first."""
+    p50_ms = {("coreline", "on-disk"): (1, 90, 2), ("kafka", "on-disk"): (5, 6, 7), ("coreline", "in-memory"): (0.1,) * 3, ("kafka", "in-memory"): (0.3,) * 3}
+    load = {"rate": 5000, "partitions": 12, "seconds": 22, "count": count, "cpu_percent": 50}
+    figures = [
+        {
+            "system": system,
+            "name": f"{part} {name}",
+            "values": {**load, **{f"p{percent}_ms": factor * step * ms for step, percent in enumerate((50, 99, 99.9, 99.99), 1)}},
+        }
+        for (system, part), runs in p50_ms.items()
+        for ms in runs
+        for factor, name in enumerate(["own produce", "own end_to_end", "java produce", "java end_to_end"], 1)
+        if name != without
+    ]
+    return three_nodes.Results(CONDITIONS, figures, {"on-disk": "xfs", "in-memory": "tmpfs"})
+
+
+class ThreeNodesTests(unittest.TestCase):
+    def test_each_table_has_the_medians_of_its_part_and_names_the_file_system(self):
+        disk_caption, disk, memory_caption, memory, conditions = cluster_results().section().split("\n\n")
+        self.assertIn("(xfs)", disk_caption)
+        self.assertIn("| `coreline bench` | produce | Coreline | 2.0 | 4.0 | 6.0 | 8.0 | 50 % |\n| | | Kafka 4.4.0 | 6.0 | 12 | 18 | 24 | 50 % |\n", disk)
+        self.assertIn("(tmpfs), which shows the cost of the software alone", memory_caption)
+        self.assertIn("| Java's clients | produce | Coreline | 0.30 | 0.60 | 0.90 | 1.2 | 50 % |", memory)
+        self.assertIn("Medians of 3 runs of 22 s", conditions)
+
+    def test_the_summary_has_both_systems_side_by_side(self):
+        lines = cluster_results().summary().splitlines()
+        self.assertEqual(lines[2], "| On disk (xfs) | produce | 2.0 / 4.0 / 8.0 ms | 6.0 / 12 / 24 ms |")
+        self.assertEqual(lines[7], "| | end to end, Java's clients | 0.40 / 0.80 / 1.6 ms | 1.2 / 2.4 / 4.8 ms |")
+
+    def test_a_percentile_needs_ten_records_beyond_it(self):
+        self.assertIn("| 2.0 | 4.0 | 6.0 | – | 50 % |", cluster_results(count=99_999).section())
+
+    def test_an_incomplete_run_is_an_error(self):
+        with self.assertRaisesRegex(ValueError, "coreline: on-disk java produce"):
+            cluster_results(without="java produce").section()
+
+
 class ReportTests(unittest.TestCase):
     def test_numbers_have_two_significant_digits(self):
         self.assertEqual([number(value) for value in (0.0123, 0.9, 5, 9.94, 9.96, 1234.4)], ["0.012", "0.90", "5.0", "9.9", "10", "1,234"])
@@ -58,7 +99,7 @@ class ReportTests(unittest.TestCase):
 
     def test_a_percentile_needs_ten_records_beyond_it(self):
         short = single_node.Results(CONDITIONS, results(count=99_999))
-        self.assertIn("| | p99.99 latency | – | – | – |", short.summary())
+        self.assertIn("| | p99.99 latency | – | – | – |", short.section(""))
         self.assertEqual(short.panels()[0].curves[0].points, [(50, 0.9), (75, 1), (99, 2), (99.9, 4)])
 
     def test_an_incomplete_run_is_an_error(self):
@@ -92,7 +133,8 @@ class ReportTests(unittest.TestCase):
 
     def test_the_manual_has_the_markers_and_the_benchmark_has_the_labels(self):
         manual, script = ((REPOSITORY / path).read_text() for path in ("src/docs/performance.md", "scripts/bench/kafka"))
-        self.assertTrue(has_block(manual, "single-node") and has_block(manual, "stalls"))
+        self.assertTrue(all(has_block(manual, name) for name in ("three-nodes", "single-node", "stalls")))
+        self.assertTrue(has_block((REPOSITORY / "README.md").read_text(), "three-nodes"))
         for label in single_node.TITLES:
             self.assertIn(f'load "{label}"', script)
 

@@ -35,8 +35,12 @@ NOT_MEASURED = {(KAFKA_FSYNC, COLD_READ), (KAFKA_FSYNC, WARM_READ)}
 TAIL_RECORDS_MIN = 10
 
 
+def has_tail(records: float, percent: float) -> bool:
+    return round(records * (100 - percent) / 100, 6) >= TAIL_RECORDS_MIN
+
+
 def is_supported(result: Result, percent: float) -> bool:
-    return bool(round(result["latency"]["count"] * (100 - percent) / 100, 6) >= TAIL_RECORDS_MIN)
+    return has_tail(result["latency"]["count"], percent)
 
 
 class Measure(NamedTuple):
@@ -71,7 +75,8 @@ ALL_ROWS: Rows = {
     **{workload: [THROUGHPUT, CPU_PER_GIB] for workload in (BATCHES, LARGE_BATCHES, COLD_READ, WARM_READ)},
     STARTUP: [FIRST_RESPONSE, MEMORY],
 }
-SUMMARY_ROWS: Rows = {BUSY: [P50, P99, P9999, CPU_PER_RECORD], LIGHT: [P50, P99], BESIDE_HEAVY: [P99], LARGE_BATCHES: [THROUGHPUT, CPU_PER_GIB]}
+# The README shows the latencies of the other workloads in the picture.
+SUMMARY_ROWS: Rows = {BESIDE_HEAVY: [P99], LARGE_BATCHES: [THROUGHPUT, CPU_PER_GIB]}
 
 
 class Results:
