@@ -13,7 +13,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -32,6 +32,8 @@ RECORD = 16 << 10
 DELAY = 0.05
 # Bytes per second, for uploads and for downloads.
 QUOTA = 20 * MIB
+# Of `latency`. A round has 15 records beyond its p99. Its warm-up covers the producer's connection and the start of the transfers.
+ROUNDS, ROUND_S, ROUND_WARMUP_S = 9, 1.5, 0.25
 CPUS = sorted(os.sched_getaffinity(0))
 OTHER_CPUS = CPUS[1:] or CPUS
 COLD = {"remote.storage.enable": "true", "local.retention.ms": "1"}
@@ -114,6 +116,12 @@ def show(what: str, figure: str, goal: str) -> None:
     print(f"{what}: {figure} (goal: {goal})", flush=True)
 
 
+def quartiles(values: Sequence[float]) -> str:
+    """Writes the median, and the range of the middle half."""
+    low, middle, high = statistics.quantiles(values, method="inclusive")
+    return f"{middle:.2f} ({low:.2f} to {high:.2f})"
+
+
 def reads(cluster: Measured) -> None:
     store, size = cluster.store, cluster.cold_topic("long", 2 * SIZE)
     rates = []
@@ -158,14 +166,14 @@ def partitions(cluster: Measured) -> None:
 
 
 def latency(cluster: Measured) -> None:
-    store, seconds = cluster.store, 3
+    store = cluster.store
     cluster.cold_topic("old", SIZE // 8)
     cluster.create("live", {"remote.storage.enable": "true"})
     cluster.create("backlog", {})
     cluster.fill("backlog", SIZE * 3 // 2)
 
     def p99() -> float:
-        result = cluster.bench("produce", "live", "--rate", 1000, "--seconds", seconds, "--warmup", 0)
+        result = cluster.bench("produce", "live", "--rate", 1000, "--seconds", ROUND_S, "--warmup", ROUND_WARMUP_S)
         return float(dict(result["latency"]["percentiles_us"])[99]) / 1000
 
     def replay(is_over: threading.Event) -> None:
@@ -176,13 +184,26 @@ def latency(cluster: Measured) -> None:
                 assert not consumer.returncode, "the replay failed"
                 consumer.kill()
 
+    def alone() -> float:
+        """Returns the p99 once the transfers of the previous round have ended."""
+
+        def is_at_rest() -> bool:
+            before = store.written_bytes, store.read_bytes
+            # Longer than an object of 8 MiB takes at the rate of the quota.
+            time.sleep(0.5)
+            return before == (store.written_bytes, store.read_bytes)
+
+        until("the transfers have ended", is_at_rest)
+        return p99()
+
     def beside_tiering() -> tuple[float, float, float]:
         """Returns the p99, and the rates of uploads and downloads in MB/s."""
         is_over = threading.Event()
         replaying = in_background(lambda: replay(is_over))
         cluster.alter("backlog", {"remote.storage.enable": "true", "remote.log.copy.disable": "false"})
-        written, read = store.written_bytes, store.read_bytes
-        figures = p99(), (store.written_bytes - written) / seconds / 1e6, (store.read_bytes - read) / seconds / 1e6
+        began, written, read = time.monotonic(), store.written_bytes, store.read_bytes
+        loaded, seconds = p99(), time.monotonic() - began
+        figures = loaded, (store.written_bytes - written) / seconds / 1e6, (store.read_bytes - read) / seconds / 1e6
         assert cluster.metric("remotecopylagbytes", "backlog") > 0, "the backlog was too small: increase MIB"
         cluster.alter("backlog", {"remote.log.copy.disable": "true"})
         is_over.set()
@@ -197,10 +218,11 @@ def latency(cluster: Measured) -> None:
         cluster[1].configure({f"remote.log.manager.{kind}.max.bytes.per.second": quota for kind in ("copy", "fetch")})
         cluster.start(1)
         p99()
-        rounds = [(p99(), *beside_tiering()) for _ in range(5)]
-        alone, loaded, uploads, downloads = map(statistics.median, zip(*rounds, strict=True))
-        what = f"p99 of a producer beside uploads of {uploads:.0f} MB/s and a replay of {downloads:.0f} MB/s"
-        show(what, f"{loaded:.2f} ms, {loaded / alone:.2f} times {alone:.2f} ms", "at most 2 times")
+        before, loaded, uploads, downloads = zip(*[(alone(), *beside_tiering()) for _ in range(ROUNDS)], strict=True)
+        # Each round is compared with the seconds before it, because the speed of a machine drifts.
+        ratios = [during / without for during, without in zip(loaded, before, strict=True)]
+        what = f"p99 of a producer beside uploads of {statistics.median(uploads):.0f} MB/s and a replay of {statistics.median(downloads):.0f} MB/s"
+        show(what, f"{quartiles(loaded)} ms, alone {quartiles(before)} ms, {quartiles(ratios)} times", "at most 2 times")
 
 
 def write_history(store: Mock, key: str, count: int) -> None:
