@@ -64,6 +64,7 @@ pages! {
     sizing: "sizing.md",
     stalls: "stalls.md",
     streams_groups: "streams-groups.md",
+    test_fixtures: "test-fixtures.md",
     testing: "testing.md",
     tiered_storage: "tiered-storage.md",
     troubleshooting: "troubleshooting.md",

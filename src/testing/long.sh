@@ -152,6 +152,11 @@ part_getting-started() {
   scripts/tests/getting-started
 }
 
+part_fixtures() {
+  step "the wheel and the JUnit extension, installed, with sample suites in four languages"
+  scripts/tests/fixtures
+}
+
 part_kafka-gaps() {
   step "what Kafka has and Coreline lacks"
   scripts/tests/kafka-gaps --check
