@@ -14,13 +14,14 @@ mod file;
 mod ready;
 mod shares;
 mod tasks;
-mod timers;
 
 pub use file::EpollFile;
 
 use crate::blocking::Blocking;
 use crate::counters::{CounterCells, add};
-use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OtherDisk, OtherDisks, Sockets, Spin, Stalls};
+use crate::linux::{
+    DurableWrites, EntropyPool, LinuxOptions, OtherDisk, OtherDisks, Sleep, Sockets, Spin, Stalls, Timers,
+};
 use executor::Slice;
 use ready::Ready;
 use std::cell::{Cell, RefCell};
@@ -31,7 +32,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 use tasks::TaskTable;
-use timers::{Sleep, Timers};
 
 /// The number of a shard's threads for calls that wait for the disk. It limits how many reads can be in progress.
 const HELPERS: usize = 8;

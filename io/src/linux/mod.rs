@@ -2,7 +2,8 @@
 //!
 //! | | `uring` | `epoll` |
 //! | --- | --- | --- |
-//! | tasks and timers | glommio | an executor of its own |
+//! | tasks | glommio | an executor of its own |
+//! | timers | an ordered map (`timers.rs`) | the same |
 //! | files | io_uring | helper threads |
 //! | durable writes | a thread of the shard (`durable.rs`) | the same |
 //! | sockets | non-blocking calls and an epoll set (`streams.rs`, `sockets.rs`) | the same |
@@ -26,6 +27,7 @@ mod runtime;
 mod sockets;
 mod stalls;
 mod streams;
+mod timers;
 mod zero_copy;
 
 pub use durable::DurableWrites;
@@ -52,3 +54,4 @@ pub(crate) use idle_polling::Spin;
 pub(crate) use other_disks::{OPENS_IN_FLIGHT_MAX, OtherDisk, OtherDisks};
 pub(crate) use sockets::{Side, Sockets, TURN_TIME, Turns, event_buffer};
 pub(crate) use stalls::Stalls;
+pub(crate) use timers::{Sleep, Timers};

@@ -15,21 +15,19 @@
 //! costs more than everything else. Only files that were dropped need such a check: glommio closes them
 //! ([`CheckRingsOnDrop`]).
 //!
-//! An idle wait ends when the next timer is due ([`Deadline`]), and the idle task wakes the task that waits for it: with
+//! An idle wait ends when the next timer is due ([`Idle::timers`]), and the idle task wakes the task that waits for it: with
 //! glommio's timers, the core would sleep in the rings for the last millisecond, and check them before and after that.
 //!
 //! An idle core still checks its rings twice a second. So an event that this file misses is late, not lost.
 
-use super::UringRuntime;
-use crate::linux::{Polling, Side, Spin, WakeEvent};
+use crate::linux::{Polling, Side, Spin, Timers, WakeEvent};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::{Duration, Instant};
 
 /// States of a shard. A notification outside an idle wait prevents the next idle wait.
 const RUNNING: u8 = 0;
@@ -100,10 +98,8 @@ pub(super) struct Idle {
     in_helper: Cell<usize>,
     /// Decides whether to poll before sleeping.
     spin: Cell<Spin>,
-    /// The tasks that wait for timers, by the time at which each timer is due, and its unique number. `None` until a
-    /// task has polled the timer.
-    deadlines: RefCell<BTreeMap<(Instant, u64), Option<Waker>>>,
-    next_deadline: Cell<u64>,
+    /// The tasks that wait for timers.
+    pub(super) timers: Rc<Timers>,
     /// The number of polls of tasks so far.
     polls: Cell<u64>,
 }
@@ -114,10 +110,10 @@ impl Idle {
         let (ready, wait_state) = (AtomicUsize::new(0), AtomicU8::new(RUNNING));
         let (woken, check_rings) = (Mutex::default(), AtomicBool::new(false));
         let shared = Arc::new(Shared { thread: this_thread(), ready, wait_state, woken, check_rings, event });
-        let (in_ring, in_helper, deadlines) = (Cell::new(0), Cell::new(0), RefCell::default());
-        let (spin, next_deadline, polls) = (Cell::new(Spin::new(polling)), Cell::new(0), Cell::new(0));
+        let (in_ring, in_helper, timers) = (Cell::new(0), Cell::new(0), Rc::default());
+        let (spin, polls) = (Cell::new(Spin::new(polling)), Cell::new(0));
         let (spare, may_wait) = (RefCell::default(), Side::default());
-        Ok(Self { shared, spare, may_wait, in_ring, in_helper, spin, deadlines, next_deadline, polls })
+        Ok(Self { shared, spare, may_wait, in_ring, in_helper, spin, timers, polls })
     }
 
     /// Returns the event that ends an idle wait.
@@ -227,26 +223,6 @@ impl Idle {
         self.in_ring.get() > 0
     }
 
-    /// Wakes the tasks whose timers are due. Returns false if there are none.
-    pub(super) fn fire_timers(&self, now: Instant) -> bool {
-        let (mut deadlines, mut has_woken) = (self.deadlines.borrow_mut(), false);
-        while let Some(first) = deadlines.first_entry()
-            && first.key().0 <= now
-        {
-            if let Some(task) = first.remove() {
-                task.wake();
-                has_woken = true;
-            }
-        }
-        has_woken
-    }
-
-    /// Returns the time until the next timer is due, at most `most`.
-    pub(super) fn until_next_timer(&self, now: Instant, most: Duration) -> Duration {
-        let deadlines = self.deadlines.borrow();
-        deadlines.first_key_value().map_or(most, |((at, _), _)| at.saturating_duration_since(now).min(most))
-    }
-
     /// Begins an idle wait, which the next notification ends. Returns false if the shard was already notified.
     pub(super) fn begin_wait(&self) -> bool {
         self.shared.wait_state.compare_exchange(RUNNING, WAITING, Ordering::SeqCst, Ordering::SeqCst).is_ok()
@@ -277,40 +253,6 @@ pub(super) struct InHelper<'a>(&'a Cell<usize>);
 impl Drop for InHelper<'_> {
     fn drop(&mut self) {
         self.0.set(self.0.get() - 1);
-    }
-}
-
-/// The time at which a timer is due. Until this value is dropped, an idle core wakes then.
-pub(super) struct Deadline {
-    runtime: UringRuntime,
-    at: Instant,
-    number: u64,
-}
-
-impl Deadline {
-    pub(super) fn set(runtime: &UringRuntime, after: Duration) -> Self {
-        let idle = &runtime.0.idle;
-        let number = idle.next_deadline.get();
-        idle.next_deadline.set(number + 1);
-        let at = Instant::now() + after;
-        idle.deadlines.borrow_mut().insert((at, number), None);
-        Self { runtime: runtime.clone(), at, number }
-    }
-
-    /// Has an idle core wake the task of `waker`, too, when the timer is due.
-    pub(super) fn wakes(&self, waker: &Waker) {
-        let mut deadlines = self.runtime.0.idle.deadlines.borrow_mut();
-        if let Some(task) = deadlines.get_mut(&(self.at, self.number))
-            && task.as_ref().is_none_or(|known| !known.will_wake(waker))
-        {
-            *task = Some(waker.clone());
-        }
-    }
-}
-
-impl Drop for Deadline {
-    fn drop(&mut self) {
-        self.runtime.0.idle.deadlines.borrow_mut().remove(&(self.at, self.number));
     }
 }
 

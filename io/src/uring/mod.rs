@@ -8,11 +8,13 @@
 //! * It has no vectored socket writes, and interrupts its thread for each socket completion: `readiness.rs`.
 //! * Its executor may sleep while tasks are ready: `slice.rs`.
 //! * Falling asleep in its rings is expensive: `idle.rs` sleeps in `epoll_wait`.
+//! * Its timers are expensive for what most requests need, a limit that is never reached: `alarm.rs`.
 //! * Nobody takes care of an operation whose future was dropped: `abandoned.rs`.
 //! * Its direct writes and flushes complete on kernel workers, which may have to wait for a processor: durable writes
 //!   have a thread of their own (`linux/durable.rs`).
 
 mod abandoned;
+mod alarm;
 mod disk;
 mod file;
 mod idle;
@@ -48,6 +50,7 @@ pub(crate) struct Inner {
     stalls: Stalls,
     slice: slice::Slice,
     idle: idle::Idle,
+    alarm: alarm::Alarm,
     entropy: EntropyPool,
     counters: Rc<CounterCells>,
     /// Directories whose file system was checked, and how files below them are opened.
@@ -89,6 +92,7 @@ impl UringRuntime {
             stalls: Stalls::default(),
             slice: slice::Slice::default(),
             idle,
+            alarm: alarm::Alarm::default(),
             entropy: EntropyPool::default(),
             counters: Rc::default(),
             prepared: RefCell::default(),
@@ -100,6 +104,9 @@ impl UringRuntime {
             readiness: RefCell::default(),
         }));
         slice::start(&runtime);
+        let inner = Rc::clone(&runtime.0);
+        let alarm = async move { inner.alarm.ring(&inner.idle.timers).await };
+        runtime.spawn_own_into(runtime.0.queues.preemption(), "timers", alarm);
         runtime
     }
 
@@ -114,6 +121,7 @@ impl UringRuntime {
     pub async fn finish(&self) -> bool {
         self.0.tasks.cancel_all();
         self.0.idle.drop_wakers();
+        self.0.alarm.stop();
         *self.0.readiness.borrow_mut() = None;
         self.0.is_ending.store(true, Ordering::SeqCst);
         if !self.0.abandoned.ended(abandoned::WAIT_MAX).await {
@@ -166,16 +174,15 @@ impl UringRuntime {
         &self.0.counters
     }
 
-    /// Waits at least `duration`. glommio ends the wait while the core is busy or sleeps in the rings, and the idle task
-    /// while the core is idle.
+    /// Waits at least `duration`.
     pub(crate) fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<> {
-        let (mut timer, deadline) = (glommio::timer::Timer::new(duration), idle::Deadline::set(self, duration));
+        let (runtime, mut sleep) = (self.clone(), self.0.idle.timers.sleep(duration));
         std::future::poll_fn(move |cx| {
-            let polled = Pin::new(&mut timer).poll(cx);
+            let polled = Pin::new(&mut sleep).poll(cx);
             if polled.is_pending() {
-                deadline.wakes(cx.waker());
+                runtime.0.alarm.rings_by(sleep.at());
             }
-            polled.map(|_due| ())
+            polled
         })
     }
 }

@@ -115,7 +115,7 @@ async fn wait_while_idle(runtime: &UringRuntime, readiness: &Readiness, events: 
             return;
         } else {
             let now = Instant::now();
-            if idle.fire_timers(now) {
+            if idle.timers.fire(now) {
                 continue;
             }
             let unchecked = now.duration_since(last_check);
@@ -124,7 +124,7 @@ async fn wait_while_idle(runtime: &UringRuntime, readiness: &Readiness, events: 
                 last_check = now;
                 continue;
             }
-            readiness.idle_wait(runtime, events, now, idle.until_next_timer(now, CHECK_WITHIN - unchecked));
+            readiness.idle_wait(runtime, events, now, idle.timers.until_next(now, CHECK_WITHIN - unchecked));
         }
     }
 }

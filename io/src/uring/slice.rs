@@ -22,10 +22,12 @@ use super::UringRuntime;
 use super::file::cause_of;
 use crate::linux::TURN_TIME;
 use crate::runtime::TaskGroup;
+use futures_util::future::select;
 use std::cell::{Cell, RefCell};
 use std::io::{self, Read, Write};
 use std::os::fd::{FromRawFd, IntoRawFd};
 use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 /// The time for which tasks run before the rings are checked.
@@ -37,7 +39,7 @@ const GAP: Duration = Duration::from_micros(3);
 /// kernel does not trust the processor's counter (`hpet`, `acpi_pm`), one read takes microseconds. A check of the rings
 /// reads the clock more often than this.
 const CLOCK_READS: u32 = 4;
-/// The longest time that a ready task can wait because glommio sleeps.
+/// About the longest time that a ready task can wait because glommio sleeps.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 
 /// One channel carries a request, one waits for its read, and one waits for its next read to be submitted.
@@ -216,7 +218,9 @@ async fn receive(
 
 async fn heartbeat(runtime: UringRuntime) {
     loop {
-        runtime.sleep(HEARTBEAT).await;
+        // If glommio falls asleep just after the alarm has rung, no other timer of its own is left to wake it.
+        let own = glommio::timer::Timer::new(HEARTBEAT + HEARTBEAT / 10);
+        select(pin!(runtime.sleep(HEARTBEAT)), own).await;
         runtime.0.lender.free_returned();
         runtime.0.idle.forget_ended();
         runtime.0.abandoned.forget_ended();

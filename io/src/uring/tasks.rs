@@ -41,7 +41,7 @@ impl Queues {
         self.idle
     }
 
-    /// Returns the queue of the preemption channels (`slice.rs`): its tasks use almost no time, so they run first.
+    /// Returns the queue of the preemption channels (`slice.rs`) and the alarm: its tasks use almost no time, so they run first.
     pub(super) fn preemption(&self) -> TaskQueueHandle {
         self.preemption
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// The sleeping tasks of a thread.
 #[derive(Debug, Default)]
-pub(super) struct Timers {
+pub(crate) struct Timers {
     /// Wakers by time, and by the number of their timer.
     wakers: RefCell<BTreeMap<(Instant, u64), Waker>>,
     next_number: Cell<u64>,
@@ -17,26 +17,32 @@ pub(super) struct Timers {
 
 impl Timers {
     /// Returns a future that is ready `duration` from now.
-    pub(super) fn sleep(self: &Rc<Self>, duration: Duration) -> Sleep {
+    pub(crate) fn sleep(self: &Rc<Self>, duration: Duration) -> Sleep {
         let number = self.next_number.get();
         self.next_number.set(number + 1);
-        Sleep { timers: Rc::clone(self), at: Instant::now() + duration, number }
+        Sleep { timers: Rc::clone(self), at: Instant::now() + duration, number, is_listed: false }
+    }
+
+    /// Returns when the next timer is due for which a task waits.
+    pub(crate) fn next(&self) -> Option<Instant> {
+        self.wakers.borrow().first_key_value().map(|((at, _), _)| *at)
     }
 
     /// Returns the time until the next timer is due, at most `most`.
-    pub(super) fn until_next(&self, now: Instant, most: Duration) -> Duration {
-        let wakers = self.wakers.borrow();
-        wakers.first_key_value().map_or(most, |((at, _), _)| at.saturating_duration_since(now).min(most))
+    pub(crate) fn until_next(&self, now: Instant, most: Duration) -> Duration {
+        self.next().map_or(most, |at| at.saturating_duration_since(now).min(most))
     }
 
-    /// Wakes the tasks whose timers are due, in the order of their times.
-    pub(super) fn fire(&self, now: Instant) {
+    /// Wakes the tasks whose timers are due, in the order of their times. Returns false if there are none.
+    pub(crate) fn fire(&self, now: Instant) -> bool {
         let mut wakers = self.wakers.borrow_mut();
+        let before = wakers.len();
         while let Some(next) = wakers.first_entry()
             && next.key().0 <= now
         {
             next.remove().wake();
         }
+        wakers.len() < before
     }
 }
 
@@ -46,23 +52,37 @@ pub(crate) struct Sleep {
     timers: Rc<Timers>,
     at: Instant,
     number: u64,
+    /// It has been added to the timers. Many are never polled, because what they limit is ready at once.
+    is_listed: bool,
+}
+
+impl Sleep {
+    /// Returns when it is due.
+    pub(crate) const fn at(&self) -> Instant {
+        self.at
+    }
 }
 
 impl Future for Sleep {
     type Output = ();
 
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         if Instant::now() >= self.at {
             return Poll::Ready(());
         }
-        self.timers.wakers.borrow_mut().insert((self.at, self.number), cx.waker().clone());
+        self.is_listed = true;
+        let mut wakers = self.timers.wakers.borrow_mut();
+        let entry = wakers.entry((self.at, self.number));
+        entry.and_modify(|waker| waker.clone_from(cx.waker())).or_insert_with(|| cx.waker().clone());
         Poll::Pending
     }
 }
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        self.timers.wakers.borrow_mut().remove(&(self.at, self.number));
+        if self.is_listed {
+            self.timers.wakers.borrow_mut().remove(&(self.at, self.number));
+        }
     }
 }
 
@@ -82,7 +102,7 @@ mod tests {
             assert!(long.as_mut().poll(&mut cx).is_pending() && short.as_mut().poll(&mut cx).is_pending());
             let left = timers.until_next(now, 3 * hour);
             assert!(left >= hour && left < 2 * hour, "{left:?}");
-            timers.fire(now + hour + hour / 2);
+            assert!(!timers.fire(now) && timers.fire(now + hour + hour / 2));
             let left = timers.until_next(now, 3 * hour);
             assert!(left >= 2 * hour && left < 3 * hour, "the short one has fired: {left:?}");
         }
