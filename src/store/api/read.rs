@@ -18,6 +18,15 @@ impl<R: Runtime> PartitionLog<'_, R> {
         self.read_for(request, CacheUse::MayGrow)
     }
 
+    /// Returns what [`Self::read_local`] would return, if that needs no wait and is no error: the reader is at the end of the
+    /// log, or its records are in memory. That is true of most reads, which cost much less without a future.
+    #[must_use]
+    pub fn read_local_now(self, request: &ReadRequest) -> Option<ReadResult> {
+        let (store, alarm) = self.store()?;
+        alarm.map_or(Ok(()), |alarm| alarm.check(Patience::UntilOffline)).ok()?;
+        store.reader.read_now(self.id, request).inspect(|result| store.activity.was_read(self.id, result))
+    }
+
     pub(super) fn read_for(
         self,
         request: ReadRequest,

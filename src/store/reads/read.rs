@@ -166,6 +166,40 @@ impl<R: Runtime> Reader<R> {
         Ok(result)
     }
 
+    /// See [`crate::PartitionLog::read_local_now`].
+    pub(crate) fn read_now(&self, id: PartitionId, request: &ReadRequest) -> Option<ReadResult> {
+        let partition = self.partitions.get_active(id).filter(|partition| partition.unpack())?;
+        if request.isolation == Isolation::ReadCommitted
+            && partition.with(|log| request.offset < log.ends().last_stable)?
+        {
+            // The aborted transactions among the records may be on the disk.
+            return None;
+        }
+        match self.plan(&partition, request, None, CacheUse::MayGrow) {
+            Ok(ReadPlan::Done(result)) => Some(result),
+            Ok(ReadPlan::Cold(_) | ReadPlan::Wait) | Err(_) => None,
+        }
+    }
+
+    /// Decides where to read from, and notes where a consumer is.
+    fn plan(
+        &self,
+        partition: &Partition,
+        request: &ReadRequest,
+        after: Option<i64>,
+        cache_use: CacheUse,
+    ) -> Result<ReadPlan, ReadError> {
+        self.partitions.with_log(partition, |log, epoch| {
+            check_epoch(request.current_leader_epoch, epoch, log)?;
+            let plan = log.plan_read(request, after);
+            let is_consumer = cache_use == CacheUse::MayGrow && request.isolation != Isolation::Replica;
+            if plan.is_ok() && is_consumer && log.consumer_is_at(request.offset) {
+                self.cache.batches().hit();
+            }
+            plan
+        })?
+    }
+
     /// Reads from memory, or from one segment. If the batches from the segment have no records, also returns the offset
     /// after them.
     pub(super) async fn read_next(
@@ -182,16 +216,7 @@ impl<R: Runtime> Reader<R> {
                 self.loader.load(&partition).await?;
             }
             let changed = partition.changed.notified();
-            let plan = self.partitions.with_log(&partition, |log, epoch| {
-                check_epoch(request.current_leader_epoch, epoch, log)?;
-                let plan = log.plan_read(request, after);
-                let is_consumer = cache_use == CacheUse::MayGrow && request.isolation != Isolation::Replica;
-                if plan.is_ok() && is_consumer && log.consumer_is_at(request.offset) {
-                    self.cache.batches().hit();
-                }
-                plan
-            })?;
-            match plan? {
+            match self.plan(&partition, request, after, cache_use)? {
                 ReadPlan::Done(result) => {
                     if let Some(result) = self.with_aborted(&partition, request, result).await? {
                         return Ok((result, None));

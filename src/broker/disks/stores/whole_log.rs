@@ -185,10 +185,13 @@ impl<R: Runtime> WholeLog<'_, R> {
         request: ReadRequest,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
-        let local = self.local.read_local(request).await;
+        let local = match self.local.read_local_now(&request) {
+            Some(result) => Ok(result),
+            // In boxes: otherwise the future of each read would have space for them.
+            None => Box::pin(self.local.read_local(request)).await,
+        };
         match self.tiered_spec().filter(|_| request.isolation != Isolation::Replica) {
             None => local,
-            // In a box: otherwise the future of each read would have space for it.
             Some(spec) => Box::pin(self.read_tiered(spec, request, local, until)).await,
         }
     }
