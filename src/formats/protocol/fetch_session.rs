@@ -80,6 +80,8 @@ pub struct FetchPlan {
     kind: Kind,
     /// The partitions, in the order in which to read them.
     pub partitions: Vec<(PartitionRef, Wanted)>,
+    /// For an incremental fetch: what the client knows of each of them.
+    told: Vec<Told>,
     /// What is left of the request; `None` once the plan is complete.
     rest: Option<Rest>,
 }
@@ -188,19 +190,32 @@ struct Session {
     created_ms: i64,
     used_ms: i64,
     /// The order in which partitions are read. A partition that returned records moves to the end, so that none starves.
-    order: BTreeMap<u64, PartitionRef>,
-    partitions: HashMap<PartitionRef, Cached>,
+    order: BTreeMap<u64, Cached>,
+    /// The place of each partition in `order`. A fetch looks up only the partitions that have changed.
+    partitions: HashMap<PartitionRef, u64>,
     next_place: u64,
 }
 
 #[derive(Debug)]
 struct Cached {
+    partition: PartitionRef,
     wanted: Wanted,
-    place: u64,
-    /// The high watermark in the last response; -1 before the first.
-    high_watermark: i64,
-    /// The log start offset in the last response; -1 before the first.
-    log_start_offset: i64,
+    told: Told,
+}
+
+/// The high watermark and the log start offset of a partition in the last response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Told(i64, i64);
+
+impl Told {
+    /// Before the first response.
+    const NOTHING: Self = Self(-1, -1);
+    /// No offset equals -2, so the first read after an error is always in the response.
+    const ERROR: Self = Self(-2, -2);
+
+    fn of(read: &Read) -> Self {
+        if read.error.is_error() { Self::ERROR } else { Self(read.high_watermark, read.log_start_offset) }
+    }
 }
 
 fn next_epoch(epoch: i32) -> i32 {
@@ -210,43 +225,38 @@ fn next_epoch(epoch: i32) -> i32 {
 impl Session {
     /// Adds a partition at a free place, or changes what is wanted from it.
     fn put(&mut self, partition: PartitionRef, wanted: Wanted, place: u64) {
-        if let Some(cached) = self.partitions.get_mut(&partition) {
+        if let Some(cached) = self.partitions.get(&partition).and_then(|place| self.order.get_mut(place)) {
             cached.wanted = wanted;
             return;
         }
         self.next_place = self.next_place.max(place + 1);
-        self.order.insert(place, partition.clone());
-        self.partitions.insert(partition, Cached { wanted, place, high_watermark: -1, log_start_offset: -1 });
+        self.partitions.insert(partition.clone(), place);
+        self.order.insert(place, Cached { partition, wanted, told: Told::NOTHING });
     }
 
     fn forget(&mut self, partition: &PartitionRef) {
-        if let Some(cached) = self.partitions.remove(partition) {
-            self.order.remove(&cached.place);
+        if let Some(place) = self.partitions.remove(partition) {
+            self.order.remove(&place);
         }
     }
 
     /// Records what was read from a partition. Returns true if the partition must be in the response.
     fn note(&mut self, partition: &PartitionRef, read: &Read) -> bool {
         // A later request of the session removed the partition, but this one still asked for it.
-        let Some(cached) = self.partitions.get_mut(partition) else { return true };
-        let mut include = read.has_news();
-        // No offset equals -2, so the first read after an error is always in the response.
-        let (high_watermark, log_start) =
-            if read.error.is_error() { (-2, -2) } else { (read.high_watermark, read.log_start_offset) };
-        include |= cached.high_watermark != high_watermark || cached.log_start_offset != log_start;
-        cached.high_watermark = high_watermark;
-        cached.log_start_offset = log_start;
+        let Some(place) = self.partitions.get_mut(partition) else { return true };
+        let cached = self.order.get_mut(place).expect("a place for each partition of a fetch session");
+        let has_changed = std::mem::replace(&mut cached.told, Told::of(read)) != Told::of(read);
         if read.records_len > 0 {
-            self.order.remove(&cached.place);
-            cached.place = self.next_place;
+            let cached = self.order.remove(place).expect("just found");
+            *place = self.next_place;
             self.next_place += 1;
-            self.order.insert(cached.place, partition.clone());
+            self.order.insert(*place, cached);
         }
-        include
+        has_changed || read.has_news()
     }
 
     /// Applies a part of an incremental request, or adds a part of the session to its plan. Returns true if that is complete.
-    fn plan(&mut self, rest: &mut Rest, planned: &mut Vec<(PartitionRef, Wanted)>) -> bool {
+    fn plan(&mut self, rest: &mut Rest, planned: &mut Vec<(PartitionRef, Wanted)>, told: &mut Vec<Told>) -> bool {
         for (partition, wanted) in rest.partitions.by_ref().take(STEP) {
             self.put(partition, wanted, self.next_place);
         }
@@ -259,8 +269,10 @@ impl Session {
         }
         assert_eq!(self.order.len(), self.partitions.len(), "a place for each partition of a fetch session");
         planned.reserve_exact(self.order.len() - planned.len());
-        for (place, partition) in self.order.range(rest.next_place..).take(STEP) {
-            planned.push((partition.clone(), self.partitions[partition].wanted));
+        told.reserve_exact(self.order.len() - told.len());
+        for (place, cached) in self.order.range(rest.next_place..).take(STEP) {
+            planned.push((cached.partition.clone(), cached.wanted));
+            told.push(cached.told);
             rest.next_place = place + 1;
         }
         planned.len() == self.order.len()
@@ -308,7 +320,7 @@ impl FetchSessions {
             self.remove(session_id);
             let kind = if epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::NewSession { uses_topic_ids } };
             if partitions.len() < DEDUPLICATED_FROM {
-                return Ok(FetchPlan { kind, partitions, rest: None });
+                return Ok(FetchPlan { kind, partitions, told: Vec::new(), rest: None });
             }
             (kind, partitions.len())
         } else {
@@ -322,7 +334,7 @@ impl FetchSessions {
         };
         let (partitions, forgotten) = (partitions.into_iter(), forgotten.into_iter());
         let rest = Rest { partitions, forgotten, places: HashMap::with_capacity(unique), next_place: 0 };
-        let mut plan = FetchPlan { kind, partitions: Vec::with_capacity(unique), rest: Some(rest) };
+        let mut plan = FetchPlan { kind, partitions: Vec::with_capacity(unique), told: Vec::new(), rest: Some(rest) };
         self.plan_more(&mut plan)?;
         Ok(plan)
     }
@@ -336,7 +348,7 @@ impl FetchSessions {
             plan.add_unique();
             return Ok(());
         };
-        if self.session_at(session_id, next_epoch)?.plan(rest, &mut plan.partitions) {
+        if self.session_at(session_id, next_epoch)?.plan(rest, &mut plan.partitions, &mut plan.told) {
             plan.rest = None;
             if plan.partitions.is_empty() {
                 self.remove(session_id);
@@ -401,7 +413,9 @@ impl FetchSessions {
             if is_new {
                 session.put(partition.clone(), *wanted, at as u64);
             }
-            include.push(session.note(partition, read) || is_new);
+            // The session is as it was planned, because its epoch is the same.
+            let is_known = !read.has_news() && plan.told.get(at) == Some(&Told::of(read));
+            include.push(!is_known && session.note(partition, read) || is_new);
         }
         Ok(())
     }
