@@ -21,8 +21,9 @@ use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardId;
 use coreline_store::{EndOffsets, Isolation};
 use futures_util::future::{Either, select};
+use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -52,9 +53,9 @@ type Watching = (Offset, Isolation, Key);
 pub(in crate::handlers) struct Watches {
     here: ShardId,
     next_id: Cell<u64>,
-    /// Holds exactly the partitions of the watches in `watched`.
-    by_partition: RefCell<IdMap<Vec<Watching>>>,
-    watched: RefCell<HashMap<Key, Vec<PartitionId>>>,
+    /// Holds exactly the partitions of the watches in `watched`. Most have one watch, which then takes no allocation.
+    by_partition: RefCell<IdMap<SmallVec<[Watching; 1]>>>,
+    watched: RefCell<BTreeMap<Key, Vec<PartitionId>>>,
     /// Ordered, so that a stop ends the waits in the same order each time: simulations must be reproducible.
     waiting: RefCell<BTreeMap<u64, Rc<Waiter>>>,
     /// Sends an event without waiting.
@@ -245,14 +246,15 @@ impl Watches {
     }
 
     fn moved(&self, id: PartitionId, ends: &EndOffsets) {
-        let due: Vec<Key> = match self.by_partition.borrow_mut().get_mut(&id) {
-            Some(watches) => {
-                // All at once: thousands of fetches may wait here, and `remove` looks at each watch that is left.
-                let due = watches.extract_if(.., |(seen, isolation, _)| ends.readable(*isolation) > *seen);
-                due.map(|(.., key)| key).collect()
-            }
-            None => return,
-        };
+        let mut due = SmallVec::<[Key; 1]>::new();
+        if let Some(watches) = self.by_partition.borrow_mut().get_mut(&id) {
+            // All at once: thousands of fetches may wait here, and `remove` looks at each watch that is left.
+            watches.retain(|(seen, isolation, key)| {
+                let is_due = ends.readable(*isolation) > *seen;
+                due.extend(is_due.then_some(*key));
+                !is_due
+            });
+        }
         for key in due {
             self.remove(key);
             self.fire(key);
