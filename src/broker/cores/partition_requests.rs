@@ -195,9 +195,8 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
             PartitionReply::Appended(append(shard, request, shard.runtime.now(), None).await)
         }
         PartitionRequest::Read { reads, max_bytes } => {
-            let began = shard.runtime.now();
-            let results = read(shard, reads, max_bytes).await;
-            PartitionReply::Read { results, took: shard.runtime.now().since(began) }
+            let (results, took) = read_here(shard, reads, max_bytes).await;
+            PartitionReply::Read { results, took }
         }
         PartitionRequest::FindOffsets { lookups, gives_way } => {
             let max = found_at_once(&lookups, gives_way);
@@ -296,13 +295,13 @@ impl Drop for Gathered<'_> {
 }
 
 /// Reads partitions in order, until the response is full. It is small while other reads hold as much memory as requests may
-/// use: after a restart, thousands of consumers may be behind at once.
-async fn read<R: Runtime>(
+/// use: after a restart, thousands of consumers may be behind at once. Also returns how long that took.
+pub(crate) async fn read_here<R: Runtime>(
     shard: &Shard<R>,
     reads: Vec<PartitionRead>,
     max_bytes: usize,
-) -> Vec<Result<ReadResult, ReadError>> {
-    let store = &shard.store;
+) -> (Vec<Result<ReadResult, ReadError>>, Duration) {
+    let (store, began) = (&shard.store, shard.runtime.now());
     let mut gathered = Gathered { all: &shard.meters.gathered_bytes, own: 0 };
     let gathered_max = shard.config.request_bytes_of_shard(shard.shards);
     let mut results = Vec::with_capacity(reads.len());
@@ -339,7 +338,7 @@ async fn read<R: Runtime>(
         }
         results.push(result);
     }
-    results
+    (results, shard.runtime.now().since(began))
 }
 
 /// Returns the error for a partition whose shard does not answer, because the node stops.

@@ -4,11 +4,12 @@
 use super::support::current_leaders::tell_consumer;
 use super::support::fetch_wakeup::{Seen, Watches};
 use super::support::nearest_replica::ConsumerPlace;
+use super::support::request_codec::Codec;
 use super::support::waiting_fetch_memory::LongPolls;
 use crate::Shard;
 use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
 use crate::cores::partition_gate::GatePermit;
-use crate::cores::partition_requests::{scatter, stopping};
+use crate::cores::partition_requests::{read_here, scatter, stopping};
 use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Resolved, known_epoch, led_partition, replica_of};
 use crate::metrics::TopicFetches;
@@ -223,10 +224,12 @@ impl<R: Runtime> FetchHandler<R> {
     pub(super) async fn handle(
         &self,
         context: &RequestContext,
-        mut fetch: FetchRequest,
+        body: Bytes,
         memory: &Reservation,
         request_timeline: &RequestTimeline,
     ) -> Result<ResponseFrame, Close> {
+        let mut fetch: FetchRequest =
+            Codec::new(&self.shard, &context.request, body, request_timeline).decode_untimed().await?;
         let mut timeline = request_timeline.get();
         if memory.must_respond_small() {
             fetch.max_bytes = fetch.max_bytes.min(SMALL_RESPONSE);
@@ -564,7 +567,8 @@ impl<R: Runtime> FetchHandler<R> {
         limits: Limits,
         pauses: &Pauses<'_, R>,
     ) -> Duration {
-        let (mut places, mut reads) = (Vec::new(), Vec::new());
+        let expected = if only_changed { 0 } else { items.len() };
+        let (mut places, mut reads) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
         for (place, item) in items.iter().enumerate() {
             if let Some((shard, mut read)) = item.target
                 && due.contains(&shard)
@@ -576,7 +580,28 @@ impl<R: Runtime> FetchHandler<R> {
             }
             pauses.step().await;
         }
-        let wrap = |reads| PartitionRequest::Read { reads, max_bytes: limits.of_each(due.len()) };
+        let max_bytes = limits.of_each(due.len());
+        let (results, took) = if self.is_remote(due) {
+            Box::pin(self.read_on_shards(reads, max_bytes)).await
+        } else {
+            // The usual case, once a connection has moved to the core of its partitions. Its future is small.
+            read_here(&self.shard, reads.into_iter().map(|(_, read)| read).collect(), max_bytes).await
+        };
+        for (place, result) in places.into_iter().zip(results) {
+            items[place].set(result);
+            pauses.step().await;
+        }
+        apply_size_limit(items, limits.max_bytes);
+        took
+    }
+
+    /// Has the shards of partitions read them. Also returns how long the slowest one took.
+    async fn read_on_shards(
+        &self,
+        reads: Vec<(ShardId, PartitionRead)>,
+        max_bytes: usize,
+    ) -> (Vec<Result<ReadResult, ReadError>>, Duration) {
+        let wrap = |reads| PartitionRequest::Read { reads, max_bytes };
         let slowest = Cell::new(Duration::ZERO);
         let unwrap = |reply| match reply {
             PartitionReply::Read { results, took } => {
@@ -585,13 +610,7 @@ impl<R: Runtime> FetchHandler<R> {
             }
             other => unreachable!("expected records, got {other:?}"),
         };
-        let results = scatter(&self.shard, reads, wrap, unwrap, || Err(stopping())).await;
-        for (place, result) in places.into_iter().zip(results) {
-            items[place].set(result);
-            pauses.step().await;
-        }
-        apply_size_limit(items, limits.max_bytes);
-        slowest.get()
+        (scatter(&self.shard, reads, wrap, unwrap, || Err(stopping())).await, slowest.get())
     }
 }
 

@@ -128,6 +128,7 @@ use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use fetch::FetchHandler;
+use futures_util::future::LocalBoxFuture;
 use init_producer_id::ProducerIds;
 use produce::ProduceHandler;
 use std::cell::RefCell;
@@ -248,7 +249,7 @@ impl<R: Runtime> Handlers<R> {
         }
     }
 
-    /// Handles every API except Produce and OffsetCommit, whose responses may be pending.
+    /// Handles every API except Fetch, and Produce and OffsetCommit, whose responses may be pending.
     async fn handle_decoded(
         &self,
         context: &RequestContext,
@@ -347,7 +348,6 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::WriteTxnMarkers => {
                 call.respond(write_txn_markers::handle(shard, context, call.parse(txn_markers::parse)?).await)
             }
-            ApiKey::Fetch => return self.fetch.handle(context, call.decode_untimed().await?, memory, timeline).await,
             ApiKey::CreateTopics => call.respond(create_topics::handle(node, call.decode().await?).await),
             ApiKey::DeleteRecords => call.respond(
                 context
@@ -481,7 +481,7 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeLogDirs => {
                 Ok(call.handled(describe_log_dirs::handle(shard, context, call.decode().await?).await))
             }
-            ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {
+            ApiKey::Produce | ApiKey::Fetch | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {
                 unreachable!("handled before the codec")
             }
             // Listed, so that a new API without a handler does not compile.
@@ -581,7 +581,11 @@ impl<R: Runtime> Service for Handlers<R> {
         let timeline = RequestTimeline::new(context.timeline, stage, context.client());
         // Boxed: the futures of the handlers are large, and a connection is idle most of the time.
         let bytes = body.len();
-        let handler = Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline, feature));
+        let handler: LocalBoxFuture<'_, _> = match api {
+            // Its future is much smaller than that for all others.
+            ApiKey::Fetch => Box::pin(self.fetch.handle(&context, body.freeze(), memory, &timeline)),
+            _ => Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline, feature)),
+        };
         let handling = self.shard.current_request.run(&timeline, handler);
         let handling = timeline.named(&self.shard.runtime, api, handling);
         let frame = match HeavyRequests::is_heavy(bytes) {

@@ -217,7 +217,8 @@ impl<R: Runtime> ProduceHandler<R> {
             Some(id) => {
                 timeline.mark_now(Stage::Parse, || self.shard.runtime.now().nanos);
                 let version_and_rule = (request.header.api_version, rule);
-                self.append_in_transaction(&id, version_and_rule, routed, &mut outcomes, &mut timeline).await
+                // In a box: otherwise the future of each request would have space for it.
+                Box::pin(self.append_in_transaction(&id, version_and_rule, routed, &mut outcomes, &mut timeline)).await
             }
             None => self.append(rule, routed, &mut timeline).await,
         };

@@ -259,7 +259,8 @@ impl<R: Runtime> Server<R> {
             return Ok(());
         }
         let too_long = runtime.sleep(until.since(runtime.now()));
-        match select(pin!(store.log(id).load_end_offsets()), pin!(too_long)).await {
+        // In a box: otherwise the future of each request would have space for it.
+        match select(Box::pin(store.log(id).load_end_offsets()), pin!(too_long)).await {
             Either::Left((loaded, _)) => loaded.map(drop).map_err(|error| error.code),
             Either::Right(_) => Err(ErrorCode::LeaderNotAvailable),
         }
@@ -337,7 +338,7 @@ impl<R: Runtime> Server<R> {
             let mut found = news_of(id, position);
             let mut read = self.shard.store.log(id).read(request).await;
             if read.as_ref().is_ok_and(|read| self.may_miss_tombstones(serving, id, position, read)) {
-                read = tell_removed_end(&self.shard, (id, Offset(position.end)), &mut found).await.and(read);
+                read = Box::pin(tell_removed_end(&self.shard, (id, Offset(position.end)), &mut found)).await.and(read);
             }
             let (records, end) = match read {
                 Ok(read) if read.records.is_empty() && (read.available > 0 || read.behind) => {
