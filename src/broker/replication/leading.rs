@@ -15,6 +15,7 @@ use coreline_cluster::replication::leading::{IsrRules, Leading};
 use coreline_cluster::replication::session::Position;
 use coreline_cluster::stalls::{Standing, Thresholds};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_io::Runtime;
 use coreline_io::sync::Notify;
@@ -22,7 +23,7 @@ use coreline_store::EndOffsets;
 use follower_watch::FollowerWatch;
 use futures_util::future::select;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub(super) struct Leader<R: Runtime> {
     without_room: Rc<WithoutRoom<R>>,
     /// Notified when a change of the in-sync replicas may be due.
     isr_due: Rc<Notify>,
-    led: RefCell<BTreeMap<PartitionId, Led>>,
+    led: RefCell<IdMap<Led>>,
     /// Partitions in which a follower may be late, or get in sync. The others are at rest.
     watched: RefCell<BTreeSet<PartitionId>>,
     /// Partitions with a follower that may be in sync again, or is stalled.
@@ -99,7 +100,7 @@ impl<R: Runtime> Leader<R> {
 
     /// Returns the partitions, in order.
     pub(super) fn partitions(&self) -> Vec<PartitionId> {
-        self.led.borrow().keys().copied().collect()
+        self.led.borrow().keys().collect()
     }
 
     /// Returns true if this shard leads a partition, in any epoch.

@@ -1,8 +1,9 @@
 //! The positions that a follower tells a leader on one connection: all of them at first, then only those that change.
 
 use super::session::number_after;
+use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// How far the follower is in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub struct Changes {
 #[derive(Debug, Default)]
 pub struct Following {
     number: i32,
-    partitions: BTreeMap<PartitionId, LogEnd>,
+    partitions: IdMap<LogEnd>,
     changed: BTreeSet<PartitionId>,
     /// Partitions that the leader knows of.
     told: BTreeSet<PartitionId>,
@@ -78,7 +79,7 @@ impl Following {
         self.number = 0;
         self.told.clear();
         self.dropped.clear();
-        self.changed = self.partitions.keys().copied().collect();
+        self.changed = self.partitions.keys().collect();
     }
 
     /// Returns what the next request tells the leader.
@@ -98,6 +99,7 @@ mod tests {
     use super::*;
     use coreline_formats::ids::PartitionIndex;
     use proptest::prelude::*;
+    use std::collections::BTreeMap;
 
     #[derive(Clone, Copy, Debug)]
     enum Step {

@@ -19,7 +19,7 @@ impl<R: Runtime> Leader<R> {
 
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
     pub(crate) fn may_be_replaced(&self) -> bool {
-        !self.shard.lease.holds(self.shard.runtime.now()) && self.led.borrow().keys().any(|id| !self.is_followed(*id))
+        !self.shard.lease.holds(self.shard.runtime.now()) && self.led.borrow().keys().any(|id| !self.is_followed(id))
     }
 
     /// Returns false if this shard leads a partition, and a replica that can be elected does not fetch it. That replica may
