@@ -54,6 +54,8 @@ class Handler(BaseHTTPRequestHandler):
         claims = {**provider.released(code, "id_token"), "iss": provider.url, "aud": CLIENT, "nonce": request["nonce"], "iat": now, "exp": now + 600}
         signed = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "EdDSA", "kid": "1"}, claims))
         tokens = {"id_token": f"{signed}.{encode(provider.key.sign(signed.encode()))}", "access_token": code, "token_type": "Bearer"}
+        # A string, as Microsoft Entra's v1 endpoint sends it.
+        tokens["expires_in"] = "3599"
         self.reply({**tokens, **({"scope": request["scope"]} if provider.tells_scope else {})})
 
 
