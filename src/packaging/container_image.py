@@ -1,16 +1,18 @@
-"""Makes a container image from nothing: the program, the libraries that it needs, and a user without rights."""
+"""Makes container images from nothing: the program, the libraries that it needs, and a user without rights.
+
+The image for Testcontainers also has a shell, and the scripts of Kafka's images that its Kafka modules call: see testcontainers/.
+"""
 
 import json
 import os
-import re
 import shutil
-import subprocess
 import tarfile
 from pathlib import Path
 
+import manual
+from build import HERE, TOP, Build, Machine, output, time_of_sources, workspace
 from licences import licences
 
-HERE = Path(__file__).parent
 USER = "1000:1000"  # of image/passwd
 DATA = "/var/lib/coreline"
 PATH = "/usr/bin:/opt/kafka/bin"
@@ -18,52 +20,72 @@ ENTRYPOINT = ["/usr/bin/coreline"]
 COMMAND = ["start", "--config", "/etc/coreline/server.properties", "--kafka-variables"]
 # Where Kafka's images have their data, and expect a folder with server.properties. What is mounted there is mounted here then.
 PLACES_OF_KAFKA = {"var/lib/kafka/data": DATA, "mnt/shared/config": "/etc/coreline"}
+# The modules for Node and Python take the tag for a version of Confluent Platform, and refuse KRaft below 7.
+CONFLUENT_TAG = "8.0.0"
 
 
-def needed_files(program: Path) -> list[Path]:
-    """Returns the shared libraries of a program, and those with which older versions of glibc look up names of hosts."""
-    said = subprocess.run(["ldd", str(program)], check=True, capture_output=True, text=True).stdout
-    libraries = [Path(path) for path in re.findall(r"(/\S+) \(0x", said)]
+def copy(source: Path, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(source, target)
+
+
+def add_with_libraries(tree: Path, machine: Machine, program: Path, name: str) -> None:
+    """Copies a program and its shared libraries, and those with which older versions of glibc look up names of hosts."""
+    copy(program, tree / name)
+    libraries = machine.libraries(program)
     names = [library.with_name(f"libnss_{kind}.so.2") for library in libraries if library.name == "libc.so.6" for kind in ("files", "dns")]
-    return libraries + [name for name in names if name.exists()]
+    for library in libraries + [name for name in names if (machine.root / name).exists()]:
+        copy(machine.root / library, tree / library)
 
 
 def add_program(tree: Path, program: Path) -> None:
     """Copies the program and the files that it needs to run into a directory."""
-    copies = {f"etc/{name}": HERE / "image" / name for name in ("passwd", "group", "nsswitch.conf")}
-    copies["etc/coreline/server.properties"] = HERE / "image/server.properties"
-    copies["usr/bin/coreline"] = program
-    copies |= {str(library).lstrip("/"): library for library in needed_files(program)}
-    for name, source in copies.items():
-        (tree / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(source, tree / name)
+    add_with_libraries(tree, Machine.of(program), program, "usr/bin/coreline")
+    for name in ("passwd", "group", "nsswitch.conf"):
+        copy(HERE / "image" / name, tree / "etc" / name)
+    copy(HERE / "image/server.properties", tree / "etc/coreline/server.properties")
 
 
-def make_tree(tree: Path, top: Path, program: Path) -> None:
-    """Fills a directory with everything that the image has."""
+def make_tree(tree: Path, build: Build) -> None:
+    """Fills a directory with what both images have."""
     shutil.rmtree(tree, ignore_errors=True)
-    add_program(tree, program)
+    add_program(tree, build.program)
     (tree / "var/lib").mkdir(parents=True)
-    (tree / "usr/share/doc/coreline").mkdir(parents=True)
-    (tree / "usr/share/doc/coreline/LICENSE").write_text((top / "LICENSE").read_text())
-    (tree / "usr/share/doc/coreline/third-party-licences").write_text(licences(top))
+    documents = tree / "usr/share/doc/coreline"
+    shutil.copytree(manual.site(), documents / "manual")
+    copy(TOP / "LICENSE", documents / "LICENSE")
+    (documents / "third-party-licences").write_text(licences(TOP, build.machine.name))
     # Where Kafka's own image has its tools: health checks and scripts find them.
-    tools = tree / "opt/kafka/bin"
-    environment = os.environ | {"CORELINE_BIN": str(program)}
-    subprocess.run([str(top / "scripts/install-links"), str(tools)], check=True, env=environment, stdout=subprocess.DEVNULL)
-    for link in tools.iterdir():
-        link.unlink()
-        link.symlink_to("/usr/bin/coreline")
+    build.link_tools(tree / "opt/kafka/bin", "/usr/bin/coreline")
     for name, place in PLACES_OF_KAFKA.items():
         (tree / name).parent.mkdir(parents=True, exist_ok=True)
         (tree / name).symlink_to(place)
+
+
+def add_shell(tree: Path, machine: Machine) -> None:
+    """Adds bash, and BusyBox for all other commands."""
+    for name in ("bash", "busybox"):
+        program = shutil.which(name, path=f"{machine.root / 'bin'}:{machine.root / 'usr/bin'}")
+        if program is None:
+            raise SystemExit(f"the image for Testcontainers needs {name}, which is not in {machine.root / 'bin'}: install it")
+        add_with_libraries(tree, machine, Path(program), f"usr/bin/{name}")
+        if (licence := machine.root / f"usr/share/doc/{name}/copyright").exists():
+            copy(licence, tree / f"usr/share/doc/{name}/copyright")
+    for name in output(*machine.emulator, tree / "usr/bin/busybox", "--list").split():
+        if not (tree / "usr/bin" / name).exists():
+            (tree / "usr/bin" / name).symlink_to("busybox")
+    (tree / "bin").symlink_to("usr/bin")
+    (tree / "usr/sbin").mkdir()  # for the script of the module for Go
+
+
+def make_image(build: Build, work: Path, tree: Path, name: str, start: list[str], of_user: dict[str, Path]) -> Path:
+    """Makes an image of the directory, and returns its folder in the layout of OCI.
+
+    `start` are the flags of `buildah config` for its command. `of_user` are directories that the user may change, with their sources.
+    """
     # Whatever the umask is here, the user there must be able to read.
     for path in (path for path in tree.rglob("*") if not path.is_symlink()):
         path.chmod(0o755 if os.access(path, os.X_OK) else 0o644)
-
-
-def make_image(work: Path, tree: Path, version: str, written: int) -> Path:
-    """Makes an image of the directory, and returns its folder in the layout of OCI."""
     storage, layout, empty = work / "storage", work / "layout", work / "empty"
     for directory in (storage, layout, empty):
         shutil.rmtree(directory, ignore_errors=True)
@@ -71,29 +93,29 @@ def make_image(work: Path, tree: Path, version: str, written: int) -> Path:
 
     def buildah(*arguments: str) -> str:
         # Storage of its own: the images of the user are left alone, and no kernel needs to support layers.
-        places = ["--storage-driver", "vfs", "--root", str(storage), "--runroot", str(work / "run")]
-        return subprocess.run(["buildah", *places, *arguments], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+        return output("buildah", "--storage-driver", "vfs", "--root", storage, "--runroot", work / "run", *arguments)
 
     container = buildah("from", "scratch")
     buildah("copy", "--quiet", container, str(tree), "/")
     # The Kerberos library has files in the last two.
-    for directory in (DATA, "/tmp", "/var/tmp"):
-        buildah("copy", "--quiet", "--chown", USER, container, str(empty), directory)
-    labels = {"title": "coreline", "version": version, "licenses": "Apache-2.0", "description": "A broker for Kafka's protocol"}
+    for place, source in (dict.fromkeys((DATA, "/tmp", "/var/tmp"), empty) | of_user).items():
+        buildah("copy", "--quiet", "--chown", USER, "--chmod", "755", container, str(source), place)
+    labels = {"title": name, "version": build.plain_version, "licenses": "Apache-2.0", "description": "A broker for Kafka's protocol"}
+    if repository := workspace().get("repository"):
+        labels["source"] = repository
     buildah(
         "config",
         *("--user", USER, "--port", "9092", "--volume", DATA, "--workingdir", DATA, "--stop-signal", "SIGTERM"),
-        *("--env", f"PATH={PATH}"),
-        *("--entrypoint", json.dumps(ENTRYPOINT), "--cmd", " ".join(COMMAND)),
-        *(part for name, value in labels.items() for part in ("--label", f"org.opencontainers.image.{name}={value}")),
+        *("--env", f"PATH={PATH}", "--arch", build.machine.debian_name, *start),
+        *(part for key, value in labels.items() for part in ("--label", f"org.opencontainers.image.{key}={value}")),
         container,
     )
-    buildah("commit", "--quiet", "--rm", "--disable-compression=false", "--timestamp", str(written), container, f"oci:{layout}:coreline:latest")
+    buildah("commit", "--quiet", "--rm", "--disable-compression=false", "--timestamp", str(time_of_sources()), container, f"oci:{layout}:{name}:latest")
     shutil.rmtree(storage)
     return layout
 
 
-def describe_for_docker(layout: Path, version: str) -> None:
+def describe_for_docker(layout: Path, tags: list[str]) -> None:
     """Adds the list of contents that `docker load` reads: most versions of Docker do not know the layout of OCI."""
 
     def blob(digest: str) -> str:
@@ -102,19 +124,38 @@ def describe_for_docker(layout: Path, version: str) -> None:
     index = json.loads((layout / "index.json").read_text())
     manifest = json.loads((layout / blob(index["manifests"][0]["digest"])).read_text())
     layers = [blob(layer["digest"]) for layer in manifest["layers"]]
-    contents = {"Config": blob(manifest["config"]["digest"]), "RepoTags": ["coreline:latest", f"coreline:{version}"], "Layers": layers}
+    contents = {"Config": blob(manifest["config"]["digest"]), "RepoTags": tags, "Layers": layers}
     (layout / "manifest.json").write_text(json.dumps([contents]))
 
 
-def image(top: Path, program: Path, directory: Path, version: str, written: int) -> list[Path]:
-    """Makes the image of a stripped program, and returns its only file, an archive. `written` is the time of the sources."""
-    version = version.replace("~", "-")  # which tags of images may not have
-    work = directory / "work/image"
-    make_tree(work / "tree", top, program)
-    layout = make_image(work, work / "tree", version, written)
-    describe_for_docker(layout, version)
-    archive = directory / f"coreline-{version}.oci.tar"
+def pack(build: Build, layout: Path, name: str, *more_tags: str) -> list[Path]:
+    """Returns the only file of an image, an archive."""
+    describe_for_docker(layout, [f"{name}:{tag}" for tag in ("latest", build.plain_version, *more_tags)])
+    archive = build.directory / f"{name}-{build.plain_version}-{build.machine.debian_name}.oci.tar"
     with tarfile.open(archive, "w") as packed:
         for path in sorted(path for path in layout.rglob("*") if path.is_file()):
             packed.add(path, arcname=str(path.relative_to(layout)))
     return [archive]
+
+
+def image(build: Build) -> list[Path]:
+    work, name = build.work / "image", "coreline"
+    make_tree(work / "tree", build)
+    start = ["--entrypoint", json.dumps(ENTRYPOINT), "--cmd", " ".join(COMMAND)]
+    return pack(build, make_image(build, work, work / "tree", name, start, {}), name)
+
+
+def testcontainers_image(build: Build) -> list[Path]:
+    work, name, files = build.work / "testcontainers", "coreline-testcontainers", HERE / "testcontainers"
+    tree = work / "tree"
+    make_tree(tree, build)
+    add_shell(tree, build.machine)
+    with (tree / "etc/coreline/server.properties").open("a") as settings:
+        settings.write((files / "server.properties").read_text())
+    copy(files / "zookeeper-server-start", tree / "usr/bin/zookeeper-server-start")
+    (tree / "etc/kafka/secrets").mkdir(parents=True)
+    (tree / "etc/kafka/docker").symlink_to("../confluent/docker")
+    (tree / "etc/confluent").mkdir()
+    # No entry point, because the modules for Java and Python replace only the command. Several modules edit the scripts.
+    layout = make_image(build, work, tree, name, ["--cmd", "/etc/kafka/docker/run"], {"/etc/confluent/docker": files / "docker"})
+    return pack(build, layout, name, CONFLUENT_TAG)

@@ -7,15 +7,15 @@ import gzip
 import hashlib
 import os
 import shutil
-import subprocess
 from email.utils import formatdate
 from pathlib import Path
 from time import gmtime
 
+import manual
+from build import HERE, TOP, Build, output, time_of_sources, workspace
 from licences import licences
 
-HERE = Path(__file__).parent
-MAINTAINER = f"{os.environ.get('DEBFULLNAME', 'Coreline')} <{os.environ.get('DEBEMAIL', 'coreline@example.org')}>"
+MAINTAINER = f"{os.environ.get('DEBFULLNAME') or 'Coreline'} <{os.environ.get('DEBEMAIL') or 'coreline@example.org'}>"
 
 CORELINE = """\
 Section: net
@@ -51,11 +51,16 @@ License: Apache-2.0
  The licence is in /usr/share/common-licenses/Apache-2.0 on Debian systems.
 """
 
+LINTIAN_OVERRIDES = b"""\
+# The program has no libyaml. Lintian looks for one of its messages, which the crate yaml-rust2 has, too.
+coreline: embedded-library libyaml *usr/bin/coreline*
+"""
+
 
 class Package:
     """The files of a package, in a directory that is laid out as the system is."""
 
-    def __init__(self, tree: Path, name: str, version: str, written: int):
+    def __init__(self, tree: Path, name: str, version: str, written: int) -> None:
         shutil.rmtree(tree, ignore_errors=True)
         self.tree, self.name, self.version, self.written = tree, name, version, written
         self.documents = f"usr/share/doc/{name}"
@@ -84,7 +89,10 @@ class Package:
         files = self.files()
         size = sum(-(-file.stat().st_size // 1024) for file in files)
         control = f"Package: {self.name}\nVersion: {self.version}\nArchitecture: {architecture}\nMaintainer: {MAINTAINER}\n"
-        control += f"Installed-Size: {size}\nDepends: {depends}\nPriority: optional\n{fields}"
+        control += f"Installed-Size: {size}\nDepends: {depends}\nPriority: optional\n"
+        if repository := workspace().get("repository"):
+            control += f"Homepage: {repository}\n"
+        control += fields
         sums = [f"{hashlib.md5(file.read_bytes()).hexdigest()}  {file.relative_to(self.tree)}\n" for file in files]
         settings = [f"/{file.relative_to(self.tree)}\n" for file in files if file.is_relative_to(self.tree / "etc")]
         self.add("DEBIAN/control", control.encode())
@@ -96,57 +104,54 @@ class Package:
                 path.chmod(0o755)
         package = directory / f"{self.name}_{self.version}_{architecture}.deb"
         # The times of files are those of the commit: the same sources give the same package.
-        environment = os.environ | {"SOURCE_DATE_EPOCH": str(self.written)}
-        command = ["dpkg-deb", "--root-owner-group", "--build", str(self.tree), str(package)]
-        subprocess.run(command, check=True, env=environment, stdout=subprocess.DEVNULL)
+        output("dpkg-deb", "--root-owner-group", "--build", self.tree, package, SOURCE_DATE_EPOCH=str(self.written))
         return package
 
 
-def needed_libraries(program: Path, work: Path) -> str:
+def needed_libraries(build: Build) -> str:
     """Returns the packages with the shared libraries that the program needs, with their versions."""
+    work, machine = build.work, build.machine
     (work / "debian").mkdir(parents=True, exist_ok=True)
     (work / "debian/control").write_text("Source: coreline\n\nPackage: coreline\nArchitecture: any\n")
-    said = subprocess.run(["dpkg-shlibdeps", "-O", str(program)], cwd=work, check=True, capture_output=True, text=True).stdout
-    return said.strip().removeprefix("shlibs:Depends=")
+    foreign = [f"-S{machine.root}"] if machine.is_foreign else []
+    said = output("dpkg-shlibdeps", *foreign, "-O", build.program, directory=work, DEB_HOST_ARCH=machine.debian_name)
+    return said.removeprefix("shlibs:Depends=")
 
 
-def packages(top: Path, program: Path, directory: Path, version: str, written: int) -> list[Path]:
-    """Makes both packages of a stripped program, and returns their files. `written` is the time of the sources."""
-    work = directory / "work"
-    coreline = Package(work / "coreline", "coreline", version, written)
-    tools = Package(work / "coreline-kafka-tools", "coreline-kafka-tools", version, written)
-    coreline.add("usr/bin/coreline", program.read_bytes(), 0o755)
+def packages(build: Build) -> list[Path]:
+    """Makes both packages, and returns their files."""
+    coreline, tools = (Package(build.work / "deb" / name, name, build.version, time_of_sources()) for name in ("coreline", "coreline-kafka-tools"))
+    coreline.add("usr/bin/coreline", build.program.read_bytes(), 0o755)
     for unit in ("coreline.service", "coreline-tune.service"):
         coreline.add(f"usr/lib/systemd/system/{unit}", (HERE / "debian" / unit).read_bytes())
     coreline.add("etc/coreline/server.properties", (HERE / "debian/server.properties").read_bytes())
+    coreline.add("usr/share/lintian/overrides/coreline", LINTIAN_OVERRIDES)
     for name in ("postinst", "prerm", "postrm"):
         coreline.add(f"DEBIAN/{name}", (HERE / "debian" / name).read_bytes(), 0o755)
-    add_documents(coreline, top)
-    add_manual(coreline, tools, program, work)
-    add_tools(tools, top, program, work)
-    architecture = subprocess.run(["dpkg", "--print-architecture"], check=True, capture_output=True, text=True).stdout.strip()
-    needed = f"{needed_libraries(program, work)}, adduser"
+    add_documents(coreline, build)
+    add_manual(coreline, tools, build)
+    add_tools(tools, build)
     return [
-        coreline.build(directory, architecture, needed, CORELINE),
-        tools.build(directory, "all", f"coreline (>= {version})", TOOLS),
+        coreline.build(build.directory, build.machine.debian_name, f"{needed_libraries(build)}, adduser", CORELINE),
+        tools.build(build.directory, "all", f"coreline (>= {build.version})", TOOLS),
     ]
 
 
-def add_documents(coreline: Package, top: Path) -> None:
+def add_documents(coreline: Package, build: Build) -> None:
     documents = coreline.documents
-    coreline.add_packed(f"{documents}/CHANGELOG.md", (top / "CHANGELOG.md").read_bytes())
-    coreline.add_packed(f"{documents}/third-party-licences", licences(top).encode())
-    for page in [*(top / "src/docs").glob("*.md"), *(top / "src/docs/figures").glob("*.svg"), *(top / "src/docs/figures").glob("*.png")]:
-        coreline.add(f"{documents}/manual/{page.relative_to(top / 'src/docs')}", page.read_bytes())
+    coreline.add_packed(f"{documents}/CHANGELOG.md", (TOP / "CHANGELOG.md").read_bytes())
+    coreline.add_packed(f"{documents}/third-party-licences", licences(TOP, build.machine.name).encode())
+    for file in (file for file in manual.site().rglob("*") if file.is_file()):
+        coreline.add(f"{documents}/manual/{file.relative_to(manual.site())}", file.read_bytes())
     for example in ("prometheus-alerts.yml", "grafana-dashboard.json"):
-        coreline.add(f"{documents}/examples/{example}", (top / "scripts" / example).read_bytes())
+        coreline.add(f"{documents}/examples/{example}", (TOP / "scripts" / example).read_bytes())
 
 
-def add_manual(coreline: Package, tools: Package, program: Path, work: Path) -> None:
-    """Adds manual pages and completions, which the program itself writes."""
-    share = work / "share"
+def add_manual(coreline: Package, tools: Package, build: Build) -> None:
+    """Adds manual pages and completions."""
+    share = build.work / "share"
     shutil.rmtree(share, ignore_errors=True)
-    subprocess.run([str(program), "manual", str(share)], check=True, stdout=subprocess.DEVNULL)
+    build.write_manual_pages(share)
     for page in (share / "man/man1").iterdir():
         package = tools if page.name.startswith("kafka-") else coreline
         package.add_packed(f"usr/share/man/man1/{page.name}", page.read_bytes())
@@ -157,12 +162,11 @@ def add_manual(coreline: Package, tools: Package, program: Path, work: Path) -> 
             coreline.add(f"usr/share/{path}", file.read_bytes())
 
 
-def add_tools(tools: Package, top: Path, program: Path, work: Path) -> None:
+def add_tools(tools: Package, build: Build) -> None:
     """Adds the names of Kafka's tools, each with its manual page."""
-    links = work / "links"
+    links = build.work / "links"
     shutil.rmtree(links, ignore_errors=True)
-    environment = os.environ | {"CORELINE_BIN": str(program)}
-    subprocess.run([str(top / "scripts/install-links"), str(links)], check=True, env=environment, stdout=subprocess.DEVNULL)
+    build.link_tools(links, "coreline")
     pages = tools.tree / "usr/share/man/man1"
     for name in sorted(link.name for link in links.iterdir()):
         tools.link(f"usr/bin/{name}", "coreline")

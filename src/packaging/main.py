@@ -1,48 +1,52 @@
-"""Makes Debian packages or a container image of a release binary, and prints their files.
+"""Makes artefacts, and prints their files. scripts/package installs the tools that they need.
 
-    main.py BINARY DIRECTORY KIND…     kinds: deb image
+main.py BINARY DIRECTORY KIND…     BINARY is not read for the kinds chart, manual and junit
 """
 
-import subprocess
 import sys
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
-from time import gmtime, strftime, time
 
-from container_image import image
+import junit_jar
+import wheel
+from build import HERE, Build, output, package_version, workspace
+from container_image import image, testcontainers_image
 from debian_packages import packages
-
-TOP = Path(__file__).parents[2]
-
-
-def output(*command: str) -> str:
-    """Returns what a command prints; nothing if it fails."""
-    return subprocess.run(command, cwd=TOP, capture_output=True, text=True).stdout.strip()
+from tarballs import manual_tarball, tarball
 
 
-def version_of(program: Path, written: int) -> str:
-    """Returns the version of the packages. Between releases it has the time of the commit, so that a later one upgrades it.
+def chart(directory: Path) -> list[Path]:
+    return [Path(output("helm", "package", HERE / "helm/coreline", "--destination", directory).rpartition(": ")[2])]
 
-    Then the program has the version of the next release, before which `dpkg` sorts everything with `~`.
-    """
-    release = output(str(program), "--version").split()[1]
-    is_release = f"v{release}" in output("git", "tag", "--points-at", "HEAD").split()
-    return release if is_release else release + strftime("~%Y%m%d%H%M%S", gmtime(written))
+
+def sbom(build: Build) -> list[Path]:
+    import sbom  # only this kind needs the library that it imports
+
+    return sbom.sbom(build)
 
 
 def main() -> None:
-    binary, directory, *kinds = sys.argv[1:]
-    directory = Path(directory).resolve()
-    work = directory / "work"
-    work.mkdir(parents=True, exist_ok=True)
-    program = work / "coreline-stripped"
-    subprocess.run(["strip", "-o", str(program), binary], check=True)
-    written = int(output("git", "log", "-1", "--format=%ct") or time())
-    version = version_of(program, written)
-    for kind in kinds:
-        for old in directory.glob({"deb": "*.deb", "image": "*.oci.tar"}[kind]):
+    binary, directory, kinds = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve(), sys.argv[3:]
+    directory.mkdir(parents=True, exist_ok=True)
+    build = cache(lambda: Build.of(binary, directory))
+    version = package_version(workspace()["version"])
+    # With the files that an earlier run has left, so that the patterns in the manual match one file.
+    makers: dict[str, tuple[Callable[[], list[Path]], str]] = {
+        "deb": (lambda: packages(build()), "*.deb"),
+        "image": (lambda: image(build()), "coreline-[0-9]*.oci.tar"),
+        "testcontainers": (lambda: testcontainers_image(build()), "coreline-testcontainers-*.oci.tar"),
+        "tarball": (lambda: tarball(build()), "coreline-[0-9]*.tar.gz"),
+        "wheel": (lambda: [wheel.build(build().program, directory, build().version)], "*.whl"),
+        "sbom": (lambda: sbom(build()), "*.cdx.json"),
+        "chart": (lambda: chart(directory), "*.tgz"),
+        "manual": (lambda: manual_tarball(directory, version), "coreline-manual-*.tar.gz"),
+        "junit": (lambda: [junit_jar.build(directory, version)], "*.jar"),
+    }
+    for make, pattern in (makers[kind] for kind in kinds):
+        for old in directory.glob(pattern):
             old.unlink()
-        made = {"deb": packages, "image": image}[kind](TOP, program, directory, version, written)
-        print(*made, sep="\n", flush=True)
+        print(*make(), sep="\n", flush=True)
 
 
 if __name__ == "__main__":

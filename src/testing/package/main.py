@@ -1,15 +1,19 @@
 """Does with the packages what their users do: installs, uses, upgrades and removes them.
 
-    main.py DIRECTORY HOME STEP…     steps: deb image cargo
+    main.py DIRECTORY HOME STEP…     steps: deb image testcontainers tarball cargo
 
 DIRECTORY has what scripts/package has made, HOME is an empty directory. To be run in namespaces of its own: scripts/package test
 """
 
+import os
 import shutil
 import signal
+import subprocess
 import sys
 from pathlib import Path
 
+import smoke
+from engine import Engine
 from places import PATIENCE, Place, as_nobody, container, run, this_machine
 from service import UNIT, Service
 
@@ -17,6 +21,14 @@ from service import UNIT, Service
 PROGRAM_BYTES_MAX = 45_000_000
 # What systemd-analyze says of a service without any protection is 96.
 EXPOSURE_MAX = 25
+LOGIN = """\
+security.protocol=SASL_SSL
+sasl.mechanism=SCRAM-SHA-512
+sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="app" password="secret";
+ssl.truststore.type=PEM
+ssl.truststore.location={certificate}
+"""
+MANUAL = "usr/share/doc/coreline/manual/index.html"
 
 # What people set in a container of Kafka: two listeners for clients, one for controllers, and the data in a directory of their own.
 OF_KAFKA = {
@@ -104,6 +116,7 @@ def test_deb(directory: Path, home: Path) -> None:
     check("Kafka's tools are there", "orders" in topics.split(), topics)
     for page in ("coreline", "coreline-topic-create", "kafka-topics.sh"):
         user.run("man", "--where", page)
+    check("the manual is installed", (machine.root / MANUAL).is_file())
     user.run("bash", "-c", "source /usr/share/bash-completion/completions/coreline && complete -p coreline")
 
     settings = machine.root / "etc/coreline/server.properties"
@@ -136,12 +149,13 @@ def test_deb(directory: Path, home: Path) -> None:
 
 
 def test_image(directory: Path, home: Path) -> None:
-    archive = one(directory, "*.oci.tar")
+    archive = one(directory, "coreline-[0-9]*.oci.tar")
     storage = ["--storage-driver", "vfs", "--root", home / "storage", "--runroot", home / "run"]
     for kind in ("oci-archive", "docker-archive"):
         run("buildah", *storage, "pull", "--quiet", f"{kind}:{archive}")
         print(f"ok it is a complete {kind}")
     place, command = container(archive, home)
+    check("the manual is installed", (place.root / MANUAL).is_file())
     for is_first in (True, False):
         node = place.start(command, home / "container.log")
         ready = node.stdout.readline()
@@ -167,6 +181,50 @@ def test_image(directory: Path, home: Path) -> None:
         check(f"/{path} is /{inside}", leads_to == Path("/", inside), leads_to)
 
 
+def test_testcontainers(directory: Path, home: Path) -> None:
+    """The real modules start the image. When one has returned, its program prints the address, and waits for the end of its input."""
+    archive, modules = one(directory, "coreline-testcontainers-*.oci.tar"), directory / "modules"
+    engine = Engine(archive, home)
+    by_version, as_confluent = engine.tags[1:]
+    java = ["java", "-cp", f"{modules}/java/*:{modules}/java", "Start"]
+    python, node = [modules / "python/bin/python", modules / "start.py"], ["node", modules / "start.js"]
+    key, certificate, store = home / "key.pem", home / "certificate.pem", home / "store.pfx"
+    names = ["-addext", "subjectAltName=DNS:localhost", "-addext", "basicConstraints=CA:FALSE"]
+    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost", *names, "-keyout", key, "-out", certificate)
+    run("openssl", "pkcs12", "-export", "-inkey", key, "-in", certificate, "-passout", "pass:secret", "-out", store)
+    login = home / "login.properties"
+    login.write_text(LOGIN.format(certificate=certificate))
+    cases = {
+        "Java, KafkaContainer": [*java, by_version, "apache"],
+        "Java, ConfluentKafkaContainer": [*java, by_version, "confluent"],
+        "Python": [*python, by_version, "default"],
+        "Python, with_kraft": [*python, as_confluent, "kraft"],
+        "Node": [*node, by_version],
+        "Node, KRaft": [*node, as_confluent],
+        "Node, withSaslSslListener": [*node, as_confluent, store],
+        "Go": [modules / "start-go", by_version],
+    }
+    # The modules look for an engine in these places, too. They must find only that of the test.
+    run("mount", "-t", "tmpfs", "tmpfs", "/run")
+    variables = {"PATH": os.environ["PATH"], "HOME": str(home), "DOCKER_HOST": engine.address, "TESTCONTAINERS_RYUK_DISABLED": "true"}
+    variables |= {"TESTCONTAINERS_CHECKS_DISABLE": "true", "TESTCONTAINERS_HOST_OVERRIDE": "localhost", "TESTCONTAINERS_CONNECTION_MODE": "docker_host"}
+    for name, command in cases.items():
+        with subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as module:
+            address = module.stdout.readline().strip()
+            check(f"{name}: the module starts the image", address.startswith("localhost:"), address + engine.logs())
+            if store in command:
+                # Not with kcat: that of Debian 12 sends a nonce for SCRAM that Kafka 4 refuses, too.
+                run(engine.latest.place.root / "usr/bin/coreline", "topic", "create", "secret", "--bootstrap-server", address, "--command-config", login)
+                print(f"ok {name}: its user logs in")
+            else:
+                check(f"{name}: a group reads what a producer has written", smoke.read(address, smoke.write(address)))
+        check(f"{name}: the module removes the container", module.returncode == 0 and not engine.containers, module.returncode)
+
+
+def test_tarball(directory: Path, home: Path) -> None:
+    smoke.test(one(directory, "coreline-[0-9]*.tar.gz"), home)
+
+
 def test_cargo(directory: Path, home: Path) -> None:
     program = directory / "cargo/bin/coreline"
     size = program.stat().st_size
@@ -189,7 +247,8 @@ def main() -> None:
         print(f"-- {step}")
         place = Path(home) / step
         place.mkdir()
-        {"deb": test_deb, "image": test_image, "cargo": test_cargo}[step](Path(directory), place)
+        tests = {"deb": test_deb, "image": test_image, "testcontainers": test_testcontainers, "tarball": test_tarball, "cargo": test_cargo}
+        tests[step](Path(directory), place)
 
 
 if __name__ == "__main__":

@@ -122,7 +122,7 @@ def container(archive: Path, home: Path) -> tuple[Place, list[str]]:
         run("tar", "-xf", blob(layer), "-C", place.root, "--same-owner", "--numeric-owner")
     place.mount_kernel()
     (place.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
-    return place, config["Entrypoint"] + config["Cmd"]
+    return place, config.get("Entrypoint", []) + config["Cmd"]
 
 
 def as_nobody(place: Place, directory: str) -> Place:

@@ -1,0 +1,74 @@
+"""Builds the manual as a site with search, with mdBook. Its table of contents is that of src/docs/README.md."""
+
+import re
+import shutil
+from functools import cache
+from html.parser import HTMLParser
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from build import HERE, TOP, WORK, output, workspace
+
+PAGES = TOP / "src/docs"
+INDEX = "README.md"
+
+
+def summary(index: str) -> str:
+    """Returns mdBook's SUMMARY.md. Each heading of the index is a part, and its first link to a page is that page's place."""
+    # By heading or file, so that each is there once.
+    lines = {"": "# Summary", INDEX: f"[Contents]({INDEX})"}
+    for heading, title, file in re.findall(r"^## (.*)|\[([^]]+)\]\[([^]#]+\.md)\]", index, re.MULTILINE):
+        lines.setdefault(heading or file, f"# {heading}" if heading else f"- [{title}]({file})")
+    return "\n\n".join(lines.values()) + "\n"
+
+
+class Page(HTMLParser):
+    """The anchors of an HTML file, and the addresses that it names."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self.anchors: set[str | None] = set()
+        self.links: list[str] = []
+        self.feed(path.read_text())
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.anchors.add(dict(attrs).get("id"))
+        self.links += [value for name, value in attrs if value and name in ("href", "src") and tag != "base"]
+
+
+def broken_links(site: Path) -> list[str]:
+    """Returns the links and figures that lead nowhere. mdBook checks none, and names some anchors differently from GitHub."""
+    pages = {path: Page(path) for path in sorted(site.glob("*.html"))}
+    broken = []
+    for path, page in pages.items():
+        for link in (link for link in map(urlsplit, page.links) if not link.scheme):
+            target = site / unquote(link.path) if link.path else path
+            if not target.exists() or (link.fragment and target in pages and unquote(link.fragment) not in pages[target].anchors):
+                broken.append(f"{path.name}: {link.geturl()}")
+    return broken
+
+
+@cache
+def site() -> Path:
+    """Builds the site, and returns its directory. It also has the pages as Markdown, for terminals."""
+    book = WORK / "manual"
+    shutil.rmtree(book, ignore_errors=True)
+    shutil.copytree(PAGES / "figures", book / "src/figures", ignore=shutil.ignore_patterns("*.py", "*.js", "__pycache__"))
+    shutil.copy(HERE / "book.toml", book)
+    contents = summary((PAGES / INDEX).read_text())
+    (book / "src/SUMMARY.md").write_text(contents)
+    for page in PAGES.glob("*.md"):
+        if f"({page.name})" not in contents:
+            raise SystemExit(f"src/docs/{INDEX} has no link to {page.name}: add one")
+        # mdBook renames the index, but not the links to it.
+        (book / "src" / page.name).write_text(page.read_text().replace(f"]: {INDEX}", "]: index.md"))
+    if repository := workspace().get("repository"):
+        with (book / "book.toml").open("a") as settings:
+            settings.write(f'git-repository-url = "{repository}"\n')
+    output("mdbook", "build", book)
+    if broken := broken_links(book / "book"):
+        raise SystemExit("\n".join(["these links of the manual lead nowhere in its site:", *broken]))
+    for page in PAGES.glob("*.md"):
+        shutil.copy(page, book / "book")
+    (book / "book/.nojekyll").unlink(missing_ok=True)
+    return book / "book"
