@@ -67,6 +67,12 @@ part_kubernetes() {
 
 part_packages() { packages; }
 
+part_workflows() {
+  step "the workflows for GitHub"
+  [ -x target/actionlint/bin/actionlint ] || micromamba create -q -y -p "$PWD/target/actionlint" -c conda-forge actionlint=1.7.12
+  target/actionlint/bin/actionlint
+}
+
 part_hot-functions() {
   step "the list of hot functions still fits the code"
   scripts/packaging/hot-functions --check
