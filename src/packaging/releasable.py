@@ -1,6 +1,6 @@
 """Checks that a tag may be released, and prints its section of the changelog.
 
-release.py TAG
+releasable.py TAG
 """
 
 import re

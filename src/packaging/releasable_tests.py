@@ -7,7 +7,7 @@ from pathlib import Path
 
 import manual
 from build import TOP, Machine, workspace
-from release import CHART, app_version, problems
+from releasable import CHART, app_version, problems
 
 FILES = {
     "Cargo.toml": '[workspace.package]\nversion = "1.2.3"\n',
