@@ -4,7 +4,6 @@
 use super::support::current_leaders::tell_consumer;
 use super::support::fetch_wakeup::{Seen, Watches};
 use super::support::nearest_replica::ConsumerPlace;
-use super::support::request_codec::Codec;
 use super::support::waiting_fetch_memory::LongPolls;
 use crate::Shard;
 use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
@@ -224,12 +223,10 @@ impl<R: Runtime> FetchHandler<R> {
     pub(super) async fn handle(
         &self,
         context: &RequestContext,
-        body: Bytes,
+        mut fetch: FetchRequest,
         memory: &Reservation,
         request_timeline: &RequestTimeline,
     ) -> Result<ResponseFrame, Close> {
-        let mut fetch: FetchRequest =
-            Codec::new(&self.shard, &context.request, body, request_timeline).decode_untimed().await?;
         let mut timeline = request_timeline.get();
         if memory.must_respond_small() {
             fetch.max_bytes = fetch.max_bytes.min(SMALL_RESPONSE);

@@ -583,7 +583,11 @@ impl<R: Runtime> Service for Handlers<R> {
         let bytes = body.len();
         let handler: LocalBoxFuture<'_, _> = match api {
             // Its future is much smaller than that for all others.
-            ApiKey::Fetch => Box::pin(self.fetch.handle(&context, body.freeze(), memory, &timeline)),
+            ApiKey::Fetch => Box::pin(async {
+                let fetch =
+                    Codec::new(&self.shard, &context.request, body.freeze(), &timeline).decode_untimed().await?;
+                self.fetch.handle(&context, fetch, memory, &timeline).await
+            }),
             _ => Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline, feature)),
         };
         let handling = self.shard.current_request.run(&timeline, handler);
