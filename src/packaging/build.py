@@ -81,6 +81,9 @@ class Machine:
 
     def libraries(self, program: Path) -> list[Path]:
         """Returns the loader and the shared libraries of a program, as paths below `root`."""
+        # Ubuntu's servers come with a static BusyBox, for which ldd fails.
+        if " INTERP " not in output("readelf", "--program-headers", program):
+            return []
         command = [*self.emulator, "-E", "LD_TRACE_LOADED_OBJECTS=1"] if self.is_foreign else ["ldd"]
         said = output(*command, program)
         if "not found" in said:

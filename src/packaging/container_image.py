@@ -116,7 +116,10 @@ def make_image(build: Build, work: Path, tree: Path, name: str, start: list[str]
 
 
 def describe_for_docker(layout: Path, tags: list[str]) -> None:
-    """Adds the list of contents that `docker load` reads: most versions of Docker do not know the layout of OCI."""
+    """Adds the list of contents that `docker load` reads: many versions of Docker do not know the layout of OCI.
+
+    Podman and containerd ignore that list if they can read the index, so it gets an entry for each tag, too.
+    """
 
     def blob(digest: str) -> str:
         return f"blobs/{digest.replace(':', '/')}"
@@ -126,11 +129,13 @@ def describe_for_docker(layout: Path, tags: list[str]) -> None:
     layers = [blob(layer["digest"]) for layer in manifest["layers"]]
     contents = {"Config": blob(manifest["config"]["digest"]), "RepoTags": tags, "Layers": layers}
     (layout / "manifest.json").write_text(json.dumps([contents]))
+    index["manifests"] = [index["manifests"][0] | {"annotations": {"org.opencontainers.image.ref.name": tag}} for tag in tags]
+    (layout / "index.json").write_text(json.dumps(index))
 
 
 def pack(build: Build, layout: Path, name: str, *more_tags: str) -> list[Path]:
     """Returns the only file of an image, an archive."""
-    describe_for_docker(layout, [f"{name}:{tag}" for tag in ("latest", build.plain_version, *more_tags)])
+    describe_for_docker(layout, [f"{name}:{tag}" for tag in dict.fromkeys(("latest", build.plain_version, *more_tags))])
     archive = build.directory / f"{name}-{build.plain_version}-{build.machine.debian_name}.oci.tar"
     with tarfile.open(archive, "w") as packed:
         for path in sorted(path for path in layout.rglob("*") if path.is_file()):
@@ -158,4 +163,5 @@ def testcontainers_image(build: Build) -> list[Path]:
     (tree / "etc/confluent").mkdir()
     # No entry point, because the modules for Java and Python replace only the command. Several modules edit the scripts.
     layout = make_image(build, work, tree, name, ["--cmd", "/etc/kafka/docker/run"], {"/etc/confluent/docker": files / "docker"})
-    return pack(build, layout, name, CONFLUENT_TAG)
+    # Also between releases, the image has the tag that the manual names.
+    return pack(build, layout, name, build.version.partition("~")[0], CONFLUENT_TAG)

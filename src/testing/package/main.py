@@ -151,8 +151,8 @@ def test_deb(directory: Path, home: Path) -> None:
 def test_image(directory: Path, home: Path) -> None:
     archive = one(directory, "coreline-[0-9]*.oci.tar")
     storage = ["--storage-driver", "vfs", "--root", home / "storage", "--runroot", home / "run"]
-    for kind in ("oci-archive", "docker-archive"):
-        run("buildah", *storage, "pull", "--quiet", f"{kind}:{archive}")
+    for kind, name in (("oci-archive", ":coreline:latest"), ("docker-archive", "")):
+        run("buildah", *storage, "pull", "--quiet", f"{kind}:{archive}{name}")
         print(f"ok it is a complete {kind}")
     place, command = container(archive, home)
     check("the manual is installed", (place.root / MANUAL).is_file())
@@ -185,7 +185,7 @@ def test_testcontainers(directory: Path, home: Path) -> None:
     """The real modules start the image. When one has returned, its program prints the address, and waits for the end of its input."""
     archive, modules = one(directory, "coreline-testcontainers-*.oci.tar"), directory / "modules"
     engine = Engine(archive, home)
-    by_version, as_confluent = engine.tags[1:]
+    by_version, as_confluent = engine.tags[-2:]
     java = ["java", "-cp", f"{modules}/java/*:{modules}/java", "Start"]
     python, node = [modules / "python/bin/python", modules / "start.py"], ["node", modules / "start.js"]
     key, certificate, store = home / "key.pem", home / "certificate.pem", home / "store.pfx"
