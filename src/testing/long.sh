@@ -273,6 +273,8 @@ long() { # long [--list | PART…]
       exit 2
     fi
   done
+  # Without this, Ctrl-C would only fail a part that handles the signal, and the next part would start.
+  trap 'exit 130' INT
   for name in "${chosen[@]}"; do
     began=$SECONDS
     # Not in a condition: there, bash would ignore all failures but that of the part's last command.

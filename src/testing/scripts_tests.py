@@ -61,10 +61,15 @@ def long_run(*arguments):
         for name, text in {"kill": "exit 3", "streams-kill": "echo ran streams", "sim": "echo ran $CORELINE_BIAS $CORELINE_FIRST_SEED $1"}.items():
             Path(home, "scripts/tests", name).write_text(f"#!/bin/sh\n{text}\n")
             Path(home, "scripts/tests", name).chmod(0o755)
+        # Ctrl-C, in a suite that cleans up and exits by itself.
+        Path(home, "scripts/tests/disks").write_text("#!/bin/sh\ntrap 'exit 1' INT\nkill -INT 0\n")
+        Path(home, "scripts/tests/disks").chmod(0o755)
         env = {"PATH": os.environ["PATH"]}
         for words in (["init"], ["-c", "user.name=test", "-c", "user.email=", "commit", "--allow-empty", "-m", "empty"]):
             subprocess.run(["git", *words], cwd=home, env=env, check=True, capture_output=True)
-        done = subprocess.run([f"{home}/scripts/test", "--long", *arguments], env=env, capture_output=True, text=True, timeout=60)
+        # A test that runs in the background may have inherited that SIGINT is ignored.
+        command = ["env", "--default-signal=INT", f"{home}/scripts/test", "--long", *arguments]
+        done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=60, start_new_session=True)
         return done.returncode, done.stdout, [line for line in done.stdout.splitlines() if line.startswith("ran ")]
 
 
@@ -73,6 +78,9 @@ class LongParts(unittest.TestCase):
         code, said, ran = long_run("kills", "sim-features")
         self.assertEqual((code, ran), (1, ["ran replicas,operator,queue,mirrors,bucket 0 1000"]))
         self.assertRegex(said, r"\nkills +FAILED \(3\) +00:00:\d\d\nsim-features +passed +00:00:\d\d\n$")
+
+    def test_ctrl_c_ends_the_run(self):
+        self.assertEqual(long_run("disks", "sim-4")[::2], (130, []))
 
     def test_slices_have_each_seed_once(self):
         self.assertEqual(long_run("sim-cluster")[::2], (0, ["ran cluster 0 2500", "ran cluster 2500 2500"]))
