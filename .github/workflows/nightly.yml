@@ -46,6 +46,8 @@ jobs:
         run: |
           scripts/apt-install iproute2 nftables e2fsprogs xfsprogs fuse3 libfuse3-dev kcat
           micromamba create -q -y -p "$RUNNER_TEMP/seaweedfs" -c conda-forge seaweedfs
+      - if: matrix.part == 'cluster'
+        run: sudo modprobe sch_netem || scripts/apt-install "linux-modules-extra-$(uname -r)"
       - env:
           PART: ${{ matrix.part }}
         run: sudo env "PATH=$PATH:$RUNNER_TEMP/seaweedfs/bin" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" scripts/test --long "$PART"

@@ -24,6 +24,7 @@ jobs:
         with:
           persist-credentials: false
       - run: |
+          : "${DEBFULLNAME:?set this Actions variable}" "${DEBEMAIL:?set this Actions variable}"
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           scripts/apt-install python3-pip python3-venv maven default-jdk-headless
       - uses: mamba-org/setup-micromamba@v2
