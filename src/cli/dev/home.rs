@@ -25,6 +25,13 @@ impl Home {
     /// Creates a directory in `TMPDIR`, and removes the abandoned ones there.
     pub(super) fn create() -> Result<Self, String> {
         let parent = std::env::temp_dir();
+        // `log.dirs` is a list, so the nodes would write to other directories.
+        if std::path::absolute(&parent).is_ok_and(|path| path.to_string_lossy().contains(',')) {
+            return Err(format!(
+                "expected a directory without a comma, got {}; set TMPDIR to another one",
+                parent.display()
+            ));
+        }
         remove_abandoned(&parent);
         Self::create_in(&parent).map_err(|cause| {
             format!("cannot create a directory in {}: {cause}; set TMPDIR to a writable directory", parent.display())

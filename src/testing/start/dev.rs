@@ -198,7 +198,7 @@ fn after_sigkill_no_node_is_left_and_the_next_run_removes_the_data() {
 #[test]
 fn bad_input_is_explained() {
     let tmp = directory();
-    let missing = tmp.path().join("missing");
+    let (missing, list) = (tmp.path().join("missing"), tmp.path().join("a,b"));
     for (flags, temporary, code, expected) in [
         ("--nodes=0", tmp.path(), 2, "1..=5"),
         ("--nodes=6", tmp.path(), 2, "1..=5"),
@@ -206,6 +206,7 @@ fn bad_input_is_explained() {
         ("--override=num.partitions=none", tmp.path(), 1, "num.partitions"),
         ("--override=log.dirs=elsewhere", tmp.path(), 1, "use `coreline start`"),
         ("--json", missing.as_path(), 1, "set TMPDIR"),
+        ("--json", list.as_path(), 1, "without a comma"),
     ] {
         let mut command = coreline();
         command.args(["dev", flags]).env("TMPDIR", temporary);
