@@ -72,7 +72,7 @@ def build(binary: Path, out: Path, version: str) -> Path:
     elf = subprocess.run(readelf, check=True, stdout=subprocess.PIPE, text=True, env={**os.environ, "LC_ALL": "C"}).stdout
     version, tag = python_version(version), f"py3-none-{platform_tag(elf)}"
     name = f"coreline-{version}"
-    program, info = f"{name}.data/scripts/coreline", f"{name}.dist-info"
+    program, info = "/".join((f"{name}.data", "scripts", "coreline")), f"{name}.dist-info"
     files = {f"coreline/{source.name}": source.read_bytes() for source in sorted((HERE / "fixtures/python/coreline").glob("*.py"))}
     files |= {
         "coreline/py.typed": b"",

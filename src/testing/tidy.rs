@@ -146,6 +146,7 @@ const BROKER_EDGES: Edges = &[
             "handlers/support/current_leaders",
             "handlers/support/request_codec",
             "lease",
+            "long_work",
             "metrics",
             "net",
             "peers",
