@@ -1,6 +1,7 @@
 """Tests the tables, the figure, and the replacement of blocks."""
 
 import unittest
+from unittest import mock
 from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
@@ -78,6 +79,10 @@ class ThreeNodesTests(unittest.TestCase):
     def test_an_incomplete_run_is_an_error(self):
         with self.assertRaisesRegex(ValueError, "coreline: on-disk java produce"):
             cluster_results(without="java produce").section()
+
+    def test_a_saturated_core_is_an_error(self):
+        with mock.patch.object(three_nodes, "CPU_PERCENT_MAX", 49), self.assertRaisesRegex(ValueError, "used 50 % .* lower --rate"):
+            cluster_results().summary()
 
 
 class ReportTests(unittest.TestCase):

@@ -14,6 +14,8 @@ ON_DISK, IN_MEMORY = "on-disk", "in-memory"
 CLIENTS = {"own": "`coreline bench`", "java": "Java's clients"}
 LATENCIES = {"produce": "produce", "end_to_end": "end to end"}
 PERCENTILES = (50, 99, 99.9, 99.99)
+# Above this use of the nodes' shared core, latency is mostly the wait for that core.
+CPU_PERCENT_MAX = 85
 SUMMARY_PERCENTILES = (50, 99, 99.99)
 SUMMARY_ROWS = {"own produce": "produce", "own end_to_end": "end to end", "java end_to_end": "end to end, Java's clients"}
 
@@ -28,6 +30,8 @@ class Results:
         runs = [figure["values"] for figure in self._figures if (figure["system"], figure["name"]) == (system, name)]
         if not runs:
             raise ValueError(f'cannot write the table: the run has no result "{system}: {name}"')
+        if (used := median(run["cpu_percent"] for run in runs)) > CPU_PERCENT_MAX:
+            raise ValueError(f'cannot write the table: "{system}: {name}" used {used:.0f} % of the core, expected at most {CPU_PERCENT_MAX} %; lower --rate')
         return runs
 
     def _latency(self, system: str, name: str, percent: float) -> str:
