@@ -3,6 +3,8 @@
 //! A copied offset is stored with a mark, which any commit of a client removes. While all offsets of a group in a mirror's
 //! topics have the mark, the source owns the group, and they follow it in both directions. One offset without it makes this
 //! cluster the owner, until the group is deleted here.
+//!
+//! Each copy is committed again after 10 % of `offsets.retention.minutes`, so that it does not expire here.
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};

@@ -8,6 +8,8 @@
 //! | is missing, or older than the local log start | adds the objects that it does not name |
 //! | has more of the same records than the log | continues its log after them |
 //! | has other records than the log | sets those aside |
+//!
+//! The generation counts, in the cluster metadata, how often tiered storage was disabled for the topic.
 
 use crate::TierError;
 use crate::held_records::GivenUp;

@@ -1,4 +1,8 @@
 //! Finds and deletes the objects in a partition's folder that its manifest does not name.
+//!
+//! An orphan is deleted after `file.delete.delay.ms` at the earliest, and only if the present manifest does not name it
+//! either. Objects with foreign names stay. So do those with offsets that the log lacks, and all objects of a partition
+//! whose manifest is missing or corrupt.
 
 use crate::TierError;
 use crate::bucket::Bucket;

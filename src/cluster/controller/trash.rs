@@ -4,6 +4,9 @@
 //! A topic in the trash is an ordinary topic under a name that no client can use. It keeps its id, replicas, leaders and settings,
 //! so replication, repairs, decommissioning, tiering and backups need not know about the trash.
 //!
+//! Committed offsets move to the hidden name and back. Each has its topic's id, so a coordinator that has missed a
+//! change catches up when it loads.
+//!
 //! Directories are never renamed, so no broker has anything to do on its disks, and none can miss a step. Instead, a new topic
 //! gets other directories if those with its name are taken:
 //!
