@@ -5,6 +5,9 @@
 //! [`plan`] is a function of the metadata, the loads that brokers report, and a [`Goal`]. It works on a model in which every
 //! reassignment in progress is complete, so a plan that is computed halfway continues the earlier one.
 //!
+//! Plans are not stored. The metadata holds the task, the modes of brokers and the moves in progress, and the rest can
+//! be planned again, so a task survives the loss of any node.
+//!
 //! | file | job |
 //! | --- | --- |
 //! | `model` | the cluster as the planner sees and changes it |

@@ -1,6 +1,8 @@
 //! Decisions of a node with several log directories (JBOD). `broker/disks` drives them.
 //!
 //! A replica's disk is local to its node: the cluster metadata does not know it, and it does not depend on the replica's core.
+//! Kafka keeps it in the cluster metadata. Here the broker itself gives up its leaderships and leaves the ISR when a
+//! disk fails, so other nodes need not know about its disks.
 //!
 //! | file | job |
 //! | --- | --- |

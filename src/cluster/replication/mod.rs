@@ -8,6 +8,10 @@
 //! ```
 //!
 //! A follower says only how far its log is committed, so a position is an acknowledgement, too.
+//! A record thus takes one round trip for each follower. Kafka's followers report records that are only in memory.
+//!
+//! A follower whose log ends before the leader's log start offset empties its log. It then receives the producer state
+//! of the deleted batches from the leader, so that it can still detect duplicates.
 //!
 //! | file | job |
 //! | --- | --- |
