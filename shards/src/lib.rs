@@ -10,7 +10,7 @@
 //! * [`activity`]: what a shard runs, for another thread to see when it does not respond.
 //! * [`Blocking`]: helper threads for work that would block a core.
 //!
-//! `src/docs/cores.md` in the repository explains the design.
+//! `src/docs/cores.md` in the repository describes how the broker uses its shards.
 
 pub mod activity;
 mod context;

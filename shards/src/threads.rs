@@ -1,4 +1,7 @@
 //! Runs shards on threads: one per selected core, pinned to it, with an executor.
+//!
+//! A shard is pinned before it allocates its buffers, so Linux places them on its NUMA node, unless the process has
+//! another memory policy.
 
 use crate::context::{Running, ShardContext, run_main};
 use crate::mesh::link::{LinkReceiver, LinkSender, between_all};

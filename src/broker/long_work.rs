@@ -1,4 +1,7 @@
 //! Runs computations that cannot be divided into short steps on the node's helper threads.
+//!
+//! Coordinators have 1 thread for every 8 shards, at least 1 and at most 4. Other work has as many, and runs in the
+//! order of its arrival.
 
 use coreline_io::sync::Semaphore;
 use coreline_io::{Blocking, Clock};

@@ -15,6 +15,10 @@
 //!
 //! A peer receives calls and events in the order in which [`CallPermit::call`] and [`PostPermit::post`] were called. A shard
 //! can also call itself, under the same rules; `call` never runs the handler itself.
+//!
+//! **A handler must never wait for a call back to the shard that called it.** Calls made inside handlers either go in
+//! one direction (to shard 0), or are events, which have no reply. In the broker, calls that wait for other nodes take
+//! at most 25 % of the credits, and fetches, which may wait for the disk, at most 50 %.
 
 pub(crate) mod link;
 #[cfg(feature = "uring")]

@@ -1,5 +1,7 @@
 //! The highest recent load of each topic on one broker, from which tools recommend its
 //! [`coreline.max.cores`](super::topic_cores). Pure: loads and time are arguments.
+//!
+//! The load of a topic is its share of the CPU time of its cores, but at most 8 times the balancer's estimate.
 
 use super::core_balancing::PartitionLoad;
 use coreline_formats::ids::TopicId;

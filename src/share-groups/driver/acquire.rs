@@ -1,4 +1,7 @@
 //! Reads and acquires the records of a fetch, on the core that owns their partitions.
+//!
+//! A short backlog and the free locks are divided equally among waiting fetches, but a fetch may always take as much of
+//! a long backlog as a consumer finishes in 100 ms. So slow consumers all get work, and fast ones get full responses.
 
 use super::Shares;
 use super::active_share_partition::Queue;

@@ -1,4 +1,8 @@
 //! Makes the records of dead letters available again, on the core that owns their partition.
+//!
+//! The write that reopens the records also stores which letters were redriven, so each is redriven once. After an
+//! unclean election in the dead-letter topic, new letters at the offsets of lost ones can be redriven. If a second one
+//! brings lost letters back, they count as redriven if a letter from between the two elections was.
 
 use super::active_share_partition::Queue;
 use super::messages::{ShareReply, ShareTask};

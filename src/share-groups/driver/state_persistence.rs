@@ -1,4 +1,7 @@
 //! The task of a queue: loads its state from the group coordinator, and writes it back.
+//!
+//! The task first claims the share-partition, which fences earlier owners. A replaced leader can therefore confirm
+//! nothing, but it may still deliver records. To rule that out, each delivery would have to wait for the coordinator.
 
 use super::active_share_partition::Queue;
 use super::{Shares, refusal};
