@@ -30,6 +30,30 @@
 //! | `logging_rate_limit` | rate limit for log messages |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
+//!
+//! # State that shards share
+//!
+//! Limits and devices of the whole node need state that all shards reach. None of it may be a lock that every request
+//! takes. A mutex that is "tried" is skipped if it is taken, so a stopped core delays no other.
+//!
+//! | state | protected by | in `src` |
+//! | --- | --- | --- |
+//! | the model of a disk | atomics, a tried mutex | `store/shared/shared_disk.rs` |
+//! | the latency objective | a tried mutex | `broker/objective.rs` |
+//! | the use of quotas | a mutex for each part of the clients | `broker/security/quota_ledger.rs` |
+//! | the permit to exceed request memory | an atomic flag | `broker/net/request_memory.rs` |
+//! | rates of copies and compaction | atomics | `pacing/rate_limiter.rs` |
+//! | schema ids | an atomic version; a mutex after a change | `formats/log/schema_ids.rs` |
+//! | the load of each core | atomics | `broker/cores/connection_spreading.rs` |
+//! | the number of connections | a mutex | `broker/net/max_connections.rs` |
+//! | certificates, keys, tokens, wrong passwords, limits on log lines | mutexes | `broker/security` |
+//! | addresses of other nodes | a mutex | `broker/peers/name_lookups.rs` |
+//! | audit events | a lock-free queue, tried mutexes | `audit/queue.rs` |
+//! | the disk of each replica | mutexes | `broker/disks` |
+//! | compaction memory, waiting deletions, startup checkpoints | mutexes | `store/shared` |
+//!
+//! Each shard also records its current request under a mutex that others only try, to tell a busy core from a stopped
+//! one.
 
 pub mod advertised_brokers;
 pub mod controller;

@@ -18,6 +18,10 @@
 //! | `retry` | repeat a call during an outage |
 //! | `frames` | read and decode responses |
 //! | `error` | why a call failed |
+//!
+//! Three users decide by themselves when to send and to retry. The REST proxy is asynchronous, and keeps no producer
+//! between HTTP requests. The load generator sends at fixed times and never retries, which would falsify its figures.
+//! The schema registry's writer uses its producer epoch as a lock, so it must not get a new one.
 
 mod connection;
 mod coordinator;

@@ -1,4 +1,7 @@
 //! Deletes partitions. The deletion is in the journal before the directory is renamed.
+//!
+//! If a full disk refuses either step even after the reserve is freed, the deletion is retried. A replica that is
+//! assigned to the node again meanwhile, on any core, waits until the deletion is complete.
 
 use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::HighWatermarks;

@@ -36,7 +36,8 @@
 //! | 8 | `hand_over`, `shutdown` | `HandOver`, `Shutdown` | moves a partition to another shard or disk; closes the store |
 //! | 9 | `api` | [`LogStore`], [`PartitionLog`] | the public methods: of the whole store, and of one partition |
 //!
-//! `src/docs/durability.md` describes what an acknowledgement promises and the order of writes that this relies on.
+//! `src/docs/durability.md` describes what an acknowledgement promises, and `segments/flush.rs` the order of writes
+//! that this relies on.
 
 mod api;
 mod append;

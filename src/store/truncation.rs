@@ -1,4 +1,8 @@
 //! Truncates logs, and runs other changes for which a log is unloaded. Each is in the journal before files change.
+//!
+//! The shard flushes the log, writes a checkpoint if the high watermark decreases, writes a journal entry, truncates
+//! the files starting with the newest, and reloads the partition. If no segment can contain the removed records, it
+//! truncates the log in memory and writes the journal entry before the next append.
 
 use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::HighWatermarks;

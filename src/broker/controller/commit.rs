@@ -1,5 +1,9 @@
 //! Commits commands while this node leads. Commands that wait are evaluated and committed together: one entry, one
 //! write, one flush, one image.
+//!
+//! A response waits until a majority has confirmed this node's leadership, because another leader may have been elected
+//! while it was paused. A command can arrive after its sender has restarted, so one that depends on the state of a
+//! broker or a partition carries its epoch.
 
 mod delegation_token_expiration;
 mod full_disk;

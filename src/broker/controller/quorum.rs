@@ -1,4 +1,7 @@
 //! The metadata quorum: how far its members are.
+//!
+//! A change of the voters is answered when a majority of the new voters has stored that it is committed, because a
+//! restarted node counts votes according to what is on its disk.
 
 mod leadership_hand_over;
 mod new_voters;

@@ -1,5 +1,8 @@
 //! The coordinator of one partition: its state machine, the requests that wait for it, and the batches of its records. No
 //! I/O and no clock.
+//!
+//! The records of one step are written in one batch, so a crash preserves all of them or none. Only records that are
+//! valid independently, such as the deletions of many offsets, can span several batches.
 
 use super::backlog::{Backlog, Input};
 use super::kind::{EffectsOf, Kind};

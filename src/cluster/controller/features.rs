@@ -1,5 +1,15 @@
 //! Feature levels, by Kafka's names (KIP-584, KIP-1022): what a cluster has agreed to use. ApiVersions tells them to
 //! clients; [UpdateFeatures](super::feature_updates) changes them.
+//!
+//! A new feature has the default level 0, which stands for the existing formats. Default levels must never change,
+//! because only levels that differ from them are stored. In a cluster of mixed versions:
+//!
+//! - An older node exits at an unknown kind or version of a record, because a skipped record would be missing from its
+//!   next snapshot. Write it only from a new level on.
+//! - It rejects an unknown message or command with `UNSUPPORTED_VERSION`. Handle that error, or require a level.
+//! - It ignores an unknown field, and does not send it. Give the field `serde(default)`. A field that must not be
+//!   ignored needs a new message.
+//! - It ignores an unknown Raft message. Require a level.
 
 use super::records::MetadataRecord;
 use coreline_formats::error_code::{CommandError, ErrorCode};

@@ -11,6 +11,9 @@
 //! coreline.voter.id=9223372036854    number in Raft; missing if the node began as a cluster of its own
 //! coreline.log.dirs=several          the node has replicas in other directories, too
 //! ```
+//!
+//! Raise the format level only if an older version would misread a file instead of rejecting it. Version 0.1.0 does not
+//! check it, so such a change must also write a feature level, which 0.1.0 rejects.
 
 use super::image::ClusterImage;
 use coreline_config::read_properties;

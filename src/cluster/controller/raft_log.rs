@@ -4,6 +4,7 @@
 //! ```text
 //! group    magic "CLMG" u32 | sequence u64 | length u32 | crc32c u32 of sequence, length, payload | payload | zeros to 4096
 //! payload  items: 1, entry | 2, term u64, vote u64, commit u64
+//! entry    kind u8 | term u64 | index u64 | context | data: records
 //! snapshot magic "CLMS" u32 | version u16 | index u64 | term u64 | voters u32 n × u64 | length u32 | crc32c u32 | records
 //! ```
 //! One group is one write and one flush. A file begins with sequence 1. Reading stops at the first group that is

@@ -1,5 +1,14 @@
 //! Records of the metadata log: each is one change. They have a fixed encoding of our own; a kind and a version precede
 //! each.
+//!
+//! ```text
+//! record   kind u8 | version u8 | fields; strings and lists follow their length
+//! ```
+//!
+//! Partition records have version 2 if they hold the epoch of an unclean election (`coreline.replication.version` 1),
+//! and version 3 if they hold the core of a moved replica (level 2). These kinds need `coreline.format.version` 1: the
+//! identity of the object store (40), deleted tiered topics (41), the Raft terms of a snapshot (48), the trash (50),
+//! departed replicas (56), members of roles (57), tokens with groups (58) and encryption keys (64).
 
 use super::balancing::BalancingChange;
 use super::credential_encryption::EncryptionChange;

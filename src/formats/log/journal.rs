@@ -17,6 +17,21 @@
 //! A crash can tear the end of a lap. Later frames tell which earlier ones were complete: each frame says how many
 //! frames before it were not synced yet, and the first frame of a lap says how many frames the lap before it has
 //! ([`salvage`] uses this to read past damage).
+//!
+//! ```text
+//! kind              offset field                        data
+//! 1 Batches         first offset                        whole batches
+//! 2 Truncate        new log end offset
+//! 3 LogStart        new log start offset
+//! 4 HighWatermark   high watermark (checkpoints only)
+//! 5 Flushed         end of the records in segments      nothing, or a segment mark
+//! 6 Deleted         0
+//! 7 LiveFrom        first live lap                      frames of the previous lap u64, if known
+//! 8 State           end of the records in segments      a partition state (file `states` only, with lap 1)
+//! 9 Touched         0 (file `states` only)
+//! ```
+//!
+//! A follower's `Batches` can begin before their first batch, where compaction on the leader has removed records.
 
 pub mod salvage;
 

@@ -2,6 +2,10 @@
 //!
 //! They are written once instead of twice, and no flush of them holds up later commits. But each needs a sync of its own,
 //! and that of a growing file also writes the file system's metadata.
+//!
+//! The lower threshold applies only if nothing else is pending, the topic is `durable`, no state of an idle partition
+//! has to be invalidated, and no file but the segment has to change. The thresholds follow from the device flushes and
+//! bytes of both paths, which `scripts/bench/flushes` counts.
 
 use crate::commit::Committer;
 use crate::commit::fair_share::{AtDevice, Share};

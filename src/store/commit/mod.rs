@@ -11,6 +11,9 @@
 //! | `unsynced_records` | timers for records that are not synced or not flushed yet |
 //! | `hold` | blocks the commits of a partition |
 //! | `hooks` | callbacks for new records and transaction markers |
+//!
+//! After a write has failed for lack of space, the segment is truncated to its previous length, or the header of the
+//! journal frame is overwritten, before the next write. Otherwise rejected batches could follow accepted ones.
 
 mod append;
 mod direct_write;

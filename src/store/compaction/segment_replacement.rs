@@ -12,6 +12,12 @@
 //! `.cleaned` files removes them. Kafka has no such list: its load reads the new segment to find out which old ones it
 //! covers. With the list, a load need not read the segment. It also removes all old segments if the cleaned one ends
 //! before they did.
+//!
+//! Step 4 must be durable first, because a swap file that reappeared after a power loss could delete newer segments
+//! with the same names.
+//!
+//! If the new segment lacks expired tombstones or markers, `cleaner-offset-checkpoint` records that before step 2. It
+//! gets the end of the compacted part only after step 4: compacting a range again after a crash is harmless.
 
 use crate::compaction::clean::{Built, Job};
 use crate::compaction::{CleanError, Compactor};

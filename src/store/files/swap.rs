@@ -1,5 +1,5 @@
 //! The file operations that replace segments with a compacted one. The cleaner runs them, and a load repeats them after a
-//! crash. `compaction/swap.rs` describes their order.
+//! crash. `compaction/segment_replacement.rs` describes their order.
 
 use crate::checkpoints::states::Invalidated;
 use crate::files::PartitionFiles;

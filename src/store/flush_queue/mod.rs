@@ -3,6 +3,9 @@
 //!
 //! To free space in the journal, a pass flushes the partitions that still need their batches there. A pass begins only
 //! when the previous one is done.
+//!
+//! The size at which a flush is due differs between partitions, so that those that grow at the same rate are not all
+//! due at once.
 
 mod pace;
 pub(crate) mod queue;

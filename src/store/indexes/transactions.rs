@@ -1,4 +1,8 @@
 //! The indexes of aborted transactions, and the file that records which segments have one.
+//!
+//! An index is written when its segment is rolled and before each producer snapshot. After a crash, later entries are
+//! recovered from the batches. `transaction-index-checkpoint` holds the entry count and checksum of each index, so that
+//! one that is missing or short is rebuilt. Otherwise `read_committed` consumers would receive aborted records.
 
 use crate::file_names::TXN_INDEXES_FILE;
 use crate::indexes::Indexes;

@@ -18,6 +18,10 @@
 //!
 //! On a full disk, a file may not grow. Then its lap ends early, and the next one begins in a free file, whose blocks
 //! exist already. But a lap without frames does not end: behind another one, it would be a gap.
+//!
+//! A helper thread makes the write and the `fdatasync`, at a higher priority than the shard if the system allows it.
+//! With `io_uring` or `O_DSYNC`, the completion would wait for a kernel worker, which takes milliseconds on a busy
+//! core. Direct writes and the last write of a flush use helper threads for the same reason.
 
 use crate::journal::Journal;
 use crate::journal::last_lap::NewestLap;

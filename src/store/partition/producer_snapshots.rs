@@ -1,5 +1,8 @@
 //! Snapshots of the producer state: existing files, and new snapshots, each written once all batches before it are
 //! durable.
+//!
+//! Snapshots above the high watermark are kept, with the one before them, because a replicated log can be truncated to
+//! the high watermark.
 
 use coreline_formats::log::producer_state::ProducerStates;
 use serde::{Deserialize, Serialize};

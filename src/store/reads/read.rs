@@ -1,5 +1,8 @@
 //! Reads whole batches up to the high watermark or the last stable offset: from the tail without a copy, or from
 //! segments by index and direct I/O.
+//!
+//! A Fetch response contains empty batches only together with non-empty ones, or when no records follow, because
+//! kafkajs does not advance past a response without records.
 
 use crate::files::scan::may_begin_at;
 use crate::files::{PartitionPath, ReadOnlyFile};

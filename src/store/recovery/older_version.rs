@@ -1,4 +1,8 @@
 //! What an older version of the broker has outdated, because it does not know of it.
+//!
+//! Version 0.1.0 merges segments and deletes journals without updating `segment-lists` and `journal-laps`. If the
+//! metadata contains a later registration than `meta.properties`, startup therefore deletes the segment lists, and
+//! those files in `journal-laps` that refer to live laps.
 
 use crate::checkpoints::segment_lists::remove_lists;
 use crate::journal::last_lap;

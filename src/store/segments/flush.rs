@@ -3,6 +3,12 @@
 //!
 //! Recovery relies on the order of writes: epochs before the batches that begin them; a sync before index entries,
 //! snapshots, or the next segment's file; `partition.metadata` before the first segment.
+//!
+//! So only the last segment can end with a partial batch, and index entries always point to durable data. The journal
+//! releases its copy only after the segment and its directory are synced.
+//!
+//! Batches are copied, because direct I/O writes whole blocks from aligned memory. The last block is rewritten as it
+//! fills up. Its existing bytes do not change, so a torn write cannot corrupt them.
 
 use crate::file_names::{EPOCHS_FILE, LOG_START_FILE, METADATA_FILE};
 use crate::files::guard::{Flush, WriteGuard};

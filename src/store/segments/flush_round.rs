@@ -6,6 +6,8 @@
 //! ```
 //! The files of a partition are written in the order that [`super::flush`] describes. A shared sync covers the whole
 //! file system. Rounds of fewer than `shared_sync_partitions` partitions sync each partition on its own.
+//!
+//! On a full disk each partition is flushed separately, so that one that needs more space does not block the others.
 
 use crate::file_names::{EPOCHS_FILE, METADATA_FILE, NEXT_EPOCHS_FILE};
 use crate::files::guard::StagedFiles;

@@ -1,6 +1,11 @@
 """Runs clients of all features against real nodes, while faults and an operator's tasks take turns. See scripts/tests/cluster.
 
 The environment variable CORELINE_BIN names the binary, and CORELINE_TEST_DIR the directory of the run.
+
+After each task of `tasks.py`, `coreline status` must succeed on both clusters, all clients must advance, and the
+replicas must be equal, each within 6 minutes. At the end, everything is read again, and `mirror verify`, `tier verify`
+and `log verify` must succeed. Then all 4 nodes lose their disks, and these checks are repeated after
+`coreline restore`. No node may exit by itself or log a panic.
 """
 
 from __future__ import annotations

@@ -3,6 +3,14 @@
     main.py SECONDS DIRECTORY
 
 Must run as root, in a network namespace and a mount namespace of its own. Environment: CORELINE_BIN, SEED, NETEM, SHARDS, RATE.
+
+A round has 120 s of overlapping faults of links, processes and hardware. Then one file of each of 7 kinds is damaged,
+each once all replicas are in sync and equal again. Four rounds cover all 28 combinations of file and damage. One node
+is never damaged, because it holds the topic with a single replica.
+
+Producers get a new epoch after a slow transaction, so that a delayed duplicate of a commit cannot end the next one. If
+a record is duplicated, `coreline log dump` shows the producer epochs of both copies: a higher epoch means that the
+client received `OUT_OF_ORDER_SEQUENCE_NUMBER`.
 """
 from __future__ import annotations
 

@@ -2,6 +2,11 @@
 
 CORELINE_BIN names the binary. `shell.sh` gives scripts the same binary, the same ports and the commands of `control.py`, and puts this
 package on PYTHONPATH.
+
+`start` returns when each running broker lists all running brokers as unfenced. `coreline status` is not enough, because
+a new cluster is healthy without a broker that has not registered yet. `spawn` does not wait, for nodes that may refuse
+to start. `kill` and `stop` fail if the node has already exited, and `stop` also requires exit code 0. Node 2 has
+`node2.properties` and `node2.log` in `home`.
 """
 
 from .cluster import Cluster

@@ -1,5 +1,7 @@
 //! Counts the runs that had each feature, each pair of features, and each rare event. A check proves nothing about a
 //! combination that no run reaches. Pure.
+//!
+//! With 2,000 seeds or more and no bias, the simulation fails if one of them was never reached.
 
 use crate::finale::Finale;
 use crate::groups::GroupPlan;

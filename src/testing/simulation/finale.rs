@@ -1,6 +1,8 @@
 //! The finale of a run: a chain of troubles that random faults hardly ever make, while clients still work or after
 //! everything else was checked. Some seeds have one. A generator of its own chooses it, so all other choices of a seed stay
 //! as they are.
+//!
+//! Each finale is described in the file of its name. To disable one temporarily, remove it from `CHOSEN`.
 
 use crate::balancer;
 use crate::broker::Hosts;

@@ -43,6 +43,15 @@
 //! | `transactions`, `committed` | transactional producers, and consumers that read committed records |
 //! | `records` | encodes and decodes batches without the broker's code |
 //! | `world` | the state that all tasks of a run share |
+//!
+//! The header of each oracle and client lists the invariants that it checks. These hold for the run as a whole:
+//!
+//! - A broker exits by itself only if its disk has failed, or after an operator's mistake. It never writes to a file
+//!   after a failed fsync.
+//! - Producer ids are unique, each command takes effect once, and all nodes converge on the same metadata.
+//! - A producer is fenced only by a successor or a timeout.
+//! - The object store has all chunks of each backup that its head names.
+//! - Every client finishes within 1 minute of the last fault. Every partition is then read from start to end.
 
 mod acls;
 mod admin;

@@ -1,5 +1,19 @@
 //! Causes the faults of a scenario, one after another. In a cluster, each happens to a random server, and what affects the
 //! network, a process or a clock may last until the next fault is over.
+//!
+//! Any run can have power loss and `kill -9`, also during recovery; full, slow and failing disks; network partitions;
+//! and clock jumps. A power loss keeps an arbitrary subset of the 512-byte sectors that no fsync has covered. A write
+//! to a full disk leaves an arbitrary part of its data behind. The object store, for one node or for all, is down, is
+//! slow, loses responses, or applies writes late.
+//!
+//! Clusters also have these faults:
+//!
+//! - All nodes crash at once.
+//! - Links between nodes or to clients are cut, work in one direction only, or are slow.
+//! - A process is paused, or one core stops.
+//! - A disk hangs, is very slow, or runs out of inodes.
+//! - Clocks run fast or slow.
+//! - A node restarts with an empty disk: a controller, or a broker whose records are replicated elsewhere.
 
 use crate::broker::{DATA_DIR, Host, Hosts};
 use crate::disks::Sickness;

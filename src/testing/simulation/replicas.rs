@@ -1,4 +1,8 @@
 //! Looks at each replica by itself: which brokers have all records of a partition, and whether their logs are the same.
+//!
+//! In the end, both before and after a restart of all nodes, the logs of all replicas are byte-identical, and compacted
+//! ones have the same value for each key. All replicas get in sync. A broker treats files as corrupt and fetches them
+//! again only if its disk has failed, or if it was restored with its old metadata.
 
 use crate::auditor::{EARLIEST, LATEST};
 use crate::client::{Connection, Lost};

@@ -1,4 +1,10 @@
 //! Kafka's `.snapshot` file: the state of a partition's producers at an offset.
+//!
+//! ```text
+//! file    version i16 = 1 | crc32c u32 of what follows | entries i32 | entry …
+//! entry   producer id i64 | epoch i16 | last sequence i32 | last offset i64 | offset delta i32 | timestamp i64
+//!         | coordinator epoch i32 | first offset of the open transaction i64, or -1
+//! ```
 
 use super::{BATCHES_REMEMBERED, BatchMetadata, ProducerEntry, ProducerStates};
 use crate::ids::{Offset, ProducerEpoch, ProducerId};

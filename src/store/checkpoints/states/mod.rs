@@ -39,6 +39,10 @@
 //! The file has frames in the journal's format ([`coreline_formats::log::journal`]), but it is not a ring: it is compacted when
 //! half of it is outdated. A store that opens the file writes its last frame again, because the sync of that one may
 //! have failed. A store that was closed in time leaves no file.
+//!
+//! If a full disk has no space for a new state, the old state remains valid, and the batches after it stay in the
+//! journal. When the journal needs to reuse their file, `states` is deleted, and the next startup reads the
+//! directories.
 
 pub(crate) mod file;
 
