@@ -27,6 +27,7 @@ pages! {
     cluster: "cluster.md",
     commands: "commands.md",
     compaction: "compaction.md",
+    concepts: "concepts.md",
     configuration: "configuration.md",
     console: "console.md",
     contributing: "contributing.md",
