@@ -40,6 +40,21 @@ impl ExitReason {
     pub const fn code(self) -> u8 {
         self as u8
     }
+
+    /// Returns the section of the manual that says what to do.
+    #[must_use]
+    pub const fn manual_section(self) -> &'static str {
+        match self {
+            Self::Configuration => "configuration.md",
+            Self::Host => "platforms.md#system-requirements",
+            Self::JournalFailed | Self::SegmentFailed | Self::DirectoryFailed | Self::MetadataFailed => {
+                "troubleshooting.md#the-disk-is-failing"
+            }
+            Self::DataDirectory | Self::Locked | Self::Listen | Self::Damaged | Self::Shard | Self::Fenced => {
+                "troubleshooting.md#exit-codes"
+            }
+        }
+    }
 }
 
 impl From<FatalReason> for ExitReason {
@@ -57,8 +72,9 @@ pub type FatalHandler = std::sync::Arc<dyn Fn(ExitReason, &str) + Send + Sync>;
 
 /// Logs the reason and ends the process at once: no destructor may write data whose durability is in doubt.
 pub fn end_process(reason: ExitReason, message: &str) {
-    tracing::error!(exit_code = reason.code(), "stopping: {message}");
+    let (exit_code, manual) = (reason.code(), reason.manual_section());
+    tracing::error!(exit_code, manual, "stopping: {message}");
     // Standard error may be on the failed disk. An error here is ignored: the exit code matters more.
-    let _ = writeln!(std::io::stderr(), "coreline: {message} (exit code {})", reason.code());
-    std::process::exit(i32::from(reason.code()));
+    let _ = writeln!(std::io::stderr(), "coreline: {message} (exit code {exit_code}; manual: {manual})");
+    std::process::exit(i32::from(exit_code));
 }

@@ -107,6 +107,8 @@ fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHan
 
 fn fail(reason: ExitReason, message: &str) -> ExitCode {
     super::print_error(message);
+    // On a line of its own, because many messages end with a command to copy.
+    crate::terminal::note(format_args!("Exit code {}: see {} in the manual.", reason.code(), reason.manual_section()));
     ExitCode::from(reason.code())
 }
 

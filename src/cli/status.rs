@@ -12,6 +12,7 @@ use coreline_client::core_advice::CoreAdvice;
 use coreline_client::differing_defaults::DifferingDefaults;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, printable};
+use coreline_client::manual_sections;
 use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::policy_violations::PolicyViolations;
 use coreline_client::quorum::progress_in_words;
@@ -52,7 +53,10 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 Err(why) => return crate::finish(Err(why)),
             };
             let report = racks.as_ref().and_then(|racks| racks.as_ref().ok());
-            let is_healthy = status.is_healthy() && report.is_none_or(RackReport::is_healthy);
+            let has_racks = report.is_none_or(RackReport::is_healthy);
+            let is_healthy = status.is_healthy() && has_racks;
+            let mut sections = manual_sections::for_status(&status);
+            sections.extend((!has_racks).then_some("racks.md"));
             let colours = has_colours(&std::io::stdout());
             let balance = balance(args, &status);
             let options = args.common.options(TIMEOUT);
@@ -67,6 +71,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 all["balance"] = balance.as_ref().map(output::to_json).into();
                 all["core_advice"] = advice.to_json();
                 all["healthy"] = is_healthy.into();
+                all["manual"] = sections.into();
                 all["policies"] = policies.to_json();
                 all["racks"] = report.map(RackReport::to_json).into();
                 all["racks_error"] = racks.and_then(Result::err).into();
@@ -83,6 +88,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                     + &policies
                     + &labelled("settings", defaults.lines().into_iter())
                     + &balance
+                    + &labelled("manual", sections.into_iter().map(str::to_owned))
             };
             Ok((text, is_healthy))
         }

@@ -21,6 +21,7 @@
 //! | `leaders` | find and call the leaders of partitions; the connections to all brokers |
 //! | `partition_lookups` | ask the leaders for offsets and sizes |
 //! | `removed_brokers` | explain why partitions have no leader |
+//! | `manual_sections` | name the sections of the manual that explain a status |
 //! | `missing_replicas` | find partitions whose replicas are not all in sync |
 //! | `record_reader` | read partitions without a group |
 //! | `fetched_records` | decode the records that a broker has sent |
@@ -56,6 +57,7 @@ pub mod group_reader;
 pub mod groups;
 pub mod in_words;
 pub mod leaders;
+pub mod manual_sections;
 pub mod mirrors;
 pub mod missing_replicas;
 pub mod offset_reset;

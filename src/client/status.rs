@@ -117,11 +117,14 @@ impl Status {
     /// Returns false if a broker or a controller does not answer, if a partition is not available, if a replica is not in
     /// sync, or if a job is stuck.
     pub fn is_healthy(&self) -> bool {
+        let has_brokers = self.brokers.iter().all(|broker| broker.problem.is_none() && broker.stuck.is_empty());
+        self.unavailable.is_empty() && self.missing.is_empty() && self.has_all_controllers() && has_brokers
+    }
+
+    pub(crate) fn has_all_controllers(&self) -> bool {
         let has_all =
             |quorum: &Quorum| quorum.leading().is_some() && !quorum.voters.iter().any(|voter| quorum.is_silent(voter));
-        let has_controllers = self.controllers.as_ref().is_none_or(|found| found.as_ref().is_ok_and(has_all));
-        let has_brokers = self.brokers.iter().all(|broker| broker.problem.is_none() && broker.stuck.is_empty());
-        self.unavailable.is_empty() && self.missing.is_empty() && has_controllers && has_brokers
+        self.controllers.as_ref().is_none_or(|found| found.as_ref().is_ok_and(has_all))
     }
 
     /// Returns how far the metadata of a broker is behind, if that lasts. Voters are listed with the controllers.

@@ -814,7 +814,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some("never"),
         Rule::OneOf(&["adaptive", "never", "dedicated"]),
         false,
-        "Whether an idle core busy-polls for work. never: it sleeps immediately. adaptive: it first polls for up to 50 µs if recent waits were short. dedicated: it polls continuously, which suits cores that run nothing else. See tuning.md for measurements.",
+        "Whether an idle core busy-polls for work. never: it sleeps immediately. adaptive: it first polls for up to 50 µs if recent waits were short. dedicated: it polls continuously, which suits cores that run nothing else. See tuning.md.",
     ),
     key(
         "coreline.durability",

@@ -14,7 +14,7 @@ pub const KEEP_RACKS: &str = "coreline.stall.keep.racks";
 /// The settings that cannot be set dynamically for one broker, because the controller and the next leader must know them.
 pub const NOT_FOR_ONE_BROKER: [&str; 4] = [MIN_RACKS, MIN_RACKS_CAP, LEADER_RACKS, KEEP_RACKS];
 
-pub(super) const MIN_RACKS_DOC: &str = "The minimum number of racks (broker.rack) that must have an in-sync replica to accept a write with acks=all. It is not capped at the replication factor: a partition with replicas in fewer racks rejects such writes. See replication.md.";
+pub(super) const MIN_RACKS_DOC: &str = "The minimum number of racks (broker.rack) that must have an in-sync replica to accept a write with acks=all. It is not capped at the replication factor: a partition with replicas in fewer racks rejects such writes. See racks.md.";
 const CAP_DOC: &str = "An upper limit for the min.insync.racks of all topics, to accept writes during the outage of a site. It takes effect only as a dynamic default of the cluster.";
 pub(super) const LEADER_RACKS_DOC: &str =
     "The racks in which leaders should be, in order of preference. Empty means no preference.";

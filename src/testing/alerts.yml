@@ -39,6 +39,7 @@ tests:
       - {series: 'coreline_mirror_lag_seconds{job="coreline", instance="a", mirror="m", topic="t"}', values: '0+60x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="stopped"}', values: '1x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '1x420'}
+      - {series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="coreline", instance="a", topic="t"}', values: '0+1000x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '0+60x420'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '3x420'}
       - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="unstable"}', values: '1x420'}
@@ -80,6 +81,7 @@ tests:
           - {labels: '{alertname="CorelineMirrorFallsBehind"}', value: 1}
           - {labels: '{alertname="CorelineMirrorStopped"}', value: 1}
           - {labels: '{alertname="CorelineWritesAfterPromotion"}', value: 1}
+          - {labels: '{alertname="CorelineUploadsFallBehind"}', value: 1}
           - {labels: '{alertname="CorelineBackupTooOld"}', value: 1}
           - {labels: '{alertname="CorelineMovesBlocked"}', value: 1}
           - {labels: '{alertname="CorelineBrokerKeepsRestarting"}', value: 1}
@@ -95,6 +97,7 @@ tests:
             exp_annotations:
               summary: The disk of a will be full within a day
               description: 78.12kiB are still free.
+              manual: troubleshooting.md#the-disk-is-full
 
   - name: a healthy cluster of two, in which one node restarts
     interval: 1m
@@ -128,6 +131,7 @@ tests:
       - {series: 'coreline_mirror_lag_seconds{job="coreline", instance="a", mirror="m", topic="t"}', values: '0x400 90x3 0x16'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="fetching"}', values: '9x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '0x420'}
+      - {series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="coreline", instance="a", topic="t"}', values: '0x340 900000-10000x79'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '60x400 1700000000 60x19'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="in_progress"}', values: '32x420'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '0x400 4x3 0x16'}

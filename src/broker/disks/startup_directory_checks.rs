@@ -59,7 +59,7 @@ pub(crate) async fn check_metadata_dir<R: Runtime>(rt: &R, config: &BrokerConfig
             Some((false, true)) => {
                 return refuse(format!(
                     "{here} has no metadata, although the log directory {there} is formatted. If the disk of {here} is \
-                     not mounted, mount it. If it was lost, see \"Replace the disk with the metadata\" in the manual"
+                     not mounted, mount it. If it was lost, see disks.md#replace-the-disk-with-the-metadata in the manual"
                 ));
             }
             _ => {}
@@ -103,7 +103,7 @@ async fn check_left_behind<R: Runtime>(rt: &R, config: &BrokerConfig, known: &[K
     if known.is_empty() {
         return refuse(format!(
             "{problem}, so its partitions would begin empty. Add {shown} to log.dirs. To use it only for metadata, move its \
-             replicas to other directories afterwards: see \"Remove a disk\" in the manual"
+             replicas to other directories afterwards: see disks.md#remove-a-disk in the manual"
         ));
     }
     tracing::warn!("{problem}; no partition uses these files. If records are missing, add {shown} to log.dirs");

@@ -11,7 +11,7 @@ pub(super) fn ties(disks: &Disks, drained: usize) -> Vec<(&'static str, &'static
     let metadata = (
         "metadata_log",
         "The metadata log is there, and cannot be moved: the node needs this disk even after the directory has left log.dirs. \
-         To get rid of the disk, see \"Replace the disk with the metadata\" in the manual.",
+         To get rid of the disk, see disks.md#replace-the-disk-with-the-metadata in the manual.",
     );
     std::iter::once(journals).chain(disks.dirs[drained].has_metadata.then_some(metadata)).collect()
 }

@@ -216,7 +216,7 @@ families! {
     NodeProblem Gauge "coreline_node_problem" ["cause"]
         "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys, no_encryption_key, slow_disk or offline_disk.";
     StuckJobs Gauge "coreline_stuck_jobs" ["kind"]
-        "Background jobs that have work to do and do not advance: replication, compaction, retention, move, repair, tiering, backup, mirror, credentials, dead_letters, audit or coordinator.";
+        "Background jobs that have work to do and do not advance: replication, compaction, retention, move, repair, tiering, backup, mirror, credentials, dead_letters, schemas, audit or coordinator.";
     DiskFreeBytes Gauge "coreline_disk_free_bytes" []
         "Free space on the disk of the data directory.";
     DiskBytes Gauge "coreline_disk_size_bytes" []

@@ -1,5 +1,5 @@
 //! Checks the links of README, changelog and manual: to files, to headings, and source paths in code style. In all
-//! other files, checks the names of scripts.
+//! other files, checks the names of scripts, and the sections that messages, alerts and comments name.
 //!
 //! rustdoc checks the same pages as documentation of the crate (`src/docs/mod.rs`). This test is for people who read the files.
 
@@ -143,15 +143,50 @@ fn named_scripts(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Many scripts run only in `scripts/test --long`, where a wrong name would show late.
-#[test]
-fn every_script_that_is_named_exists() {
+fn all_files() -> Vec<PathBuf> {
     let mut files = Vec::new();
     for path in TOP_LEVEL.iter().chain(&[".cargo", ".ci"]).map(|name| root().join(name)) {
         if path.is_dir() { walk(&path, &mut files) } else { files.push(path) }
     }
+    files
+}
+
+/// Returns each `PAGE.md#ANCHOR` in a text.
+fn named_sections(text: &str) -> impl Iterator<Item = &str> {
+    let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    text.match_indices(".md#").filter_map(move |(at, mark)| {
+        let start = text[..at].trim_end_matches(is_part).len();
+        let end = text.len() - text[at + mark.len()..].trim_start_matches(is_part).len();
+        (start < at).then(|| &text[start..end])
+    })
+}
+
+#[test]
+fn every_section_that_a_message_or_an_alert_names_exists() {
+    let index = Page::read(root().join("src/docs").join(INDEX));
     let (mut named, mut problems) = (0, Vec::new());
-    for file in files {
+    // The links of pages are checked above, and this file has examples of dead ones.
+    for file in all_files().iter().filter(|f| f.extension().is_none_or(|e| e != "md") && !f.ends_with("tidy/links.rs"))
+    {
+        for section in named_sections(&fs::read_to_string(file).unwrap_or_default()) {
+            named += 1;
+            if dead(&index, section).is_some() {
+                problems.push(format!("{}: names {section}, which the manual lacks", file.display()));
+            }
+        }
+    }
+    assert!(named > 40, "only {named} sections were found");
+    let alerts = fs::read_to_string(root().join("scripts/prometheus-alerts.yml")).expect("the alert rules");
+    let without = alerts.split("- alert: ").skip(1).filter(|rule| named_sections(rule).next().is_none());
+    problems.extend(without.filter_map(|rule| Some(format!("the alert {} names no section", rule.lines().next()?))));
+    report(&problems);
+}
+
+/// Many scripts run only in `scripts/test --long`, where a wrong name would show late.
+#[test]
+fn every_script_that_is_named_exists() {
+    let (mut named, mut problems) = (0, Vec::new());
+    for file in all_files() {
         // Binary files name no scripts.
         let text = fs::read_to_string(&file).unwrap_or_default();
         for script in named_scripts(&text) {

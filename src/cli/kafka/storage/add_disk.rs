@@ -77,7 +77,7 @@ fn replace_metadata(config: &BrokerConfig, cluster_id: String, dry_run: DryRun) 
     if !config.quorum.needs_others() {
         return Err(format!(
             "{} holds the metadata, and no other node has a copy of it: restore the directory from a backup, or see \
-             \"Replace the disk with the metadata\" in the manual",
+             disks.md#replace-the-disk-with-the-metadata in the manual",
             root.display()
         ));
     }
