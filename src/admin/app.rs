@@ -4,6 +4,7 @@ use super::answer::Refusal;
 use super::cluster_status::Answers;
 use super::history::History;
 use super::login::Logins;
+use super::manual::Manual;
 use super::places::{Place, Places};
 use super::registry::SharedRegistry;
 use super::{in_process_client, sampler};
@@ -34,6 +35,7 @@ pub struct App {
     /// The schemas.
     pub registry: SharedRegistry,
     pub(super) logins: Logins,
+    pub(super) manual: Manual,
     pub(super) statuses: Answers,
     link: HttpLink,
     history: Mutex<History>,
@@ -77,6 +79,7 @@ impl App {
             .within(config.large_schema_bytes);
         Arc::new(Self {
             logins: Logins::new(&config).with_guard(link.passwords.clone()),
+            manual: if config.http_listener.is_some() { Manual::installed() } else { Manual::default() },
             config,
             registry,
             statuses: Answers::default(),

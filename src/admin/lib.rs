@@ -15,6 +15,7 @@
 //! | `site` | what a node serves, by path |
 //! | `endpoint` | metrics and health checks; the site of the metrics listener |
 //! | `metrics` | what the HTTP listener itself counts |
+//! | `manual` | the installed manual |
 //! | `app` | what all pages of a node share |
 //! | `places` | shares threads and live pages between users |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
@@ -32,6 +33,7 @@ mod endpoint;
 pub mod history;
 mod in_process_client;
 mod login;
+mod manual;
 mod metrics;
 mod places;
 mod proxy;

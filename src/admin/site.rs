@@ -3,6 +3,7 @@
 //! ```text
 //! /                     a browser sees the console; others get the answer of the schema registry
 //! /console/…            the console
+//! /manual/…             the manual
 //! /metrics, /health/…   as on coreline.metrics.listener
 //! everything else       the schema registry
 //! ```
@@ -17,7 +18,7 @@ use coreline_monitoring::metrics::http::Resource;
 use coreline_security::Resource as Secured;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::LocalBoxFuture;
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -36,6 +37,8 @@ impl NodeSite {
         match endpoint::resource_of(head) {
             // Load balancers and Kubernetes have no password.
             Some(Resource::Live | Resource::Serving | Resource::Ready) => Ok(User::stranger(head.peer)),
+            // It holds nothing about this cluster, and is needed most when authentication does not work.
+            _ if is_for_manual(head) => check_small(head).map(|()| User::stranger(head.peer)),
             _ if app.logins.are_needed() => match app.logins.log_in(head, &self.metadata(head).await?.security).await {
                 Err(_) if head.header("authorization").is_none() && leads_to_login_page(head) => {
                     check_small(head).map(|()| User::stranger(head.peer))
@@ -71,6 +74,9 @@ impl NodeSite {
             }
             return endpoint::respond(app.link(), resource).await;
         }
+        if is_for_manual(&asked.head) {
+            return app.manual.serve(&asked.parts()[1..]);
+        }
         if !app.config.quorum.is_broker {
             let why = "this node is a dedicated controller and serves only metrics and health checks: send other requests \
                  to a broker";
@@ -82,6 +88,10 @@ impl NodeSite {
             _ => Ok(app.registry.serve(asked).await),
         }
     }
+}
+
+fn is_for_manual(head: &Head) -> bool {
+    matches!(head.method, Method::GET | Method::HEAD) && head.path.first().is_some_and(|first| first == "manual")
 }
 
 /// Returns true for the requests of a browser, which gets a login page. Programs get the challenge of `Basic` instead.
@@ -114,7 +124,7 @@ impl Site for NodeSite {
     fn refused(&self, path: &[String], refusal: Refusal) -> Answer {
         match path.first().map(String::as_str) {
             Some("console") => console::refused(&refusal),
-            Some("metrics" | "health") => refusal.into_text(),
+            Some("metrics" | "health" | "manual") => refusal.into_text(),
             _ => registry::refused(&refusal),
         }
     }
@@ -128,7 +138,6 @@ mod tests {
     use coreline_broker::metrics::Question;
     use coreline_config::BrokerConfig;
     use futures_util::StreamExt;
-    use hyper::Method;
     use tokio::task::LocalSet;
 
     #[test]

@@ -1,5 +1,6 @@
 """Builds the manual as a site with search, with mdBook. Its table of contents is that of src/docs/README.md."""
 
+import hashlib
 import re
 import shutil
 from functools import cache
@@ -48,6 +49,18 @@ def broken_links(site: Path) -> list[str]:
     return broken
 
 
+def move_scripts_to_files(site: Path) -> None:
+    """A node serves the site beside its console, with a content security policy that forbids inline scripts."""
+
+    def moved(script: re.Match[str]) -> str:
+        name = f"inline-{hashlib.sha256(script[1].encode()).hexdigest()[:8]}.js"
+        (site / name).write_text(script[1])
+        return f'<script src="{name}"></script>'
+
+    for page in site.glob("*.html"):
+        page.write_text(re.sub(r"<script>(.*?)</script>", moved, page.read_text(), flags=re.DOTALL))
+
+
 @cache
 def site() -> Path:
     """Builds the site, and returns its directory. It also has the pages as Markdown, for terminals."""
@@ -66,6 +79,7 @@ def site() -> Path:
         with (book / "book.toml").open("a") as settings:
             settings.write(f'git-repository-url = "{repository}"\n')
     output("mdbook", "build", book)
+    move_scripts_to_files(book / "book")
     if broken := broken_links(book / "book"):
         raise SystemExit("\n".join(["these links of the manual lead nowhere in its site:", *broken]))
     for page in PAGES.glob("*.md"):

@@ -208,6 +208,11 @@ part_browser() {
   scripts/tests/browser --long
 }
 
+part_manual() {
+  step "the manual as a node serves it, and an operator's questions in its search"
+  scripts/tests/browser manual
+}
+
 part_bench() {
   benchmarks_on coreline kafka
   step "a small run of the benchmark of clusters"

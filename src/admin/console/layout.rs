@@ -60,6 +60,7 @@ pub(super) struct Viewer<'a> {
     pub is_stranger: bool,
     /// The settings of the node disable actions.
     pub has_no_actions: bool,
+    pub has_manual: bool,
     /// The result of the action that has led to the page.
     pub done: Option<&'a str>,
 }
@@ -88,6 +89,7 @@ pub(super) fn whole(page: &Page, viewer: &Viewer<'_>) -> Markup {
                         }
                     }
                     div.user {
+                        @if viewer.has_manual { a href=(crate::manual::PATH) { "Manual" } }
                         @if viewer.has_no_actions {
                             span.badge title="Set coreline.http.console.actions=on to enable them" { "actions off" }
                         }

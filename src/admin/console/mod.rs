@@ -135,6 +135,7 @@ fn show(app: &App, page: &Page, asked: &Asked, status: StatusCode) -> Answer {
         has_session: asked.user.has_session(),
         is_stranger: false,
         has_no_actions: !actions::are_on(app),
+        has_manual: app.manual.is_installed(),
         done: asked.query().get("done").and_then(actions::done),
     };
     Answer::html(status, layout::whole(page, &viewer))

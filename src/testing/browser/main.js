@@ -1,5 +1,5 @@
 // Walks through the console with a real browser, and performs its actions:
-//   node main.js CHROMIUM CORELINE DATA_DIRECTORY SCREENSHOTS [--long | actions | sso].
+//   node main.js CHROMIUM CORELINE DATA_DIRECTORY SCREENSHOTS [--long | actions | sso | manual].
 const { execFile } = require('node:child_process')
 const { resolve } = require('node:path')
 const { pathToFileURL } = require('node:url')
@@ -8,6 +8,7 @@ const { chromium } = require('playwright-core')
 const actions = require('./actions')
 const broker = require('./broker')
 const data = require('./data')
+const manual = require('./manual')
 const sso = require('./sso')
 const walk = require('./walk')
 
@@ -99,7 +100,8 @@ const main = async () => {
     const places = { binary, directory, screenshots }
     if (!mode || isLong) await walkThroughPages(browser, problems)
     if (mode === 'actions' || isLong) await actions.perform(browser, places, problems)
-    if (mode !== 'actions') await sso.onOneNode(browser, places, problems)
+    if (mode === 'manual') await manual.read(browser, places, problems)
+    if (!mode || mode === 'sso' || isLong) await sso.onOneNode(browser, places, problems)
     if (mode === 'sso' || isLong) await sso.onCluster(browser, places, problems)
   } finally {
     await browser.close()

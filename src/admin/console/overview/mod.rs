@@ -11,6 +11,7 @@ use crate::cluster_status::{Answered, status_and_refresh};
 use crate::history::{CoreRates, History};
 use crate::request::Asked;
 use coreline_client::in_words::counted;
+use coreline_client::manual_sections;
 use coreline_client::status::{LaggingGroup, Status};
 use coreline_cluster::controller::ClusterImage;
 use coreline_security::Resource;
@@ -43,6 +44,9 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
         status.and_then(|status| status.groups.as_ref().ok()).map(|(all, behind)| (all, lagging(behind, &history)));
     let content = html! {
         (health(answered.as_ref(), sees_nodes.then_some(&*history)))
+        @for section in status.filter(|_| app.manual.is_installed()).into_iter().flat_map(manual_sections::for_status) {
+            p.muted { "In the manual: " a href={ (crate::manual::PATH) (section) } { (section) } }
+        }
         div.cards {
             (availability(&image, asked))
             @if sees_nodes {
