@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -45,6 +46,13 @@ def process_of(pid_file: Path) -> int | None:
     return pid if any(os.fsencode(path) in command for path in (config, config.resolve())) else None
 
 
+def cpu_s_of(task: Path) -> float:
+    """Returns the CPU seconds of a process or thread, by its directory in /proc."""
+    # The name of the command may hold blanks and parentheses. The fields after it begin with the state.
+    fields = (task / "stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 def end_process(pid_file: Path, how: signal.Signals) -> None:
     """Ends the process of a node, and returns when it is gone."""
     pid = process_of(pid_file)
@@ -79,7 +87,7 @@ class Cluster(ABC):
             self.directory.symlink_to(tempfile.mkdtemp(prefix="bench-cluster-", dir=MEMORY.resolve()))
         # Kafka needs 6 in a row, and the controllers of scripts/cluster listen 1000 higher.
         self.port = reserve_ports(6, 1000)
-        # Kinds of loads that this cluster has had until their cost stood still.
+        # Kinds of loads that this cluster is warmed up for.
         self.warm_for: set[str] = set()
         self.servers = ",".join(f"127.0.0.1:{self.port_of(node)}" for node in NODES)
         self._admin = AdminClient({"bootstrap.servers": self.servers, "log_level": 0, "reconnect.backoff.max.ms": 500})
@@ -173,11 +181,30 @@ class Cluster(ABC):
 
     def cpu_s(self) -> list[float]:
         """Returns the CPU seconds that each node has used since its start."""
-        def used(pid: int) -> float:
-            # The name of the command may hold blanks and parentheses. The fields after it begin with the state.
-            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-            return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-        return [used(pid) for pid in self._pids()]
+        return [cpu_s_of(Path(f"/proc/{pid}")) for pid in self._pids()]
+
+    def _threads(self) -> list[Path]:
+        return [thread for pid in self._pids() for thread in Path(f"/proc/{pid}/task").iterdir()]
+
+    def compiler_s(self) -> float:
+        """Returns the CPU seconds that the JIT compilers of all nodes have used."""
+        total = 0.0
+        for thread in self._threads():
+            with suppress(FileNotFoundError, ProcessLookupError):
+                total += cpu_s_of(thread) if "Compiler" in (thread / "comm").read_text() else 0
+        return total
+
+    @contextmanager
+    def on_all_cores(self) -> Iterator[None]:
+        """Lends the nodes the cores of the load, too."""
+        def pin(cpus: set[int]) -> None:
+            for thread in self._threads():
+                with suppress(ProcessLookupError):
+                    os.sched_setaffinity(int(thread.name), cpus)
+        own = os.sched_getaffinity(self._pids()[0])
+        pin(own | os.sched_getaffinity(0))
+        yield
+        pin(own)
 
     def memory_mib(self) -> list[float]:
         """Returns the resident memory of each node."""

@@ -11,13 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from clusters import TOP, Cluster
-from loads import SMALL, Load, prepare, run_load
+from loads import Load, probe, run_load, warm_up
 from options import Options
 from report import Values
 
 PARTITIONS = 12
-WARMING = Load("headline", PARTITIONS, SMALL.kind, SMALL.arguments)
-MEASURED = Load(WARMING.topic, PARTITIONS)
+MEASURED = Load("headline", PARTITIONS)
+# A JVM compiles a method after a number of calls.
+WARMUP_RATE_MIN = 1000
 
 
 class CpuShare:
@@ -36,28 +37,36 @@ def _values(latency: dict[str, Any], cpu_percent: float) -> Values:
 
 def measure(cluster: Cluster, options: Options) -> Iterator[tuple[str, Values]]:
     """Yields the figures by the names of `report.HEADLINE_LOADS`."""
-    seconds = math.ceil(options.records / options.rate)
-    for name, values in _latencies(cluster, options, seconds):
-        yield name, {"rate": options.rate, "partitions": PARTITIONS, "seconds": seconds, **values}
-
-
-def _latencies(cluster: Cluster, options: Options, seconds: int) -> Iterator[tuple[str, Values]]:
-    warmup_s, rate = options.warmup_of(cluster.system), ("--rate", str(options.rate))
-    prepare(cluster, WARMING, warmup_s)
-    # That load has no consumer, so a JVM has not compiled the code for one yet.
-    run_load(cluster, "both", MEASURED, max(warmup_s / 2, 1), "--warmup", "0", *rate)
+    _prepare(cluster, options)
+    load = {"rate": options.rate, "partitions": PARTITIONS}
+    seconds = math.ceil(options.own_records / options.rate)
     for name, mode in ("own produce", "produce"), ("own end_to_end", "both"):
         cpu = CpuShare(cluster)
-        result = run_load(cluster, mode, MEASURED, seconds, "--warmup", "1", *rate)
-        yield name, _values(result["latency"], cpu.percent())
+        result = run_load(cluster, mode, MEASURED, seconds, "--warmup", "1", "--rate", str(options.rate))
+        yield name, {**load, "seconds": seconds, **_values(result["latency"], cpu.percent())}
+    seconds = math.ceil(options.records / options.rate)
     # The clients' own JVM needs the same warm-up for both systems.
-    yield from _with_java(cluster, options.rate, max(options.warmup // 3, 1), seconds)
+    for name, values in _with_java(cluster, options.rate, max(options.warmup // 3, 1), seconds):
+        yield name, {**load, "seconds": seconds, **values}
+
+
+def _prepare(cluster: Cluster, options: Options) -> None:
+    """Warms the cluster up with both clients, because their requests take different paths through a JVM."""
+    rate = max(options.rate, WARMUP_RATE_MIN)
+
+    def both_clients(seconds: float) -> None:
+        list(_with_java(cluster, rate, 1, math.ceil(seconds / 2)))
+        run_load(cluster, "both", MEASURED, seconds, "--warmup", "0", "--rate", str(rate))
+
+    cluster.create_topic(MEASURED.topic, PARTITIONS)
+    probe(cluster, MEASURED.topic)
+    warm_up(cluster, both_clients, options.warmup_of(cluster.system))
 
 
 def _with_java(cluster: Cluster, rate: int, warmup_s: int, seconds: int) -> Iterator[tuple[str, Values]]:
     jars = subprocess.run([TOP / "scripts/kafka", "classpath"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
-    # The heap is touched at the start, so that no record waits for a page fault.
-    java = ["java", "-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", jars]
+    # The heap is touched at the start, so that no record waits for a page fault. The optimising compiler would hold the clients' core for minutes.
+    java = ["java", "-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", jars]
     command = [*java, str(Path(__file__).with_name("Latency.java")), cluster.servers, MEASURED.topic, str(rate), str(warmup_s), str(seconds)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as clients:
         try:

@@ -2,15 +2,19 @@
 from __future__ import annotations
 
 import json
-import math
 import os
 import subprocess
 import time
+from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 from clusters import Cluster
 from report import Values
 
+# Of one core.
+COMPILER_SHARE_MAX = 0.1
+COMPILING_MAX_S = 900
 BINARY = os.environ["CORELINE_BIN"]
 # The slowest load at a rate: even a short one has some records then.
 RATE_MIN = 20
@@ -71,23 +75,30 @@ def at_rate(cluster: Cluster, load: Load, rate: int, seconds: float) -> Values:
     return {"rate": rate, **{f"p{percent:g}_ms": us / 1000 for percent, us in result["latency"]["percentiles_us"]}}
 
 
-def prepare(cluster: Cluster, load: Load, warmup_s: float) -> None:
-    """Creates the topic of a load, and runs the load until its cost stands still: for `warmup_s` at least, and at most three times as long.
+def warm_up(cluster: Cluster, work: Callable[[float], object], warmup_s: float) -> None:
+    """Repeats `work`, which takes its duration, for `warmup_s` at least, and until the JIT compilers are nearly idle.
 
-    A cluster that has had a load of the same kind gets a quarter of that.
+    A steady cost does not show that: the compilers of 3 JVMs take a steady third of their core for many minutes.
     """
+    began, is_done = time.monotonic(), warmup_s == 0
+    with cluster.on_all_cores() if cluster.compiler_s() else nullcontext():
+        while not is_done:
+            since, before = time.monotonic(), cluster.compiler_s()
+            if since - began > warmup_s + COMPILING_MAX_S:
+                raise RuntimeError(f"{cluster.title} still compiles after {since - began:.0f} s of warm-up")
+            work(warmup_s / 4)
+            now = time.monotonic()
+            is_done = now - began >= warmup_s and cluster.compiler_s() - before < COMPILER_SHARE_MAX * (now - since)
+
+
+def prepare(cluster: Cluster, load: Load, warmup_s: float) -> None:
+    """Creates the topic of a load, and warms the cluster up with it. One that has had a load of the same kind needs 25 % of `warmup_s`."""
     cluster.create_topic(load.topic, load.partitions)
     probe(cluster, load.topic)
     if load.kind in cluster.warm_for:
         warmup_s /= 4
     cluster.warm_for.add(load.kind)
-    began, spent, before = time.monotonic(), 0.0, math.inf
-    while spent < 3 * warmup_s:
-        cost = at_full_speed(cluster, load, warmup_s / 4)["cpu_s_per_gib"]
-        spent = time.monotonic() - began
-        if spent >= warmup_s and cost > 0.95 * before:
-            break
-        before = cost
+    warm_up(cluster, lambda seconds: at_full_speed(cluster, load, seconds), warmup_s)
 
 
 class Rates:

@@ -25,9 +25,10 @@ class Options:
     partitions: int
     # How many of Coreline's nodes are killed, one after the other.
     kills: int
-    # Records per second of the headline's loads, and how many each of them measures.
+    # Records per second of the headline's loads, and how many Java's clients and `coreline bench` measure.
     rate: int
     records: int
+    own_records: int
 
     @classmethod
     def read(cls, words: list[str]) -> Options:

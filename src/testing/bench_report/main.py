@@ -29,6 +29,7 @@ PARTS = {
     "single-node": ("kafka", ["--only", "headline"], "results.json"),
     "stalls": ("cluster", ["--only", "stalls"], "cluster.json"),
 }
+CLUSTER_OPTIONS = ("runs", "rate", "own-records")
 # Enough for the workloads at full speed, at 1.3 GB/s.
 FREE_BYTES_MIN = 40 * 10**9
 
@@ -43,8 +44,9 @@ def read_arguments() -> argparse.Namespace:
     parser.add_argument("--with-kafka", action="store_true", help="stalls: also measure Kafka")
     parser.add_argument("--runs", type=int, help="three-nodes: the number of runs, of which the tables show the medians")
     parser.add_argument("--rate", type=int, help="three-nodes: records per second")
+    parser.add_argument("--own-records", dest="own-records", type=int, help="three-nodes: the records of each load of coreline bench")
     arguments = parser.parse_args()
-    for name in ("runs", "rate"):
+    for name in CLUSTER_OPTIONS:
         value = getattr(arguments, name)
         if value is not None and (arguments.part != "three-nodes" or value < 1):
             parser.error(f"--{name} expects the part three-nodes and a positive number, but got {arguments.part} and {value}")
@@ -87,7 +89,7 @@ def measure(arguments: argparse.Namespace, saved: Path) -> None:
     machine, date, before = describe_machine(data), time.strftime("%Y-%m-%d"), CpuTimes.read()
 
     script, options, name = PARTS[arguments.part]
-    more = [word for option in ("runs", "rate") if getattr(arguments, option) for word in (f"--{option}", str(getattr(arguments, option)))]
+    more = [word for option in CLUSTER_OPTIONS if getattr(arguments, option) for word in (f"--{option}", str(getattr(arguments, option)))]
     # The results of a benchmark that has failed are kept, too, but do not replace those of a complete one.
     raw, kept = RESULTS / name, saved.with_suffix(".incomplete.json")
     raw.unlink(missing_ok=True)

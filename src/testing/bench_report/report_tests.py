@@ -70,8 +70,8 @@ class ThreeNodesTests(unittest.TestCase):
 
     def test_the_summary_has_both_systems_side_by_side(self):
         lines = cluster_results().summary().splitlines()
-        self.assertEqual(lines[2], "| On disk (xfs) | produce | 2.0 / 4.0 / 8.0 ms | 6.0 / 12 / 24 ms |")
-        self.assertEqual(lines[7], "| | end to end, Java's clients | 0.40 / 0.80 / 1.6 ms | 1.2 / 2.4 / 4.8 ms |")
+        self.assertEqual(lines[2], "| On disk (xfs) | produce | 6.0 / 12 / 24 ms | 18 / 36 / 72 ms |")
+        self.assertEqual(lines[5], "| | end to end | 0.40 / 0.80 / 1.6 ms | 1.2 / 2.4 / 4.8 ms |")
 
     def test_a_percentile_needs_ten_records_beyond_it(self):
         self.assertIn("| 2.0 | 4.0 | 6.0 | – | 50 % |", cluster_results(count=99_999).section())

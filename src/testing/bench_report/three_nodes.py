@@ -17,7 +17,7 @@ PERCENTILES = (50, 99, 99.9, 99.99)
 # Above this use of the nodes' shared core, latency is mostly the wait for that core.
 CPU_PERCENT_MAX = 85
 SUMMARY_PERCENTILES = (50, 99, 99.99)
-SUMMARY_ROWS = {"own produce": "produce", "own end_to_end": "end to end", "java end_to_end": "end to end, Java's clients"}
+SUMMARY_ROWS = {"java produce": "produce", "java end_to_end": "end to end"}
 
 
 class Results:
@@ -66,9 +66,9 @@ class Results:
             f"With the data in memory ({self._file_systems[IN_MEMORY]}), which shows the cost of the software alone:",
             self._table(IN_MEMORY),
         ]
-        seconds = self._figures[0]["values"]["seconds"]
+        seconds = " and ".join(f"{self._runs('coreline', f'{ON_DISK} {client} produce')[0]['seconds']} s for {name}" for client, name in CLIENTS.items())
         load = (
-            f"- **Load:** {self._load()}, with 3 replicas and `acks=all`. {self._repeats()} of {seconds} s."
+            f"- **Load:** {self._load()}, with 3 replicas and `acks=all`. {self._repeats()} of {seconds}."
             " The 3 nodes share 1 core, and the clients share another. Java's clients have their defaults, except `linger.ms=0`."
         )
         return "\n\n".join([*blocks, "\n".join([load, *self._conditions.lines("scripts/bench/report three-nodes")])])
@@ -87,4 +87,4 @@ class Results:
         ]
         percentiles = " / ".join(f"p{percent:g}" for percent in SUMMARY_PERCENTILES)
         titles = ["3 replicas, `acks=all`", f"latency: {percentiles}", "Coreline, fsync", f"{self._systems['kafka']}, page cache"]
-        return f"{table(titles, rows, text_columns=2)}\n\n{self._repeats()} of {self._conditions.caption()}, with {self._load()} and all 3 nodes on 1 core."
+        return f"{table(titles, rows, text_columns=2)}\n\n{self._repeats()} of {self._conditions.caption()}, with Java's clients, {self._load()} and all 3 nodes on 1 core."
