@@ -12,6 +12,7 @@ from build import HERE, TOP, WORK, output, workspace
 
 PAGES = TOP / "src/docs"
 INDEX = "README.md"
+REFERENCES = ("configuration.md", "metrics.md")
 
 
 def summary(index: str) -> str:
@@ -21,6 +22,25 @@ def summary(index: str) -> str:
     for heading, title, file in re.findall(r"^## (.*)|\[([^]]+)\]\[([^]#]+\.md)\]", index, re.MULTILINE):
         lines.setdefault(heading or file, f"# {heading}" if heading else f"- [{title}]({file})")
     return "\n\n".join(lines.values()) + "\n"
+
+
+def rows_as_sections(page: str) -> str:
+    """Gives each row of a reference's tables a heading. The first cell of a row is a name, and the last one its description.
+
+    The search ranks sections by how often they have a word. A table of all settings would come first for most words, and not show its row.
+    """
+
+    def sections(table: re.Match[str]) -> str:
+        titles, _, *rows = ([cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]] for line in table[0].splitlines())
+        if titles[0] not in ("key", "metric"):
+            return table[0]
+        text = ""
+        for name, *cells, description in rows:
+            facts = " · ".join(f"*{title}:* {cell}" for title, cell in zip(titles[1:-1], cells, strict=True) if cell)
+            text += f"### {name}\n\n{description}\n\n{facts}\n\n"
+        return text.replace("\\|", "|")
+
+    return re.sub(r"(?:^\|.*\n)+", sections, page, flags=re.MULTILINE)
 
 
 class Page(HTMLParser):
@@ -73,8 +93,9 @@ def site() -> Path:
     for page in PAGES.glob("*.md"):
         if f"({page.name})" not in contents:
             raise SystemExit(f"src/docs/{INDEX} has no link to {page.name}: add one")
+        text = rows_as_sections(page.read_text()) if page.name in REFERENCES else page.read_text()
         # mdBook renames the index, but not the links to it.
-        (book / "src" / page.name).write_text(page.read_text().replace(f"]: {INDEX}", "]: index.md"))
+        (book / "src" / page.name).write_text(text.replace(f"]: {INDEX}", "]: index.md"))
     if repository := workspace().get("repository"):
         with (book / "book.toml").open("a") as settings:
             settings.write(f'git-repository-url = "{repository}"\n')

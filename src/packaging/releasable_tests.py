@@ -63,6 +63,15 @@ class Release(WithDirectory):
 
 
 class Manual(WithDirectory):
+    def test_each_row_of_a_reference_is_a_section(self):
+        table = "| key | default | valid | |\n| --- | --- | --- | --- |\n| `a.b` | | `x\\|y` | Text. |\n"
+        self.assertEqual(manual.rows_as_sections(f"before\n{table}"), "before\n### `a.b`\n\nText.\n\n*valid:* `x|y`\n\n")
+
+    def test_inline_scripts_become_files(self):
+        self.write({"a.html": "<script>one\n</script><script>two</script>"})
+        manual.move_scripts_to_files(self.top)
+        self.assertEqual([(self.top / link).read_text() for link in manual.Page(self.top / "a.html").links], ["one\n", "two"])
+
     def test_the_table_of_contents_has_each_page_once(self):
         contents = manual.summary((manual.PAGES / manual.INDEX).read_text())
         self.assertEqual([page.name for page in manual.PAGES.glob("*.md") if contents.count(f"({page.name})") != 1], [])
