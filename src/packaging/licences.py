@@ -1,7 +1,6 @@
 """Collects the licences of everything that is compiled into the program. Most of them ask to be passed on with it."""
 
 import json
-import os
 import re
 from pathlib import Path
 from typing import Any
@@ -36,7 +35,7 @@ def licence_texts(package: dict[str, Any]) -> list[str]:
     return texts or [f"{package['license'] or 'see there'}: {package['repository'] or package['name']}"]
 
 
-def licences(top: Path, machine: str = os.uname().machine) -> str:
+def licences(top: Path, machine: str) -> str:
     """Returns all licences, each text once, below the names of its packages."""
     owners: dict[str, list[str]] = {}
     for package in compiled_packages(top, machine):

@@ -11,6 +11,8 @@ use std::process::Command;
 const MERGE_EQUAL_FUNCTIONS: &str = "-Wl,--icf=all";
 /// Addresses that the loader fills in are listed as a bitmap. This needs glibc 2.36.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
+/// With the value `off`, relocations are not packed: the wheel must also run on systems that are older than this one.
+const PACK_RELOCATIONS_SWITCH: &str = "CORELINE_PACK_RELOCATIONS";
 /// A linker script that places the functions of common requests side by side. A small request then runs through 100 pages
 /// of code instead of 300, each of which can miss the TLB. `scripts/packaging/hot-functions` writes it.
 const HOT_FUNCTIONS: &str = "src/packaging/hot_functions.ld";
@@ -36,6 +38,7 @@ fn main() {
     println!("cargo::rerun-if-changed=src/packaging/linker_flags.rs");
     println!("cargo::rerun-if-changed={HOT_FUNCTIONS}");
     println!("cargo::rerun-if-env-changed={HOT_FUNCTIONS_SWITCH}");
+    println!("cargo::rerun-if-env-changed={PACK_RELOCATIONS_SWITCH}");
     // A program for another kind of machine cannot be tried here.
     if variable("PROFILE") != "release" || variable("HOST") != variable("TARGET") {
         return;
@@ -54,7 +57,9 @@ fn main() {
     if variable("OPT_LEVEL") == "3" {
         return;
     }
-    add(PACK_RELOCATIONS);
+    if variable(PACK_RELOCATIONS_SWITCH) != "off" {
+        add(PACK_RELOCATIONS);
+    }
     // GNU ld accepts the script, but takes minutes to match its patterns.
     if !is_gnu_ld && variable(HOT_FUNCTIONS_SWITCH) != "off" {
         add(&format!("-T{}/{HOT_FUNCTIONS}", variable("CARGO_MANIFEST_DIR")));

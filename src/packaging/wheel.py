@@ -38,15 +38,19 @@ Requires-Python: >=3.9
 """
 
 
+def architecture_of(elf: str) -> str:
+    machine = re.search(r"^ *Machine: *(.*)$", elf, re.MULTILINE)
+    if not machine or machine[1] not in ARCHITECTURES:
+        raise ValueError(f"expected a binary for x86-64 or AArch64, got {machine[1] if machine else 'no ELF header'}")
+    return ARCHITECTURES[machine[1]]
+
+
 def platform_tag(elf: str) -> str:
     """Returns the platform of a binary, given the output of `readelf` with its header, dynamic section and versions.
 
     A binary that needs further libraries, such as that of Kerberos, is not manylinux: its tag is `linux`.
     """
-    machine = re.search(r"^ *Machine: *(.*)$", elf, re.MULTILINE)
-    if not machine or machine[1] not in ARCHITECTURES:
-        raise ValueError(f"expected a binary for x86-64 or AArch64, got {machine[1] if machine else 'no ELF header'}")
-    architecture = ARCHITECTURES[machine[1]]
+    architecture = architecture_of(elf)
     if not all(SYSTEM_LIBRARY.fullmatch(name) for name in re.findall(r"\(NEEDED\).*\[(.*)\]", elf)):
         return f"linux_{architecture}"
     needed = [(int(major), int(minor)) for major, minor in re.findall(r"Name: GLIBC_(\d+)\.(\d+)", elf)]
@@ -78,7 +82,7 @@ def build(binary: Path, out: Path, version: str) -> Path:
         "coreline/py.typed": b"",
         program: binary.read_bytes(),
         f"{info}/licenses/LICENSE": (TOP / "LICENSE").read_bytes(),
-        f"{info}/licenses/third-party-licences": licences(TOP).encode(),
+        f"{info}/licenses/third-party-licences": licences(TOP, architecture_of(elf)).encode(),
         f"{info}/METADATA": METADATA.format(version=version).encode(),
         f"{info}/WHEEL": f"Wheel-Version: 1.0\nGenerator: coreline\nRoot-Is-Purelib: false\nTag: {tag}\n".encode(),
         f"{info}/entry_points.txt": b"[pytest11]\ncoreline = coreline.pytest_plugin\n",

@@ -1,8 +1,15 @@
-"""Tests the platform tag and the version of the wheel. scripts/tests/fixtures installs a real one."""
+"""Tests the build, the platform tag, the version and the licences of the wheel. scripts/tests/fixtures installs a real one."""
 
+import os
+import struct
+import subprocess
+import tempfile
 import unittest
+import zipfile
+from pathlib import Path
+from unittest.mock import patch
 
-from wheel import platform_tag, python_version
+from wheel import TOP, build, platform_tag, python_version
 
 X86 = "  Machine:                           Advanced Micro Devices X86-64\n"
 ARM = "  Machine:                           AArch64\n"
@@ -18,6 +25,27 @@ def versions(*names):
 
 
 class Wheel(unittest.TestCase):
+    def setUp(self):
+        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def test_the_licences_are_for_the_architecture_of_the_binary(self):
+        binary = self.home / "coreline"
+        for number, name in ((62, b"x86_64"), (183, b"aarch64")):
+            binary.write_bytes(struct.pack("<16sHH44x", b"\x7fELF\2\1\1", 2, number))  # only an ELF header
+            with patch("wheel.licences", lambda top, machine: machine), zipfile.ZipFile(build(binary, self.home, "1.2.3")) as wheel:
+                self.assertEqual(wheel.read("coreline-1.2.3.dist-info/licenses/third-party-licences"), name)
+
+    def test_the_build_turns_packed_relocations_off_and_checks_the_result(self):
+        switch = "CORELINE_PACK_RELOCATIONS"
+        self.assertIn(f'"{switch}"', (TOP / "src/packaging/linker_flags.rs").read_text())
+        for name, says in {"cargo": f"packing is ${switch}", "readelf": RELR}.items():
+            (self.home / name).write_text(f'#!/bin/sh\necho "{says}"\n')
+            (self.home / name).chmod(0o755)
+        variables = {"PATH": f"{self.home}:{os.environ['PATH']}", "CARGO_TARGET_DIR": self.home}
+        done = subprocess.run([TOP / "scripts/package", "wheel"], env=variables, capture_output=True, text=True)
+        self.assertEqual(done.returncode, 1)
+        self.assertRegex(done.stderr, "packing is off\n.* has packed relocations.*\n$")
+
     def test_the_tag_names_what_the_binary_needs(self):
         for elf, tag in [
             (X86 + libraries("libc.so.6", "ld-linux-x86-64.so.2") + versions("GLIBC_2.2.5", "GLIBC_2.34", "GLIBC_2.9"), "manylinux_2_34_x86_64"),
