@@ -6,6 +6,7 @@ The image for Testcontainers also has a shell, and the scripts of Kafka's images
 import json
 import os
 import shutil
+import sys
 import tarfile
 from pathlib import Path
 
@@ -38,6 +39,24 @@ def add_with_libraries(tree: Path, machine: Machine, program: Path, name: str) -
         copy(machine.root / library, tree / library)
 
 
+def add_notices(tree: Path, machine: Machine, files: list[Path]) -> None:
+    """Copies the copyright notices of the Debian packages that have these files, given as paths below the machine's root."""
+    lists = sorted(machine.root.glob("var/lib/dpkg/info/*.list"))
+    if not lists:
+        print("warning: this system has no dpkg, so the image lacks the copyright notices of its libraries: do not distribute it", file=sys.stderr)
+        return
+    # A package may list /lib/x for /usr/lib/x, or the reverse. The list of libc6 is libc6.list or libc6:amd64.list.
+    owners = {path.removeprefix("/usr"): one.stem.partition(":")[0] for one in lists for path in one.read_text(errors="replace").splitlines()}
+    for file in files:
+        package = owners.get(f"/{file}".removeprefix("/usr"))
+        notice = f"usr/share/doc/{package}/copyright"
+        if package is None or not (machine.root / notice).is_file():
+            raise SystemExit(f"cannot find the copyright notice of {machine.root / file}: install that file from a Debian package, with its documents")
+        copy(machine.root / notice, tree / notice)
+    # The notices refer to these texts of the GPL, the LGPL and others.
+    shutil.copytree(machine.root / "usr/share/common-licenses", tree / "usr/share/common-licenses", dirs_exist_ok=True)
+
+
 def add_program(tree: Path, program: Path) -> None:
     """Copies the program and the files that it needs to run into a directory."""
     add_with_libraries(tree, Machine.of(program), program, "usr/bin/coreline")
@@ -50,6 +69,7 @@ def make_tree(tree: Path, build: Build) -> None:
     """Fills a directory with what both images have."""
     shutil.rmtree(tree, ignore_errors=True)
     add_program(tree, build.program)
+    add_notices(tree, build.machine, build.machine.libraries(build.program))
     (tree / "var/lib").mkdir(parents=True)
     documents = tree / "usr/share/doc/coreline"
     shutil.copytree(manual.site(), documents / "manual")
@@ -69,8 +89,7 @@ def add_shell(tree: Path, machine: Machine) -> None:
         if program is None:
             raise SystemExit(f"the image for Testcontainers needs {name}, which is not in {machine.root / 'bin'}: install it")
         add_with_libraries(tree, machine, Path(program), f"usr/bin/{name}")
-        if (licence := machine.root / f"usr/share/doc/{name}/copyright").exists():
-            copy(licence, tree / f"usr/share/doc/{name}/copyright")
+        add_notices(tree, machine, [Path(program).relative_to(machine.root), *machine.libraries(Path(program))])
     for name in output(*machine.emulator, tree / "usr/bin/busybox", "--list").split():
         if not (tree / "usr/bin" / name).exists():
             (tree / "usr/bin" / name).symlink_to("busybox")
@@ -124,12 +143,16 @@ def describe_for_docker(layout: Path, tags: list[str]) -> None:
     def blob(digest: str) -> str:
         return f"blobs/{digest.replace(':', '/')}"
 
+    def names(tag: str) -> dict[str, str]:
+        # Docker's containerd store keeps a name as it is written here, but looks up its qualified form.
+        return {"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": f"docker.io/library/{tag}"}
+
     index = json.loads((layout / "index.json").read_text())
     manifest = json.loads((layout / blob(index["manifests"][0]["digest"])).read_text())
     layers = [blob(layer["digest"]) for layer in manifest["layers"]]
     contents = {"Config": blob(manifest["config"]["digest"]), "RepoTags": tags, "Layers": layers}
     (layout / "manifest.json").write_text(json.dumps([contents]))
-    index["manifests"] = [index["manifests"][0] | {"annotations": {"org.opencontainers.image.ref.name": tag}} for tag in tags]
+    index["manifests"] = [index["manifests"][0] | {"annotations": names(tag)} for tag in tags]
     (layout / "index.json").write_text(json.dumps(index))
 
 

@@ -7,7 +7,7 @@ import unittest
 from pathlib import Path
 
 from build import Build, Machine, output
-from container_image import pack
+from container_image import add_notices, pack
 
 
 class Image(unittest.TestCase):
@@ -24,6 +24,21 @@ class Image(unittest.TestCase):
         self.assertEqual(contents["RepoTags"], ["name:latest", "name:1.2.3", "name:8.0.0"])
         named = {entry["annotations"]["org.opencontainers.image.ref.name"]: entry["digest"] for entry in index["manifests"]}
         self.assertEqual(named, dict.fromkeys(contents["RepoTags"], "sha256:a"))
+        qualified = [entry["annotations"]["io.containerd.image.name"] for entry in index["manifests"]]
+        self.assertEqual(qualified, [f"docker.io/library/{tag}" for tag in contents["RepoTags"]])
+
+    def test_each_library_comes_with_its_notice(self):
+        machine, tree = Machine("aarch64", "arm64", self.home / "root"), self.home / "tree"
+        lists = {"libc6:arm64": "/lib/libc.so.6", "libkrb5-3": "/usr/lib/libkrb5.so.3", "unused": "/lib/unused.so", "bare": "/lib/bare.so"}
+        notices = ["usr/share/common-licenses/LGPL", "usr/share/doc/libc6/copyright", "usr/share/doc/libkrb5-3/copyright"]
+        files = {f"var/lib/dpkg/info/{name}.list": f"/.\n{path}\n" for name, path in lists.items()}
+        for name, text in (files | dict.fromkeys([*notices, "usr/share/doc/unused/copyright"], "")).items():
+            (machine.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (machine.root / name).write_text(text)
+        add_notices(tree, machine, [Path("usr/lib/libc.so.6"), Path("lib/libkrb5.so.3")])
+        self.assertEqual(sorted(str(path.relative_to(tree)) for path in tree.rglob("*") if path.is_file()), notices)
+        for library in ("lib/bare.so", "lib/unknown.so"):
+            self.assertRaisesRegex(SystemExit, f"notice of .*{library}", add_notices, tree, machine, [Path(library)])
 
     def test_only_a_dynamic_program_has_libraries(self):
         program = self.home / "program"

@@ -156,6 +156,9 @@ def test_image(directory: Path, home: Path) -> None:
         print(f"ok it is a complete {kind}")
     place, command = container(archive, home)
     check("the manual is installed", (place.root / MANUAL).is_file())
+    for library, package in (("libc.so.6", "libc6"), ("libkrb5.so.3", "libkrb5-3")):
+        has_library, has_notice = any(place.root.glob(f"lib/*/{library}")), (place.root / f"usr/share/doc/{package}/copyright").is_file()
+        check(f"it has the copyright notice of {package} if it has {library}", has_library == has_notice)
     for is_first in (True, False):
         node = place.start(command, home / "container.log")
         ready = node.stdout.readline()
