@@ -9,6 +9,8 @@ on:
 permissions:
   contents: read
 jobs:
+  advisories:
+    uses: ./.github/workflows/advisories.yml
   list:
     runs-on: ubuntu-24.04
     outputs:

@@ -8,6 +8,8 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/test.yml
+  advisories:
+    uses: ./.github/workflows/advisories.yml
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
@@ -37,7 +39,7 @@ jobs:
           path: target/package/${{ github.ref_name }}
           if-no-files-found: error
   draft:
-    needs: [test, build]
+    needs: [test, advisories, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -58,6 +58,12 @@ class Release(WithDirectory):
     def test_the_chart_is_for_this_version(self):
         self.assertEqual(app_version(TOP), workspace()["version"])
 
+    def test_advisories_are_checked_each_night_and_before_a_draft(self):
+        nightly, release = ((TOP / f".github/workflows/{name}.yml").read_text() for name in ("nightly", "release"))
+        for workflow in (nightly, release):
+            self.assertIn("  advisories:\n    uses: ./.github/workflows/advisories.yml\n", workflow)
+        self.assertRegex(release, r"draft:\n +needs: .*\badvisories\b")
+
     def test_a_script_is_not_packaged(self):
         self.assertRaisesRegex(SystemExit, "not a Linux program", Machine.of, TOP / "scripts/package")
 
