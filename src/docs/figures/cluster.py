@@ -1,10 +1,8 @@
 """Writes cluster.svg next to this file: the cluster of "Set up a 3-node cluster" in cluster.md, with a topic of 3 partitions."""
 
-from pathlib import Path
+from drawing import DISK, INK, MEMORY, MUTED, OTHER, PANEL, WIDTH, WRITE, arrow, box, rectangle, save, step, text
 
-from record_path import DISK, INK, MEMORY, MUTED, OTHER, WRITE, arrow, arrowhead, box, rectangle, step, text
-
-WIDTH, HEIGHT = 920, 486
+HEIGHT = 486
 NODES, NODE_WIDTH, NODE_PITCH = 3, 230, 325
 
 
@@ -20,7 +18,7 @@ def node_with_roles(node: int) -> list[str]:
     """Node N leads partition N, and the first node is the active controller."""
     x = left_of(node)
     parts = [
-        rectangle(x, 96, NODE_WIDTH, 340, "#f3f5f7"),
+        rectangle(x, 96, NODE_WIDTH, 340, PANEL),
         text(x + NODE_WIDTH - 14, 116, f"Node {node + 1}", 14, INK, "end", "bold"),
         rectangle(x + 10, 126, NODE_WIDTH - 20, 196, MEMORY),
         text(x + 22, 148, "Broker", 14, INK, "start", "bold"),
@@ -45,13 +43,8 @@ def replication(leader: int, follower: int) -> str:
     return arrow(f"M{start + direction * 50} {y}V{y + 26}H{end - direction * 70}V{y}H{end}", OTHER)
 
 
-def figure() -> str:
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" height="{HEIGHT}"'
-        ' font-family="Helvetica, Arial, DejaVu Sans, sans-serif" role="img">',
-        "<title>A cluster of 3 nodes</title>",
-        f"<defs>{arrowhead(WRITE)}{arrowhead(OTHER)}{arrowhead(MUTED)}</defs>",
-        rectangle(0, 0, WIDTH, HEIGHT, "#ffffff", "none"),
+def figure() -> list[str]:
+    return [
         box(20, 14, WIDTH - 40, 42, "Producers and consumers"),
         step(146, 81, "Requests to the leaders, port 9092", WRITE, "start"),
         *(part for node in range(NODES) for part in node_with_roles(node)),
@@ -61,10 +54,8 @@ def figure() -> str:
         arrow(f"M{left_of(0) + NODE_WIDTH // 2} 424V454H{left_of(2) + NODE_WIDTH // 2}V425", MUTED),
         step(297, 380, "Raft", MUTED),
         step(WIDTH // 2, 473, "Controller quorum, port 9093", MUTED),
-        "</svg>",
     ]
-    return "\n".join(parts) + "\n"
 
 
 if __name__ == "__main__":
-    Path(__file__).with_name("cluster.svg").write_text(figure())
+    save("cluster", "A cluster of 3 nodes", HEIGHT, figure())

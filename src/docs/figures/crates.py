@@ -3,7 +3,7 @@
 import tomllib
 from pathlib import Path
 
-from record_path import DISK, INK, MEMORY, OTHER, arrow, arrowhead, rectangle, text
+from drawing import DISK, INK, MEMORY, OTHER, arrow, arrowhead, rectangle, text
 
 ROOT = Path(__file__).resolve().parents[3]
 WIDTH, ROW, LEFT = 920, 66, 190
@@ -11,7 +11,7 @@ WIDTH, ROW, LEFT = 920, 66, 190
 LAYERS = [
     ("Tools", "on threads of their own", ["connection", "http", "buckets", "client", "rest", "bench", "admin", "cli"]),
     ("Broker", "on every core", ["broker"]),
-    ("Features", "with a trait to the host", ["host", "tiering", "backup", "mirror", "share-groups", "balancer"]),
+    ("Features", "with a trait to the host", ["host", "tiering", "backup", "mirror", "share-groups", "balancer", "audit"]),
     ("Runtime and store", "real or simulated", ["io", "shards", "jobs", "store"]),
     ("Decisions", "without I/O", ["cluster", "coordinators", "monitoring", "registry"]),
     ("Vocabulary", "without I/O", ["pacing", "formats", "security", "config"]),

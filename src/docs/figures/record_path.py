@@ -1,54 +1,16 @@
 """Writes record-path.svg next to this file: two shards, and the steps of "The path of a record" in architecture.md."""
 
-from pathlib import Path
+from drawing import DISK, MEMORY, OTHER, WRITE, arrow, box, panel, rectangle, save, step, text
 
-WIDTH, HEIGHT = 920, 446
-INK, MUTED, LINE = "#1f2328", "#57606a", "#8c959f"
-# The steps that a producer waits for, and all others.
-WRITE, OTHER = "#bc4c00", "#0b62c4"
-MEMORY, DISK = "#ffffff", "#fff4d6"
-
-
-def text(x: int, y: int, words: str, size: int = 13, colour: str = MUTED, anchor: str = "middle", weight: str = "normal") -> str:
-    return f'<text x="{x}" y="{y}" font-size="{size}" fill="{colour}" text-anchor="{anchor}" font-weight="{weight}">{words}</text>'
-
-
-def rectangle(x: int, y: int, width: int, height: int, fill: str, stroke: str = LINE) -> str:
-    return f'<rect x="{x}" y="{y}" width="{width}" height="{height}" rx="6" fill="{fill}" stroke="{stroke}"/>'
-
-
-def box(x: int, y: int, width: int, height: int, title: str, note: str = "", fill: str = MEMORY) -> str:
-    centre, middle = x + width // 2, y + height // 2
-    label = text(centre, middle - 3 if note else middle + 5, title, 14, INK, weight="bold")
-    return rectangle(x, y, width, height, fill) + label + (text(centre, middle + 15, note) if note else "")
+HEIGHT = 446
 
 
 def shard(y: int, height: int, number: int) -> str:
-    return rectangle(170, y, 730, height, "#f3f5f7") + text(184, y + 22, f"Shard {number}: one thread on core {number}", 14, INK, "start", "bold")
+    return panel(170, y, 730, height, f"Shard {number}: one thread on core {number}")
 
 
-def arrow(path: str, colour: str, dashed: bool = False) -> str:
-    dashes = ' stroke-dasharray="5 4"' if dashed else ""
-    return f'<path d="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes} marker-end="url(#head-{colour[1:]})"/>'
-
-
-def arrowhead(colour: str) -> str:
-    shape = f'<path d="M0 0L10 5L0 10z" fill="{colour}"/>'
-    return f'<marker id="head-{colour[1:]}" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="5" markerHeight="5" orient="auto">{shape}</marker>'
-
-
-def step(x: int, y: int, words: str, colour: str, anchor: str = "middle") -> str:
-    return text(x, y, words, 13, colour, anchor, "bold")
-
-
-def figure() -> str:
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" height="{HEIGHT}"'
-        ' font-family="Helvetica, Arial, DejaVu Sans, sans-serif" role="img">',
-        "<title>Shards and the path of a record</title>",
-        f"<defs>{arrowhead(WRITE)}{arrowhead(OTHER)}</defs>",
-        # An opaque background keeps the figure legible on dark pages.
-        rectangle(0, 0, WIDTH, HEIGHT, "#ffffff", "none"),
+def figure() -> list[str]:
+    return [
         shard(16, 262, 0),
         box(2, 86, 92, 60, "Producer"),
         box(2, 196, 92, 60, "Consumer"),
@@ -85,10 +47,8 @@ def figure() -> str:
         text(518, 317, "through a bounded queue", anchor="start"),
         rectangle(14, 372, 18, 18, MEMORY) + text(40, 386, "in memory", anchor="start"),
         rectangle(14, 398, 18, 18, DISK) + text(40, 412, "on disk", anchor="start"),
-        "</svg>",
     ]
-    return "\n".join(parts) + "\n"
 
 
 if __name__ == "__main__":
-    Path(__file__).with_name("record-path.svg").write_text(figure())
+    save("record-path", "Shards and the path of a record", HEIGHT, figure())
