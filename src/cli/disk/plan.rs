@@ -40,7 +40,7 @@ pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, Strin
     if !disks.dirs[drained].is_online {
         return Err(format!(
             "{path} is offline, so its replicas cannot be copied. Repair and mount its disk and restart broker {broker}, or see \
-             disks.md#add-or-replace-a-disk in the manual"
+             disks.md#add-a-disk-or-replace-a-failed-disk in the manual"
         ));
     }
     let mut candidates = candidates(disks, drained);

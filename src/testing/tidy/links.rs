@@ -153,7 +153,7 @@ fn all_files() -> Vec<PathBuf> {
 
 /// Returns each `PAGE.md#ANCHOR` in a text.
 fn named_sections(text: &str) -> impl Iterator<Item = &str> {
-    let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
     text.match_indices(".md#").filter_map(move |(at, mark)| {
         let start = text[..at].trim_end_matches(is_part).len();
         let end = text.len() - text[at + mark.len()..].trim_start_matches(is_part).len();
