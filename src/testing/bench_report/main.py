@@ -121,10 +121,7 @@ def render(part: str, run: dict[str, Any], top: Path) -> dict[str, str]:
         cluster = three_nodes.Results(conditions, run["results"], run["file_systems"])
         return {MANUAL: with_block(page(MANUAL), part, cluster.section()), README: with_block(page(README), part, cluster.summary())}
     results = single_node.Results(conditions, run["results"])
-    files = {MANUAL: with_block(page(MANUAL), part, results.section(run["notes"])), FIGURE: figure(results.panels(), conditions.caption())}
-    if has_block(page(README), "summary"):
-        files[README] = with_block(page(README), "summary", results.summary())
-    return files
+    return {MANUAL: with_block(page(MANUAL), part, results.section(run["notes"])), FIGURE: figure(results.panels(), conditions.caption())}
 
 
 def main() -> None:

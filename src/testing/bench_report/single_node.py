@@ -75,8 +75,6 @@ ALL_ROWS: Rows = {
     **{workload: [THROUGHPUT, CPU_PER_GIB] for workload in (BATCHES, LARGE_BATCHES, COLD_READ, WARM_READ)},
     STARTUP: [FIRST_RESPONSE, MEMORY],
 }
-# The README shows the latencies of the other workloads in the picture.
-SUMMARY_ROWS: Rows = {BESIDE_HEAVY: [P99], LARGE_BATCHES: [THROUGHPUT, CPU_PER_GIB]}
 
 
 class Results:
@@ -116,10 +114,6 @@ class Results:
         """Returns the block of the manual. `notes` are those of scripts/bench/kafka."""
         conditions = [*self._conditions.lines("scripts/bench/report single-node"), describe_disk(notes), self._durations()]
         return "\n\n".join(["![Produce latency by percentile, for Coreline and Kafka](figures/latency.svg)", self._table(ALL_ROWS), "\n".join(conditions)])
-
-    def summary(self) -> str:
-        """Returns the block of the README."""
-        return f"{self._table(SUMMARY_ROWS)}\n\nOne run of {self._conditions.caption()}, with 1 KiB records and the broker on 1 core."
 
     def panels(self) -> list[Panel]:
         return [Panel(TITLES[workload], [self._curve(system, workload) for system in self._systems]) for workload in (BUSY, LIGHT)]
