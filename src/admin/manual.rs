@@ -6,7 +6,7 @@
 use crate::answer::{Answer, Refusal};
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
+use hyper::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
@@ -72,7 +72,11 @@ impl Manual {
         }
         let path = parts.join("/");
         if let Some((content_type, bytes)) = self.0.get(&path) {
-            let answer = Answer::new(StatusCode::OK, content_type, bytes.clone());
+            let mut answer = Answer::new(StatusCode::OK, content_type, bytes.clone());
+            // The names of these files, among them the large search index, change with their content.
+            if [".js", ".css", ".woff2"].iter().any(|extension| path.ends_with(extension)) {
+                answer = answer.with(CACHE_CONTROL, HeaderValue::from_static("max-age=86400"));
+            }
             return Ok(answer.with(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)));
         }
         let page = format!("{}.html", if path.is_empty() { "index" } else { path.trim_end_matches(".md") });
@@ -105,7 +109,7 @@ mod tests {
         let top = tempfile::tempdir().expect("a directory");
         let site = top.path().join("manual");
         fs::create_dir_all(site.join("figures")).expect("directories");
-        for file in ["index.html", "disks.html", "disks.md", "figures/a.svg", "node.key", "../other.html"] {
+        for file in ["index.html", "disks.html", "disks.md", "figures/a.svg", "a.js", "node.key", "../other.html"] {
             fs::write(site.join(file), file).expect("a file");
         }
         std::os::unix::fs::symlink("../other.html", site.join("link.html")).expect("a link");
@@ -115,6 +119,7 @@ mod tests {
         assert_eq!(header(&["figures", "a.svg"], "content-type"), "image/svg+xml");
         assert_eq!(header(&["disks.html"], "content-security-policy"), POLICY);
         assert_eq!(header(&["disks.md"], "location"), "/manual/disks.html");
+        assert_eq!(["a.js", "disks.html"].map(|file| header(&[file], "cache-control")), ["max-age=86400", "no-store"]);
         assert_eq!(header(&[], "location"), "/manual/index.html");
         for path in ["node.key", "../other.html", "link.html", "up/other.html", "figures", "none.md"] {
             assert_eq!(manual.serve(&[path]).expect_err(path).status, StatusCode::NOT_FOUND);

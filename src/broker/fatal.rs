@@ -45,14 +45,17 @@ impl ExitReason {
     #[must_use]
     pub const fn manual_section(self) -> &'static str {
         match self {
-            Self::Configuration => "configuration.md",
             Self::Host => "platforms.md#system-requirements",
             Self::JournalFailed | Self::SegmentFailed | Self::DirectoryFailed | Self::MetadataFailed => {
                 "troubleshooting.md#the-disk-is-failing"
             }
-            Self::DataDirectory | Self::Locked | Self::Listen | Self::Damaged | Self::Shard | Self::Fenced => {
-                "troubleshooting.md#exit-codes"
-            }
+            Self::Configuration
+            | Self::DataDirectory
+            | Self::Locked
+            | Self::Listen
+            | Self::Damaged
+            | Self::Shard
+            | Self::Fenced => "troubleshooting.md#exit-codes",
         }
     }
 }

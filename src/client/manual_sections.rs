@@ -16,8 +16,10 @@ pub fn for_status(status: &Status) -> Vec<&'static str> {
             "troubleshooting.md#a-node-is-down"
         } else if broker.directories.iter().any(|directory| directory.is_offline) {
             "troubleshooting.md#the-disk-is-failing"
+        } else if broker.rack.is_none() && status.brokers.iter().any(|other| other.rack.is_some()) {
+            "racks.md#add-racks-to-a-running-cluster"
         } else {
-            "monitoring.md#health-checks"
+            "stalls.md#troubleshooting"
         };
         add(broker.problem.is_some(), section);
         add(!broker.stuck.is_empty(), "troubleshooting.md#background-work-is-stuck");

@@ -27,6 +27,6 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.s
     wait_for(lambda: c[3].exit_code() is not None or c.health(3, "ready") == 200, 40)
     code = c[3].exit_code()
     if code is not None:
-        print(c[3].log.read_text().splitlines()[-1])
+        print(c[3].log.read_text().splitlines()[-2:])
         print("remove:", alter(AlterConfigOpType.DELETE, None))
     finish(code is None, f"the replacement exited with {code}")
