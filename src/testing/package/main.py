@@ -94,7 +94,8 @@ def one(directory: Path, pattern: str) -> Path:
 
 def test_deb(directory: Path, home: Path) -> None:
     coreline, tools = one(directory, "coreline_*.deb"), one(directory, "coreline-kafka-tools_*.deb")
-    run("lintian", "--fail-on", "error,warning", coreline, tools)
+    # Without the time limit of `run`, which lintian exceeds on a busy machine.
+    subprocess.run(["lintian", "--fail-on", "error,warning", coreline, tools], check=True)
     print("ok lintian has no objections")
     machine = this_machine(home)
     service, user = Service(machine), as_nobody(machine, "/srv/user")
