@@ -158,6 +158,11 @@ part_getting-started() {
   scripts/tests/getting-started
 }
 
+part_recipes() {
+  step "the recipes of the manual: Iceberg, Debezium, Spring Boot and Flink"
+  scripts/tests/recipes
+}
+
 part_fixtures() {
   step "the wheel and the JUnit extension, installed, with sample suites in four languages"
   scripts/tests/fixtures
