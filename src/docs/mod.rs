@@ -54,6 +54,7 @@ pages! {
     policies: "policies.md",
     production: "production.md",
     racks: "racks.md",
+    recipes: "recipes.md",
     recovery_drill: "recovery-drill.md",
     replication: "replication.md",
     request_cost: "request-cost.md",
