@@ -47,7 +47,7 @@ jobs:
       - name: Install what the parts expect
         run: |
           scripts/apt-install iproute2 nftables e2fsprogs xfsprogs fuse3 libfuse3-dev kcat
-          micromamba create -q -y -p "$RUNNER_TEMP/seaweedfs" -c conda-forge seaweedfs
+          micromamba create -q -y -p "$RUNNER_TEMP/seaweedfs" -c conda-forge seaweedfs=4.18
       - if: matrix.part == 'cluster'
         run: sudo modprobe sch_netem || scripts/apt-install "linux-modules-extra-$(uname -r)"
       - env:
