@@ -6,7 +6,7 @@
 //!
 //! Every acknowledged record must be readable, so the records of uncompressed batches are always checked. Those of
 //! compressed batches are checked if the topic sets `coreline.validate.compressed`: decompression costs more than
-//! everything else that the broker does for a batch (figures in `src/docs/performance.md`). Topics that check
+//! everything else that the broker does for a batch. Topics that check
 //! schemas have the same cost.
 
 use super::batch::{self, BatchError, Compression, Record, RecordBatchHeader};
