@@ -4,7 +4,7 @@ use super::EpollRuntime;
 use super::ready::Task;
 use super::shares::UsedShares;
 use crate::counters::add;
-use crate::linux::{STALL, TURN_TIME, Turns, event_buffer};
+use crate::linux::{STALL, Turn, Turns, event_buffer};
 use crate::runtime::TaskGroup;
 use futures_util::future::LocalBoxFuture;
 use std::cell::Cell;
@@ -27,11 +27,12 @@ pub(super) struct Slice {
     began: Cell<Instant>,
     /// The end of the last poll.
     last: Cell<Instant>,
+    turn: Cell<Turn>,
 }
 
 impl Slice {
     pub(super) fn begin(now: Instant) -> Rc<Self> {
-        Rc::new(Self { began: Cell::new(now), last: Cell::new(now) })
+        Rc::new(Self { began: Cell::new(now), last: Cell::new(now), turn: Cell::default() })
     }
 
     fn begin_again(&self, now: Instant) {
@@ -48,7 +49,7 @@ impl Slice {
 impl Turns for Rc<Slice> {
     fn is_over(&self) -> bool {
         let now = Instant::now();
-        now.duration_since(self.began.get()) > SLICE || now.duration_since(self.last.get()) > TURN_TIME
+        now.duration_since(self.began.get()) > SLICE || now.duration_since(self.last.get()) > self.turn.get().time()
     }
 
     fn end(&self) -> LocalBoxFuture<'_, ()> {
@@ -81,6 +82,8 @@ impl EpollRuntime {
         loop {
             self.take_events(&mut events);
             while let Some(task) = self.0.ready.pop(&mut shares) {
+                let turn = Turn::of(task.group, self.0.slice.last.get());
+                self.0.slice.turn.set(turn);
                 let took = if Arc::ptr_eq(&task, &main_task) {
                     task.begin_poll();
                     let polled = main.as_mut().poll(&mut Context::from_waker(&waker));
@@ -93,7 +96,7 @@ impl EpollRuntime {
                     self.run(&task)
                 };
                 shares.ran(task.group, took);
-                if took > TURN_TIME || self.0.slice.was_over() {
+                if turn.end(took) || self.0.slice.was_over() {
                     break;
                 }
             }

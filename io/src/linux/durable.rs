@@ -12,6 +12,7 @@
 //! threads, the process ends before it serves anybody. Meant for files with one write at a time, such as a log.
 
 use super::copy_memory::CopyMemory;
+use super::turns::write_begins;
 use crate::BLOCK;
 use crate::blocking::with_thread_advice;
 use crate::error::{IoError, WriteSyncError};
@@ -73,6 +74,8 @@ struct Job {
     answer: Arc<Answer>,
     /// Shows that the thread is busy, until it is dropped.
     under_way: Arc<()>,
+    /// Makes bulk work pause for this write, until it is dropped.
+    awaited: Option<Arc<()>>,
 }
 
 impl Job {
@@ -183,9 +186,9 @@ impl WriteThread {
             be_punctual();
             while let Some(job) = queue.next() {
                 let result = job.run();
-                let Job { file, blocks, answer, under_way, .. } = job;
+                let Job { file, blocks, answer, under_way, awaited, .. } = job;
                 // First, so that the caller can close the file, and finds this thread free.
-                drop((file, under_way));
+                drop((file, under_way, awaited));
                 answer.give(Done { result, blocks });
             }
         })?;
@@ -257,7 +260,8 @@ impl DurableWrites {
             parts => Blocks::Copied(self.memory.copy(parts, len)),
         };
         let answer = Arc::new(Answer::default());
-        let job = Job { file, offset, blocks, answer: answer.clone(), under_way: thread.under_way.clone() };
+        let (under_way, awaited) = (thread.under_way.clone(), write_begins(len));
+        let job = Job { file, offset, blocks, answer: answer.clone(), under_way, awaited };
         thread.give(Some(job));
         Waiting(answer)
     }

@@ -28,6 +28,7 @@ mod sockets;
 mod stalls;
 mod streams;
 mod timers;
+mod turns;
 mod zero_copy;
 
 pub use durable::DurableWrites;
@@ -52,6 +53,7 @@ pub(crate) use file_calls::parent_of;
 pub(crate) use gathered_write::{Parts, checked_len};
 pub(crate) use idle_polling::Spin;
 pub(crate) use other_disks::{OPENS_IN_FLIGHT_MAX, OtherDisk, OtherDisks};
-pub(crate) use sockets::{Side, Sockets, TURN_TIME, Turns, event_buffer};
+pub(crate) use sockets::{Side, Sockets, Turns, event_buffer};
 pub(crate) use stalls::Stalls;
 pub(crate) use timers::{Sleep, Timers};
+pub(crate) use turns::Turn;

@@ -11,6 +11,7 @@
 //! connections have megabytes to move.
 
 use super::event::WakeEvent;
+use super::turns::{pause_if_due, turn_bytes};
 use super::zero_copy::{Loans, ZeroCopy};
 use crate::counters::{CounterCells, add};
 use crate::error::{IoError, IoResult};
@@ -31,10 +32,6 @@ use std::time::Duration;
 const EVENTS_MAX: usize = 256;
 /// A transfer of this size is large.
 const LARGE_BYTES: usize = 32 << 10;
-/// After this many bytes of large transfers, about 100 µs of work, other connections get a turn.
-pub(super) const TURN_BYTES: usize = 256 << 10;
-/// A task that has run for this long without waiting ends its turn, and the set is checked before the next one.
-pub(crate) const TURN_TIME: Duration = Duration::from_micros(250);
 /// A closed socket with lent buffers is reset if its peer takes nothing for this long.
 const LINGERS_FOR: Duration = Duration::from_secs(10);
 
@@ -273,7 +270,7 @@ impl Sockets {
 
     /// Waits until a transfer of up to `bytes` has its turn, if it is large. [`Self::transferred`] must follow.
     pub(super) async fn wait_for_turn(&self, bytes: usize) {
-        if bytes >= LARGE_BYTES && (self.turn_bytes.get() >= TURN_BYTES || self.line.available() == 0) {
+        if bytes >= LARGE_BYTES && (self.turn_bytes.get() >= turn_bytes() || self.line.available() == 0) {
             // In a box: most connections never come here.
             Box::pin(self.wait_in_line()).await;
         }
@@ -281,7 +278,8 @@ impl Sockets {
 
     async fn wait_in_line(&self) {
         let _first = self.line.acquire(1).await;
-        if self.turn_bytes.get() >= TURN_BYTES {
+        if self.turn_bytes.get() >= turn_bytes() {
+            pause_if_due();
             self.check();
             self.turns.end().await;
             self.turn_bytes.set(0);

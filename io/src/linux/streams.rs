@@ -1,14 +1,15 @@
 //! Listeners and streams: non-blocking system calls; `sockets.rs` says when to make them.
 
 use super::runtime::LinuxRuntime;
-use super::sockets::{Registered, Sockets, TURN_BYTES};
+use super::sockets::{Registered, Sockets};
+use super::turns::{SHORT_TURN_BYTES, turn_bytes};
 use super::zero_copy::Loans;
 use crate::counters::add;
 use crate::error::{IoError, IoErrorKind, IoResult};
 use crate::net::{ListenOptions, Listener, Net, Stream};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use std::cell::Cell;
+use std::cell::{Cell, LazyCell};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
@@ -19,8 +20,6 @@ use std::time::Duration;
 
 /// The most parts of one `sendmsg`: `IOV_MAX` of Linux.
 const PARTS_MAX: usize = 1024;
-/// The most bytes of one `sendmsg`. The call copies them, and each step of a small request may have to wait for one such call.
-const SEND_BYTES_MAX: usize = TURN_BYTES;
 
 /// A connection over TCP.
 #[derive(Debug)]
@@ -115,7 +114,7 @@ impl LinuxStream {
             let (bytes, count) = next_send(parts);
             self.socket.sockets().wait_for_turn(bytes).await;
             let lends = may_lend && self.socket.should_lend(bytes, count);
-            match if lends { self.lend(parts) } else { self.send(parts, 0) } {
+            match if lends { self.lend(parts, bytes) } else { self.send(parts, bytes, 0) } {
                 Ok(sent) => {
                     advance(parts, sent);
                     if !parts.is_empty() {
@@ -131,23 +130,23 @@ impl LinuxStream {
     }
 
     /// As [`Self::send`], without a copy if the kernel allows it.
-    fn lend(&self, parts: &VecDeque<Bytes>) -> io::Result<usize> {
-        match self.send(parts, libc::MSG_ZEROCOPY) {
+    fn lend(&self, parts: &VecDeque<Bytes>, bytes: usize) -> io::Result<usize> {
+        match self.send(parts, bytes, libc::MSG_ZEROCOPY) {
             Ok(sent) => {
                 self.socket.lent(parts, sent);
                 Ok(sent)
             }
             // The limit on locked memory, or that on the socket's pending completions (`net.core.optmem_max`).
-            Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => self.send(parts, 0),
+            Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => self.send(parts, bytes, 0),
             Err(error) => Err(error),
         }
     }
 
-    /// Sends as many of the first parts as one call takes; returns the number of bytes sent.
-    fn send(&self, parts: &VecDeque<Bytes>, flags: libc::c_int) -> io::Result<usize> {
+    /// Sends up to `bytes` of the first parts with one call; returns the number of bytes sent.
+    fn send(&self, parts: &VecDeque<Bytes>, bytes: usize, flags: libc::c_int) -> io::Result<usize> {
         let flags = flags | libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
         if let (1, Some(only)) = (parts.len(), parts.front()) {
-            let len = only.len().min(SEND_BYTES_MAX);
+            let len = only.len().min(bytes);
             // SAFETY: pointer and length are within a live part, which the kernel only reads.
             #[allow(unsafe_code)]
             let sent = unsafe { libc::send(self.socket.raw_fd(), only.as_ptr().cast(), len, flags) };
@@ -156,12 +155,12 @@ impl LinuxStream {
         let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; PARTS_MAX];
         let (mut count, mut total) = (0, 0);
         for part in parts.iter().take(PARTS_MAX) {
-            let len = part.len().min(SEND_BYTES_MAX - total);
+            let len = part.len().min(bytes - total);
             // A `*mut` pointer by type only: the kernel reads the part and does not write.
             vectors[count].write(libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: len });
             count += 1;
             total += len;
-            if total == SEND_BYTES_MAX {
+            if total == bytes {
                 break;
             }
         }
@@ -198,16 +197,18 @@ impl LinuxStream {
     }
 }
 
-/// Returns the bytes and the number of parts that the next send offers to the kernel.
+/// Returns the bytes and the number of parts that the next send offers to the kernel: at most those of one turn.
 fn next_send(parts: &VecDeque<Bytes>) -> (usize, usize) {
     let (mut bytes, mut count) = (0, 0);
-    while bytes < SEND_BYTES_MAX
-        && count < PARTS_MAX
-        && let Some(part) = parts.get(count)
-    {
+    // A small response needs no look at the clock.
+    let most = LazyCell::new(turn_bytes);
+    for part in parts.iter().take(PARTS_MAX) {
         (bytes, count) = (bytes + part.len(), count + 1);
+        if bytes >= SHORT_TURN_BYTES && bytes >= *most {
+            return (*most, count);
+        }
     }
-    (bytes.min(SEND_BYTES_MAX), count)
+    (bytes, count)
 }
 
 /// Removes the first `count` bytes, and parts that were sent completely.

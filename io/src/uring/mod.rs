@@ -26,7 +26,7 @@ mod tasks;
 pub use file::UringFile;
 
 use crate::counters::CounterCells;
-use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OPENS_IN_FLIGHT_MAX, OtherDisks, Stalls};
+use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OPENS_IN_FLIGHT_MAX, OtherDisks, Stalls, Turn};
 use crate::sync::Semaphore;
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -159,7 +159,7 @@ impl UringRuntime {
         let mut main = std::pin::pin!(main);
         let counted = self.0.idle.counted();
         std::future::poll_fn(|cx| {
-            self.0.slice.poll_begins(Instant::now());
+            self.0.slice.poll_begins(Instant::now(), Turn::Long);
             counted.poll(main.as_mut(), cx)
         })
         .await

@@ -15,12 +15,12 @@
 //! latency ring. If this happens before the first task of a round has run, the ready tasks wait for the next
 //! [`HEARTBEAT`].
 //!
-//! A single poll has only [`TURN_TIME`]. After a longer one, the sockets and helper threads are checked, which costs much less
+//! A single poll has only one [`Turn`]. After a longer one, the sockets and helper threads are checked, which costs much less
 //! than a check of the rings. Shorter slices for all tasks would cost 15 % of the throughput of small requests.
 
 use super::UringRuntime;
 use super::file::cause_of;
-use crate::linux::TURN_TIME;
+use crate::linux::Turn;
 use crate::runtime::TaskGroup;
 use futures_util::future::select;
 use std::cell::{Cell, RefCell};
@@ -50,6 +50,7 @@ pub(super) struct Slice {
     started: Cell<Instant>,
     /// The start of the current poll, or the end of its last idle wait.
     turn_began: Cell<Instant>,
+    turn: Cell<Turn>,
     /// The end of the last poll of a task.
     last: Cell<Instant>,
     round: Cell<Round>,
@@ -80,13 +81,14 @@ impl Default for Slice {
     fn default() -> Self {
         let now = Instant::now();
         let (started, turn_began, last) = (Cell::new(now), Cell::new(now), Cell::new(now));
-        Self { started, turn_began, last, round: Cell::new(0), channels: Default::default() }
+        Self { started, turn_began, turn: Cell::default(), last, round: Cell::new(0), channels: Default::default() }
     }
 }
 
 impl Slice {
     /// Records that a poll begins.
-    pub(super) fn poll_begins(&self, now: Instant) {
+    pub(super) fn poll_begins(&self, now: Instant, turn: Turn) {
+        self.turn.set(turn);
         self.turn_began.set(now);
         self.poll_begins_by(now, Instant::now);
     }
@@ -113,10 +115,15 @@ impl Slice {
         now.duration_since(self.turn_began.get())
     }
 
+    /// Records work of the runtime itself after a poll, which must not be mistaken for a check of the rings.
+    pub(super) fn worked_until(&self, now: Instant) {
+        self.last.set(now);
+    }
+
     /// Returns true if the rings or the sockets must be checked: the caller then yields.
     pub(super) fn is_over(&self) -> bool {
         let now = Instant::now();
-        self.check(now) || now.duration_since(self.turn_began.get()) > TURN_TIME
+        self.check(now) || now.duration_since(self.turn_began.get()) > self.turn.get().time()
     }
 
     fn check(&self, now: Instant) -> bool {

@@ -2,7 +2,7 @@
 
 use super::UringRuntime;
 use super::idle::CountedTask;
-use crate::linux::{STALL, TURN_TIME};
+use crate::linux::{STALL, Turn};
 use crate::runtime::TaskGroup;
 use futures_util::future::LocalBoxFuture;
 use glommio::{Latency, Shares, TaskQueueHandle};
@@ -121,15 +121,22 @@ impl Registry {
 struct Timed {
     runtime: UringRuntime,
     name: &'static str,
+    /// `None` for the tasks of the runtime itself.
+    group: Option<TaskGroup>,
     task: Rc<TaskCell>,
     index: usize,
 }
 
 impl Timed {
-    fn new(runtime: UringRuntime, name: &'static str, task: LocalBoxFuture<'static, ()>) -> Self {
+    fn new(
+        runtime: UringRuntime,
+        group: Option<TaskGroup>,
+        name: &'static str,
+        task: LocalBoxFuture<'static, ()>,
+    ) -> Self {
         let task = Rc::new(TaskCell(RefCell::new(Some((task, runtime.0.idle.counted())))));
         let index = runtime.0.tasks.add(Rc::clone(&task));
-        Self { runtime, name, task, index }
+        Self { runtime, name, group, task, index }
     }
 }
 
@@ -148,13 +155,16 @@ impl Future for Timed {
         let Some((future, counted)) = task.as_mut() else { return Poll::Ready(()) };
         let (slice, idle) = (&self.runtime.0.slice, &self.runtime.0.idle);
         idle.polled();
-        slice.poll_begins(Instant::now());
+        let before = Instant::now();
+        let turn = self.group.map_or(Turn::Long, |group| Turn::of(group, before));
+        slice.poll_begins(before, turn);
         let polled = counted.poll(future.as_mut(), cx);
         let after = Instant::now();
         let took = slice.poll_ended(after);
-        if took > TURN_TIME {
+        if turn.end(took) {
             // glommio queues a task that has yielded only after this poll, and so behind those that are woken here.
             self.runtime.wake_waiting();
+            slice.worked_until(Instant::now());
         }
         if took > STALL {
             self.runtime.0.stalls.record(self.name, took, after);
@@ -180,16 +190,22 @@ impl UringRuntime {
         task: impl Future<Output = ()> + 'static,
     ) {
         self.0.tasks.own.set(self.0.tasks.own.get() + 1);
-        self.start_in(queue, name, Box::pin(task));
+        self.start_in(queue, None, name, Box::pin(task));
     }
 
     /// Starts a task.
     pub(crate) fn start(&self, group: TaskGroup, name: &'static str, task: LocalBoxFuture<'static, ()>) {
-        self.start_in(self.0.queues.of(group), name, task);
+        self.start_in(self.0.queues.of(group), Some(group), name, task);
     }
 
-    fn start_in(&self, queue: TaskQueueHandle, name: &'static str, task: LocalBoxFuture<'static, ()>) {
-        let timed = Timed::new(self.clone(), name, task);
+    fn start_in(
+        &self,
+        queue: TaskQueueHandle,
+        group: Option<TaskGroup>,
+        name: &'static str,
+        task: LocalBoxFuture<'static, ()>,
+    ) {
+        let timed = Timed::new(self.clone(), group, name, task);
         glommio::spawn_local_into(timed, queue).expect("the queues live as long as the executor").detach();
     }
 
