@@ -1,7 +1,6 @@
 //! An object store in a directory. Conditional writes take a file lock in the object's folder, so a network file system must
 //! support locks.
 
-use crate::turns::COPY_BYTES;
 use bytes::Bytes;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use coreline_io::{Blocking, take_turns};
@@ -12,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The most bytes of one copy to or from the kernel.
+const COPY_BYTES: usize = 64 << 10;
 const THREADS: usize = 8;
 const LOCK: &str = ".lock";
 const TEMPORARY: &str = ".new";

@@ -1,7 +1,6 @@
 //! Lets `object_store` use the HTTP client of the rest of the broker, with the CAs and the proxy of the store's settings.
 
 use crate::permanent_errors::Rejection;
-use crate::turns::BodyInTurns;
 use coreline_config::tiering::PROXY;
 use coreline_http::{Client, Limits, Proxy, Via, is_plain};
 use coreline_security::tls_config::SYSTEM_AUTHORITIES;
@@ -57,7 +56,7 @@ impl Connector {
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let tls = Arc::new(builder.with_root_certificates(roots).with_no_client_auth());
-        Ok(Self { client: Client::new(Some(tls), LIMITS).with_read_hook(coreline_io::take_turns), proxy, endpoint })
+        Ok(Self { client: Client::new(Some(tls), LIMITS).with_copy_hook(coreline_io::take_turns), proxy, endpoint })
     }
 
     /// Returns the way to an address. Plain requests that are not for the store are for an instance-metadata service, which
@@ -88,7 +87,7 @@ fn with_kind(error: coreline_http::HttpError) -> HttpError {
 impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        let request = request.map(|body| BodyInTurns::new(body).boxed());
+        let request = request.map(|body| body.map_err(Into::into).boxed());
         let (head, body) = self.client.send(request, self.via(&uri)).await.map_err(with_kind)?.into_parts();
         if let Some(rejection) = Rejection::of(&format!("{method} {}", uri.path()), head.status, &head.headers, &body) {
             return Err(HttpError::new(HttpErrorKind::Unknown, rejection));

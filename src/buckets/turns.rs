@@ -1,63 +1,11 @@
-//! Divides the long work of a transfer into [turns](take_turns): the digest of an upload, and its copy to the socket.
+//! Divides the digest of an upload into [turns](take_turns).
 //!
 //! The digest of one object takes 5 to 50 ms, and a shard that wakes up meanwhile may have to wait for the processor.
 
-use bytes::Bytes;
-use coreline_http::Failure;
 use coreline_io::{TURN_PIECE, take_turns};
-use hyper::body::{Body, Frame, SizeHint};
-use object_store::client::{
-    CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, HttpRequestBody, Signer, SigningAlgorithm,
-};
+use object_store::client::{CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, Signer, SigningAlgorithm};
 use object_store::{Error, Result};
 use ring::{digest, hmac};
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-
-/// The most bytes of one copy to or from the kernel. hyper joins several of them in one call.
-pub(crate) const COPY_BYTES: usize = 64 << 10;
-
-/// The body of a request, in small frames.
-pub(crate) struct BodyInTurns {
-    body: HttpRequestBody,
-    /// What is left of the last frame of `body`.
-    rest: Bytes,
-    bytes_left: u64,
-}
-
-impl BodyInTurns {
-    pub(crate) fn new(body: HttpRequestBody) -> Self {
-        Self { bytes_left: body.content_length() as u64, body, rest: Bytes::new() }
-    }
-}
-
-impl Body for BodyInTurns {
-    type Data = Bytes;
-    type Error = Failure;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
-        while self.rest.is_empty() {
-            match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
-                // The body has no trailers.
-                Some(Ok(frame)) => self.rest = frame.into_data().unwrap_or_default(),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
-                None => return Poll::Ready(None),
-            }
-        }
-        let len = self.rest.len().min(COPY_BYTES);
-        self.bytes_left -= len as u64;
-        take_turns(len);
-        Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(len)))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.bytes_left == 0
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.bytes_left)
-    }
-}
 
 /// The cryptography of S3's signatures. The other stores compute no digest of an object.
 #[derive(Debug)]
@@ -117,26 +65,9 @@ impl HmacContext for Hmac {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures_util::FutureExt;
-    use http_body_util::BodyExt;
-    use object_store::PutPayload;
 
-    fn bytes(len: usize) -> Bytes {
+    fn bytes(len: usize) -> Vec<u8> {
         (0..len).map(|at| (at % 251) as u8).collect()
-    }
-
-    #[test]
-    fn a_body_keeps_its_bytes_and_its_length_in_small_frames() {
-        let parts = [bytes(4), Bytes::new(), bytes(2 * COPY_BYTES + 1)];
-        let mut body = BodyInTurns::new(parts.iter().cloned().collect::<PutPayload>().into());
-        assert_eq!(body.size_hint().exact(), Some(2 * COPY_BYTES as u64 + 5));
-        let mut frames = Vec::new();
-        while !body.is_end_stream() {
-            let frame = body.frame().now_or_never().flatten().expect("a frame").expect("no error");
-            frames.push(frame.into_data().expect("data"));
-        }
-        assert_eq!(frames.iter().map(Bytes::len).collect::<Vec<_>>(), [4, COPY_BYTES, COPY_BYTES, 1]);
-        assert!(frames.concat() == parts.concat());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Sends requests, and keeps idle connections for the next ones.
 
 use crate::proxy::{Via, basic};
+use crate::small_copies::SmallCopies;
 use crate::{Failure, HttpError};
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -52,20 +53,20 @@ pub struct Client {
     tls: Option<Arc<ClientConfig>>,
     limits: Limits,
     idle: Arc<Mutex<Vec<Idle>>>,
-    on_read: fn(usize),
+    on_copy: fn(usize),
 }
 
 impl Client {
     /// Creates a client. Without `tls`, it can open only `http://` addresses.
     #[must_use]
     pub fn new(tls: Option<Arc<ClientConfig>>, limits: Limits) -> Self {
-        Self { tls, limits, idle: Arc::default(), on_read: |_| {} }
+        Self { tls, limits, idle: Arc::default(), on_copy: |_| {} }
     }
 
-    /// Calls `on_read` with the length of each piece of a response's body.
+    /// Calls `on_copy` with the length of each piece that is copied, which is at most 64 KiB.
     #[must_use]
-    pub fn with_read_hook(self, on_read: fn(usize)) -> Self {
-        Self { on_read, ..self }
+    pub fn with_copy_hook(self, on_copy: fn(usize)) -> Self {
+        Self { on_copy, ..self }
     }
 
     /// Sends a request once, and reads the whole response. All requests to one server must take the same way.
@@ -82,7 +83,7 @@ impl Client {
             }
         };
         let exchange =
-            async { read(sender.send_request(request).await?, self.limits.response_bytes, self.on_read).await };
+            async { read(sender.send_request(request).await?, self.limits.response_bytes, self.on_copy).await };
         let response = timeout(self.limits.response_within, exchange).await.map_err(|_| HttpError::Timeout)??;
         self.keep_idle(Idle { origin, since: Instant::now(), sender });
         Ok(response)
@@ -106,7 +107,7 @@ impl Client {
         let first_hop = via.proxy().map_or(uri, |proxy| &proxy.address);
         let socket = connect(host_and_port(first_hop), self.limits.connect_within).await?;
         socket.set_nodelay(true)?;
-        let mut stream: Box<dyn Stream> = Box::new(socket);
+        let mut stream: Box<dyn Stream> = Box::new(SmallCopies { socket, on_copy: self.on_copy });
         if let Some(proxy) = via.proxy().filter(|_| !via.forwards(uri)) {
             stream = proxy.tunnel(stream, uri).await?;
         }
@@ -181,7 +182,7 @@ fn prepare(request: &mut Request<Body>, via: Via<'_>) -> Result<(), Failure> {
 async fn read(
     response: Response<Incoming>,
     bytes_max: usize,
-    on_read: fn(usize),
+    on_copy: fn(usize),
 ) -> Result<Response<Bytes>, HttpError> {
     let (head, mut body) = response.into_parts();
     let ends_with_connection =
@@ -204,7 +205,7 @@ async fn read(
             return Err(HttpError::TooLarge(bytes_max));
         }
         bytes.extend_from_slice(&part);
-        on_read(part.len());
+        on_copy(part.len());
     }
     Ok(Response::from_parts(head, bytes.into()))
 }

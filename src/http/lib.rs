@@ -6,11 +6,13 @@
 //! | --- | --- |
 //! | `client` | sends requests on a Tokio runtime, and keeps idle connections |
 //! | `proxy` | forwarding and tunnels |
+//! | `small_copies` | short system calls, for a thread that shares a shard's core |
 //! | `blocking` | the same client for a thread that may block |
 
 mod blocking;
 mod client;
 mod proxy;
+mod small_copies;
 
 pub use blocking::BlockingClient;
 pub use client::{Client, Limits, is_plain};
