@@ -1,6 +1,6 @@
 //! Names the sections of the manual that explain the problems of a cluster.
 
-use crate::status::Status;
+use crate::status::{NO_RACK, Status};
 
 /// Returns each section once, as `PAGE.md#ANCHOR`; none for a healthy cluster.
 pub fn for_status(status: &Status) -> Vec<&'static str> {
@@ -16,7 +16,7 @@ pub fn for_status(status: &Status) -> Vec<&'static str> {
             "troubleshooting.md#a-node-is-down"
         } else if broker.directories.iter().any(|directory| directory.is_offline) {
             "troubleshooting.md#the-disk-is-failing"
-        } else if broker.rack.is_none() && status.brokers.iter().any(|other| other.rack.is_some()) {
+        } else if broker.problem.as_deref() == Some(NO_RACK) {
             "racks.md#add-racks-to-a-running-cluster"
         } else {
             "stalls.md#troubleshooting"
@@ -34,6 +34,16 @@ mod tests {
     use super::*;
     use crate::status::samples::{healthy, unavailable};
     use crate::status::{Broker, StuckJob};
+
+    #[test]
+    fn a_missing_rack_does_not_hide_another_problem() {
+        for (problem, page) in [(NO_RACK, "racks.md"), ("its disk hangs", "stalls.md")] {
+            let mut status = healthy();
+            status.brokers[0].rack = Some("a".into());
+            status.brokers.push(Broker { problem: Some(problem.into()), responds: true, ..Broker::default() });
+            assert!(matches!(for_status(&status)[..], [section] if section.starts_with(page)), "{problem}");
+        }
+    }
 
     #[test]
     fn each_kind_of_problem_names_its_section_once() {

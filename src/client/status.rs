@@ -224,6 +224,9 @@ pub fn registered_brokers(client: &mut Client) -> Result<Option<Vec<i32>>, Strin
     Ok(Some(describe(client)?.brokers.iter().map(|broker| broker.broker_id.0).collect()))
 }
 
+pub(crate) const NO_RACK: &str = "it has no broker.rack, although other brokers do, so its replicas count for no rack. Set \
+    broker.rack in its configuration file, and restart it";
+
 /// Gives the brokers their racks. One that has none, while others have, has a problem.
 fn add_racks(brokers: &mut [Broker], described: &DescribeClusterResponse) {
     let has_racks = described.brokers.iter().any(|known| known.rack.is_some());
@@ -231,9 +234,7 @@ fn add_racks(brokers: &mut [Broker], described: &DescribeClusterResponse) {
         let Some(known) = described.brokers.iter().find(|known| known.broker_id.0 == broker.id) else { continue };
         broker.rack = known.rack.as_ref().map(ToString::to_string);
         if has_racks && broker.rack.is_none() {
-            let why = "it has no broker.rack, although other brokers do, so its replicas count for no rack. Set \
-                broker.rack in its configuration file, and restart it";
-            broker.problem.get_or_insert_with(|| why.to_owned());
+            broker.problem.get_or_insert_with(|| NO_RACK.to_owned());
         }
     }
 }
