@@ -20,6 +20,7 @@ use coreline_cluster::stalls::self_check::Symptom;
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_formats::protocol::fetch_session::SessionSlots;
 use coreline_host::ShardCall;
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
@@ -77,6 +78,8 @@ pub struct Shard<R: Runtime> {
     pub objective: Option<ShardObjective>,
     /// How fast the node may copy the replicas that the balancer moves.
     pub(crate) move_pace: MovePace,
+    /// The slots for fetch sessions that all shards share.
+    pub(crate) session_slots: SessionSlots,
     /// The timeline of the request whose handler is being polled.
     pub current_request: CurrentRequest,
     /// Holds back requests for a partition that moves to another shard.

@@ -22,7 +22,8 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, TopicId};
 use coreline_formats::protocol::fetch::{self, Encoder, FetchedPartition, FetchedTopic};
 use coreline_formats::protocol::fetch_session::{
-    FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, Selection, SessionRequest, TopicRef, Wanted,
+    FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, Selection, SessionRequest, SessionSlots, TopicRef,
+    Wanted,
 };
 use coreline_formats::protocol::{ApiKey, ResponseFrame};
 use coreline_io::Runtime;
@@ -181,10 +182,11 @@ pub(super) struct FetchHandler<R: Runtime> {
 impl<R: Runtime> FetchHandler<R> {
     /// Creates the handler of a shard. Call this once per shard: the handler subscribes to the store's high watermarks.
     pub(super) fn new(shard: Rc<Shard<R>>) -> Self {
-        let slots = shard.config.fetch_session_slots.div_ceil(shard.shards.max(1));
+        let reserved = SessionSlots::reserved(shard.config.fetch_session_slots, shard.shards);
         let watches = Watches::new(&shard);
         let long_polls = LongPolls::new(shard.config.request_bytes_of_shard(shard.shards));
-        let sessions = RefCell::new(FetchSessions::new(slots, SESSION_EVICTION_MS));
+        let sessions =
+            RefCell::new(FetchSessions::new(reserved, SESSION_EVICTION_MS).sharing(shard.session_slots.clone()));
         Self { sessions, long_polls, remote_reads: Semaphore::new(REMOTE_READS_MAX), watches, shard }
     }
 

@@ -16,6 +16,7 @@ use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::core_balancing::BalanceRules;
 use coreline_config::{BrokerConfig, Listener};
+use coreline_formats::protocol::fetch_session::SessionSlots;
 use coreline_io::Runtime;
 use coreline_io::objects::SharedObjectStore;
 use coreline_shards::Blocking;
@@ -87,6 +88,7 @@ pub struct Node {
     pub(super) disk: SharedDisk,
     pub(super) objective: Option<NodeObjective>,
     pub(super) move_pace: MovePace,
+    pub(super) session_slots: SessionSlots,
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
     /// shard 0 has returned, others may still write.
     pub lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
@@ -126,6 +128,7 @@ impl Node {
             disk: SharedDisk::new(config.latency_objective),
             objective: config.latency_objective.map(NodeObjective::new),
             move_pace: MovePace::default(),
+            session_slots: SessionSlots::shared(config.fetch_session_slots),
             lock: Arc::default(),
             disks: Arc::default(),
             config,

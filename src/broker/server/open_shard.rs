@@ -141,6 +141,7 @@ pub(super) async fn open<R: Runtime>(
         meters: Rc::<Meters>::default(),
         objective: node.objective.clone().map(ShardObjective::new),
         move_pace: node.move_pace.clone(),
+        session_slots: node.session_slots.clone(),
         current_request,
         gate: PartitionGate::default(),
         write_refusals: WriteRefusals::default(),

@@ -17,6 +17,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::vec::IntoIter;
 
 /// The most partitions of each list that one call handles.
@@ -165,14 +167,54 @@ pub struct Selection {
 /// The fetch sessions of one shard.
 #[derive(Debug)]
 pub struct FetchSessions {
-    slots: usize,
+    own_slots: SessionSlots,
+    shared_slots: SessionSlots,
     /// A session can be evicted once it was unused for this time, or is this old and smaller than the new one.
     eviction_ms: i64,
-    /// The sessions by id, at most `slots`.
     sessions: HashMap<i32, Session>,
     /// Time of the last use, and id, of each session.
     by_use: BTreeSet<(i64, i32)>,
     evictions: u64,
+}
+
+/// A limited number of slots for sessions. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct SessionSlots {
+    free: Arc<AtomicUsize>,
+}
+
+impl SessionSlots {
+    /// Returns those of a broker's `slots` that all its shards share.
+    ///
+    /// The consumers of a topic may all be on a few shards, so most slots are shared. A shard can evict only its own sessions, so
+    /// without a reserve, abandoned sessions on other shards could leave it with none.
+    #[must_use]
+    pub fn shared(slots: usize) -> Self {
+        Self::new(slots - Self::reserved(slots, 1))
+    }
+
+    /// Returns how many of the others each shard has.
+    #[must_use]
+    pub fn reserved(slots: usize, shards: usize) -> usize {
+        slots / 4 / shards.max(1)
+    }
+
+    fn new(count: usize) -> Self {
+        Self { free: Arc::new(AtomicUsize::new(count)) }
+    }
+
+    fn take(&self) -> Option<Slot> {
+        self.free.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(1)).ok().map(|_| Slot(self.clone()))
+    }
+}
+
+#[derive(Debug)]
+struct Slot(SessionSlots);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.free.fetch_add(1, Relaxed);
+    }
 }
 
 /// A session that moves from one shard to another.
@@ -184,6 +226,8 @@ pub struct MovedSession {
 
 #[derive(Debug)]
 struct Session {
+    /// A session keeps its slot when it moves.
+    slot: Slot,
     /// The epoch that the next request must have.
     epoch: i32,
     uses_topic_ids: bool,
@@ -283,7 +327,14 @@ impl FetchSessions {
     /// Keeps up to `slots` sessions: this shard's part of `max.incremental.fetch.session.cache.slots`.
     #[must_use]
     pub fn new(slots: usize, eviction_ms: i64) -> Self {
-        Self { slots, eviction_ms, sessions: HashMap::new(), by_use: BTreeSet::new(), evictions: 0 }
+        let (own_slots, shared_slots) = (SessionSlots::new(slots), SessionSlots::default());
+        Self { own_slots, shared_slots, eviction_ms, sessions: HashMap::new(), by_use: BTreeSet::new(), evictions: 0 }
+    }
+
+    /// Also uses these slots, once its own are taken.
+    #[must_use]
+    pub fn sharing(self, shared_slots: SessionSlots) -> Self {
+        Self { shared_slots, ..self }
     }
 
     /// Returns the number of sessions.
@@ -437,8 +488,7 @@ impl FetchSessions {
         Some(MovedSession { id, session })
     }
 
-    /// Adds a session whose connection came from another shard. Without a free slot the session ends: as after an eviction,
-    /// the client gets `FETCH_SESSION_ID_NOT_FOUND` and starts a new one.
+    /// Adds a session whose connection came from another shard.
     pub fn put(&mut self, now_ms: i64, moved: MovedSession) {
         let MovedSession { id, session } = moved;
         if self.sessions.contains_key(&id) {
@@ -446,18 +496,14 @@ impl FetchSessions {
             self.remove(id);
             return;
         }
-        if self.sessions.len() >= self.slots && !self.evict_for(now_ms, session.partitions.len()) {
-            return;
-        }
-        self.by_use.insert((session.used_ms, id));
-        self.sessions.insert(id, session);
+        self.by_use.insert((now_ms, id));
+        self.sessions.insert(id, Session { used_ms: now_ms, ..session });
     }
 
     /// Creates an empty session with places for so many partitions. Returns 0 if no slot is free.
     fn create(&mut self, now_ms: i64, mut random: impl FnMut() -> u64, uses_topic_ids: bool, partitions: usize) -> i32 {
-        if self.slots == 0 || (self.sessions.len() >= self.slots && !self.evict_for(now_ms, partitions)) {
-            return 0;
-        }
+        let free = self.own_slots.take().or_else(|| self.shared_slots.take());
+        let Some(slot) = free.or_else(|| self.evict_for(now_ms, partitions)) else { return 0 };
         let id = loop {
             let id = (random() & 0x7fff_ffff) as i32;
             if id != 0 && !self.sessions.contains_key(&id) {
@@ -465,6 +511,7 @@ impl FetchSessions {
             }
         };
         let session = Session {
+            slot,
             epoch: next_epoch(INITIAL_EPOCH),
             uses_topic_ids,
             created_ms: now_ms,
@@ -480,8 +527,8 @@ impl FetchSessions {
 
     /// Evicts a session to make room for one with this many partitions: the least recently used one if it was unused for
     /// `eviction_ms`, else the smallest of those that are older than that, if it is smaller than the new one.
-    fn evict_for(&mut self, now_ms: i64, partitions: usize) -> bool {
-        let Some(&(used_ms, oldest)) = self.by_use.first() else { return false };
+    fn evict_for(&mut self, now_ms: i64, partitions: usize) -> Option<Slot> {
+        let &(used_ms, oldest) = self.by_use.first()?;
         let victim = if now_ms - used_ms > self.eviction_ms {
             Some(oldest)
         } else {
@@ -489,10 +536,9 @@ impl FetchSessions {
             let smallest = old.min_by_key(|(id, s)| (s.partitions.len(), **id));
             smallest.filter(|(_, s)| s.partitions.len() < partitions).map(|(id, _)| *id)
         };
-        let Some(victim) = victim else { return false };
-        self.remove(victim);
+        let evicted = self.take(victim?)?;
         self.evictions += 1;
-        true
+        Some(evicted.session.slot)
     }
 
     fn touch(&mut self, id: i32, now_ms: i64) {
@@ -714,19 +760,27 @@ mod tests {
         assert_eq!(indexes(&plan), [1, 2, 3, 0]);
         let selection = there.finish(3, || 0, &plan, &[read(10, 0), read(11, 0), read(10, 0), read(10, 0)]).unwrap();
         assert_eq!(selection, Selection { session_id: id, include: vec![false, true, false, false] });
-        // Without a free slot the moved session ends, unless an unused one can be evicted.
+        // It needs no free slot there.
         let other = open(&mut here, 4, 6, 4);
         there.put(4, here.take(other).expect("a session"));
-        assert_eq!(there.begin(4, incremental(other, 1)).unwrap_err(), ErrorCode::FetchSessionIdNotFound);
-        let other = open(&mut here, 2000, 6, 4);
-        there.put(2000, here.take(other).expect("a session"));
-        assert_eq!(there.begin(2000, incremental(id, 3)).unwrap_err(), ErrorCode::FetchSessionIdNotFound);
-        assert!(there.begin(2000, incremental(other, 1)).is_ok());
+        assert!(there.begin(4, incremental(other, 1)).is_ok() && there.take(id).is_some());
         // If both shards have a session with the same id, both end.
         let twin = open(&mut here, 2000, 6, 2);
         there.put(2000, here.take(twin).expect("a session"));
         assert!(here.is_empty() && there.is_empty());
         assert!(there.by_use.is_empty() && here.by_use.is_empty());
+    }
+
+    #[test]
+    fn one_shard_can_have_all_slots_but_the_reserves_of_the_others() {
+        let (reserved, shared) = (SessionSlots::reserved(16, 2), SessionSlots::shared(16));
+        let [mut busy, mut quiet] = [(); 2].map(|()| FetchSessions::new(reserved, 1000).sharing(shared.clone()));
+        let fill = |sessions: &mut FetchSessions, first| {
+            (first..first + 20).filter(|id| open(sessions, 0, *id, 1) != 0).count()
+        };
+        assert_eq!((fill(&mut busy, 1), fill(&mut quiet, 1)), (14, 2));
+        drop(busy);
+        assert_eq!(fill(&mut quiet, 100), 12, "ended sessions return their slots");
     }
 
     #[test]

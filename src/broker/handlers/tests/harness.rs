@@ -353,6 +353,9 @@ impl Node {
                     runtime: runtime.clone(),
                     id: ctx.shard,
                     shards: ctx.shards,
+                    session_slots: coreline_formats::protocol::fetch_session::SessionSlots::shared(
+                        config.fetch_session_slots,
+                    ),
                     config,
                     store: crate::disks::Stores::one(store),
                     mesh: ctx.mesh.clone(),
