@@ -24,25 +24,22 @@ pub(crate) fn for_offline(
     let elect = format!(
         "kafka-leader-election --election-type unclean --topic {name} --partition {index} --bootstrap-server HOST:PORT"
     );
-    // As in Kafka, an unclean election does not compare logs.
-    let caution =
-        if replicas.len() > 1 { " (even an empty replica can win, so first stop brokers with a new disk)" } else { "" };
     // The replicas that have all committed records.
     let complete = if in_sync.is_empty() { eligible.unwrap_or_default() } else { in_sync };
     match (complete.is_empty(), running.is_empty()) {
         (true, _) if down.is_empty() && eligible.is_none() => format!(
             "No replica is in sync. If `kafka-topics --describe` lists eligible leader replicas, wait for the \
-             controller to elect one. Otherwise, elect {} and lose the records that it lacks{caution}: {elect}",
+             controller to elect one. Otherwise, elect {} and lose the records that it lacks: {elect}",
             any_of(&running)
         ),
         (true, _) if down.is_empty() => format!(
             "No replica is known to have all records, as after a restore, so waiting does not help. To elect {} and \
-             lose the records that it lacks{caution}: {elect}",
+             lose the records that it lacks: {elect}",
             any_of(&running)
         ),
         (true, _) => format!(
             "No replica is in sync. First start {}, which may have the newest records. If the partition stays offline, \
-             elect a running replica and lose the records that it lacks{caution}: {elect}",
+             elect a running replica and lose the records that it lacks: {elect}",
             any_of(&down)
         ),
         (false, _) if in_sync.is_empty() && complete.iter().any(|id| running.contains(id)) => {
@@ -59,7 +56,7 @@ pub(crate) fn for_offline(
         (false, true) => format!("It waits for {}, which has all records but is down or fenced.", any_of(complete)),
         (false, false) => format!(
             "It waits for {}, which has all records but is down or fenced. If that is permanent, elect {} and lose the \
-             records that it lacks{caution}: {elect}",
+             records that it lacks: {elect}",
             any_of(complete),
             any_of(&running)
         ),

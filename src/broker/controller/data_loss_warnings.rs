@@ -50,7 +50,7 @@ impl LostRecords {
                 } else if after.leader == partition.leader {
                     self.overruled.extend((after.unclean_epoch != partition.unclean_epoch).then(name));
                 } else if after.leader == NO_LEADER {
-                    self.compared.push(name());
+                    self.compared.extend((!after.eligible.is_empty()).then(name));
                 } else if is_unclean(partition, after, serves(partition.leader)) {
                     self.unclean.push(name());
                 }

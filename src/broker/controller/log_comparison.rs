@@ -4,6 +4,7 @@
 use super::brokers::Brokers;
 use super::command_queue::{CommandQueue, Waiting, Work};
 use super::node::Node;
+use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::log_comparison::{Choice, Comparison, LogReports};
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::raft_node::RaftNode;
@@ -60,7 +61,14 @@ impl<R: Runtime> LogComparison<R> {
         reports.forget_decided(image, partitions);
         let comparison = Comparison { reports: &reports, now };
         let is_alive = |id| self.brokers.sessions().is_alive(id, now);
-        partitions.iter().filter_map(|id| Some((*id, comparison.choose(image, *id, &is_alive)?))).collect()
+        let settings = ElectionSettings::of_node(&self.node.config);
+        let unclean = |id: PartitionId| {
+            let is_allowed = settings.of_topic(image, image.topic_by_id(id.topic)?).unclean;
+            let leader = is_allowed.then(|| comparison.choose_unclean(image, id))??;
+            Some(Choice { leader, short: Vec::new(), is_unverified: false })
+        };
+        let choose = |id| comparison.choose(image, id, &is_alive).or_else(|| unclean(id));
+        partitions.iter().filter_map(|id| Some((*id, choose(*id)?))).collect()
     }
 
     /// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any

@@ -8,7 +8,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
-use coreline_io::Runtime;
+use coreline_io::{Monotonic, Runtime};
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -17,6 +17,7 @@ use std::time::Duration;
 
 /// The largest number of partitions for which one command elects leaders.
 const ELECTIONS_MAX: usize = 1000;
+const REPEAT_AFTER: Duration = Duration::from_millis(250);
 
 /// A topic, and its partitions by index. Those that need an election have an id, the others the reason why they get no
 /// other leader.
@@ -51,14 +52,8 @@ pub(super) async fn handle<R: Runtime>(
     let mut due: Vec<&mut Result<PartitionId, CommandError>> =
         asked.iter_mut().flat_map(|(_, partitions)| partitions).map(|(_, found)| found).filter(|f| f.is_ok()).collect();
     for due in due.chunks_mut(ELECTIONS_MAX) {
-        let partitions = due.iter().filter_map(|found| found.as_ref().ok().copied()).collect();
-        let left = i32::try_from(until.since(node.runtime.now()).as_millis()).unwrap_or(i32::MAX);
-        let command = Command::ElectLeaders { election, partitions };
-        let results = match node.controller.submit_within(node.runtime, command, left).await {
-            Ok(Outcome::Partitions(results)) => results,
-            Ok(other) => unreachable!("expected the outcome of elections, got {other:?}"),
-            Err(error) => vec![Err(error); due.len()],
-        };
+        let partitions: Vec<_> = due.iter().filter_map(|found| found.as_ref().ok().copied()).collect();
+        let results = elect(node, election, &partitions, until).await;
         for (found, result) in due.iter_mut().zip(results) {
             if let Err(why) = result {
                 **found = Err(why);
@@ -73,6 +68,33 @@ pub(super) async fn handle<R: Runtime>(
         asked.retain(|(_, partitions)| !partitions.is_empty());
     }
     ElectLeadersResponse::default().with_replica_election_results(asked.into_iter().map(results_of).collect())
+}
+
+/// Elects leaders, and repeats those elections that wait for the reports of logs.
+async fn elect<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    election: Election,
+    partitions: &[PartitionId],
+    until: Monotonic,
+) -> Vec<Result<(), CommandError>> {
+    let mut results = vec![Ok(()); partitions.len()];
+    let mut open: Vec<usize> = (0..partitions.len()).collect();
+    loop {
+        let left = i32::try_from(until.since(node.runtime.now()).as_millis()).unwrap_or(i32::MAX);
+        let command = Command::ElectLeaders { election, partitions: open.iter().map(|at| partitions[*at]).collect() };
+        let newest = match node.controller.submit_within(node.runtime, command, left).await {
+            Ok(Outcome::Partitions(results)) => results,
+            Ok(other) => unreachable!("expected the outcome of elections, got {other:?}"),
+            Err(error) => vec![Err(error); open.len()],
+        };
+        open.iter().zip(newest).for_each(|(at, result)| results[*at] = result);
+        open.retain(|at| results[*at].as_ref().is_err_and(|why| why.code == ErrorCode::LeaderNotAvailable));
+        // The client should get the reason before its own timeout.
+        if open.is_empty() || until.since(node.runtime.now()) < 4 * REPEAT_AFTER {
+            return results;
+        }
+        node.runtime.sleep(REPEAT_AFTER).await;
+    }
 }
 
 /// Refuses the whole request.

@@ -1,5 +1,5 @@
 //! Reports the logs of this shard to the active controller, where it [compares logs](coreline_cluster::controller::log_comparison):
-//! in partitions that have no leader, and of which this broker is an eligible replica. No other log is loaded for this.
+//! in partitions that have no leader, and of which this broker is a replica outside the ISR. No other log is loaded for this.
 
 use super::common::{CHANGES_MAX, own_partitions};
 use crate::Shard;
@@ -18,12 +18,12 @@ use std::time::Duration;
 /// The pause before a log is reported again that could not be loaded, or whose report has not reached the controller.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The partitions of this shard of which this broker is an eligible replica.
+/// The partitions of this shard of which this broker is an eligible replica, or that wait for its report.
 #[derive(Default)]
 struct Candidacies {
     /// All of them.
-    eligible: BTreeSet<PartitionId>,
-    /// This process was in their ISR. A broker leaves the ISR when it registers, so it has not restarted since.
+    all: BTreeSet<PartitionId>,
+    /// This process was in their ISR, and is eligible. A broker leaves the ISR when it registers, so it has not restarted since.
     uninterrupted: BTreeSet<PartitionId>,
     /// The active controller lacks a report.
     due: BTreeSet<PartitionId>,
@@ -31,7 +31,8 @@ struct Candidacies {
 
 /// Returns the leader epoch in which the controller waits for the report of `me`, if it does.
 fn awaited_in(partition: &PartitionImage, me: BrokerId) -> Option<LeaderEpoch> {
-    (partition.leader == NO_LEADER && partition.eligible.contains(&me)).then_some(partition.leader_epoch)
+    (partition.leader == NO_LEADER && partition.is_on(me) && !partition.isr.contains(&me))
+        .then_some(partition.leader_epoch)
 }
 
 /// Reports the logs of a shard.
@@ -76,11 +77,12 @@ impl<R: Runtime> LogReporter<R> {
 
     async fn find_candidacies(&self, candidacies: &mut Candidacies, seen: &ClusterImage, image: &ClusterImage) {
         let me = self.shard.node_id();
+        let concerns_me = |p: &PartitionImage| p.eligible.contains(&me) || awaited_in(p, me).is_some();
         for topic in image.changed_topics(seen).into_iter().filter_map(|(_, after)| after) {
             let earlier = seen.topic_by_id(topic.id);
-            for (id, partition) in own_partitions(&self.shard, topic).filter(|(_, p)| p.eligible.contains(&me)) {
+            for (id, partition) in own_partitions(&self.shard, topic).filter(|(_, p)| concerns_me(p)) {
                 let before = earlier.and_then(|before| before.partition(id.index.0));
-                candidacies.eligible.insert(id);
+                candidacies.all.insert(id);
                 if before.is_some_and(|before| before.isr.contains(&me)) {
                     candidacies.uninterrupted.insert(id);
                 }
@@ -91,12 +93,12 @@ impl<R: Runtime> LogReporter<R> {
             }
             self.shard.runtime.yield_if_due().await;
         }
-        let Candidacies { eligible, uninterrupted, due } = candidacies;
-        eligible.retain(|id| image.partition(*id).is_some_and(|p| p.eligible.contains(&me) && self.shard.owns(p)));
-        uninterrupted.retain(|id| eligible.contains(id));
+        let Candidacies { all, uninterrupted, due } = candidacies;
+        all.retain(|id| image.partition(*id).is_some_and(|p| concerns_me(p) && self.shard.owns(p)));
+        uninterrupted.retain(|id| all.contains(id) && image.partition(*id).is_some_and(|p| p.eligible.contains(&me)));
         // A new active controller has no reports.
         if image.term != seen.term {
-            due.extend(eligible.iter().filter(|id| image.partition(**id).and_then(|p| awaited_in(p, me)).is_some()));
+            due.extend(all.iter().filter(|id| image.partition(**id).and_then(|p| awaited_in(p, me)).is_some()));
         }
     }
 

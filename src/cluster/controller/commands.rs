@@ -214,7 +214,8 @@ pub struct IsrChange {
 pub enum Election {
     /// The first replica leads, if it is in sync.
     Preferred,
-    /// Any replica leads where nobody does. Records are lost if none with all of them is there.
+    /// The most complete running replica leads where nobody does, and the records that it lacks are lost. The result is
+    /// `LEADER_NOT_AVAILABLE` until the replicas have reported their logs.
     Unclean,
     /// An in-sync replica with room on its disk leads, if the disk of the leader is full. Only the active controller asks
     /// for it: older versions do not know it.

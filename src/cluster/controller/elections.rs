@@ -31,12 +31,13 @@
 //! ```
 //!
 //! Both examples leave out a step. Where several replicas may lead and none that is in sync can, the partition has
-//! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison).
+//! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison). It also has none while only
+//! incomplete replicas run, if there are several, so that an unclean election can choose the one that loses least.
 
 pub use super::leaders_to_replace::{displaced, led_in_maintenance, successor_with_room, without_room};
 
 use super::broker_list::BrokerList;
-use super::features::REPLICATION_VERSION;
+use super::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::leader_racks::LeaderRacks;
 use super::rack_settings::RackSettings;
@@ -127,7 +128,7 @@ pub struct ElectionRules<'a> {
     pub settings: ElectionSettings,
     /// The topic's `coreline.leader.racks`.
     pub leader_racks: LeaderRacks<'a>,
-    /// Who leads in the place of the current leader, if it is in sync.
+    /// Who leads in the place of the current leader, if it is in sync or the election is unclean.
     pub preferred: Option<BrokerId>,
     /// Whether an eligible replica leads only after a comparison of logs.
     pub compares_logs: bool,
@@ -144,12 +145,23 @@ impl ElectionRules<'_> {
         (self.is_active)(id)
     }
 
-    /// Returns true if none of these candidates may lead before their logs are compared, unless it is in sync. A broker of an
-    /// older version would never report its log.
+    /// Returns true if none of these candidates may lead before their logs are compared, unless it is in sync.
     fn must_compare(&self, candidates: &[BrokerId]) -> bool {
+        self.can_compare(candidates, REPLICATION_VERSION)
+    }
+
+    /// Returns true if an unclean election must compare logs, because several replicas run and none of them has all records.
+    pub(super) fn must_compare_incomplete(&self, partition: &PartitionImage) -> bool {
+        let running: BrokerList = partition.replicas.iter().copied().filter(|id| self.can_lead(*id)).collect();
+        let is_complete = |id: &BrokerId| partition.is_candidate(*id) && Some(*id) != self.emptied;
+        !running.iter().any(is_complete) && self.can_compare(&running, FORMAT_VERSION)
+    }
+
+    /// A broker of a version without `feature` would never report its log.
+    fn can_compare(&self, candidates: &[BrokerId], feature: &str) -> bool {
         let reports = |id: &BrokerId| {
             let member = self.image.brokers.get(id).and_then(|broker| broker.member.as_ref());
-            member.is_none_or(|member| member.levels.check(REPLICATION_VERSION, 1).is_ok())
+            member.is_none_or(|member| member.levels.check(feature, 1).is_ok())
         };
         self.compares_logs && candidates.len() > 1 && candidates.iter().all(reports)
     }
@@ -241,10 +253,11 @@ impl ElectionRules<'_> {
             (partition.leader, partition.isr) = (leader, [leader].into());
             return true;
         }
+        let awaits_comparison = self.preferred.is_none() && self.must_compare_incomplete(partition);
         let present = order.iter().copied().filter(|id| self.can_lead(*id));
         // One that a reassignment adds comes last: it may have next to nothing yet.
-        let any = present.min_by_key(|id| partition.adding.contains(id));
-        if let Some(leader) = any.filter(|_| self.settings.unclean) {
+        let any = present.min_by_key(|id| (Some(*id) != self.preferred, partition.adding.contains(id)));
+        if let Some(leader) = any.filter(|_| self.settings.unclean && !awaits_comparison) {
             (partition.leader, partition.isr) = (leader, [leader].into());
             return false;
         }
@@ -252,7 +265,9 @@ impl ElectionRules<'_> {
             // One with all records may come back.
             partition.isr = safe.first().copied().into_iter().collect();
         }
-        if !partition.isr.contains(&old) {
+        if awaits_comparison {
+            partition.leader = NO_LEADER;
+        } else if !partition.isr.contains(&old) {
             partition.leader = partition.isr.first().copied().unwrap_or(NO_LEADER);
         }
         true

@@ -45,7 +45,8 @@ pub const RELEASE_4_4: i16 = 33;
 pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 
 /// Coreline's own feature, of single nodes, too. From level 1 on, a cluster [records the decisions](FeatureLevels::has_recorded_decisions)
-/// that delete or hide data, in formats that release b1b18319 cannot read.
+/// that delete or hide data, in formats that release b1b18319 cannot read. A broker that supports level 1 also reports its
+/// [incomplete logs](super::log_comparison), whatever the level of the cluster is.
 pub const FORMAT_VERSION: &str = "coreline.format.version";
 
 /// A feature, and the levels of it that this version supports.

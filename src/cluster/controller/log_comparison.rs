@@ -17,10 +17,14 @@
 //! | of two or more, so that one bad disk cannot decide | when the sessions of the others have ended, or after the wait |
 //! | of one | after the wait; after [`LOADING_MAX`] if another candidate serves clients and is still loading its log |
 //!
+//! Replicas that are no candidates report, too. While no candidate runs, an unclean election chooses among them by the same
+//! order. It waits for those that run: up to [`LOADING_MAX`] while all reported logs are empty, and otherwise for the usual time.
+//!
 //! The reports are not stored. Brokers repeat them to the next active controller.
 
 use super::elections::NO_LEADER;
 use super::image::{ClusterImage, PartitionImage};
+use super::leader_racks::LeaderRacks;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use serde::{Deserialize, Serialize};
@@ -150,11 +154,7 @@ impl Comparison<'_> {
     #[must_use]
     pub fn choose(&self, image: &ClusterImage, id: PartitionId, is_alive: &dyn Fn(BrokerId) -> bool) -> Option<Choice> {
         let (partition, received) = (image.partition(id)?, self.reports.received.get(&id)?);
-        let report_of = |broker: BrokerId| {
-            let epoch = image.brokers.get(&broker).filter(|known| !known.fenced)?.epoch;
-            let is_current = |r: &&Received| r.broker_epoch == epoch && awaits_reports(partition, r.leader_epoch);
-            received.iter().filter(is_current).find(|report| report.broker == broker)
-        };
+        let report_of = |broker| current_report(image, partition, received, broker);
         // Nobody waits for a broker that was removed from the cluster.
         let is_candidate = |broker: &BrokerId| partition.is_candidate(*broker) && image.brokers.contains_key(broker);
         let candidates = || partition.replicas.iter().copied().filter(is_candidate);
@@ -175,18 +175,57 @@ impl Comparison<'_> {
         if !is_due {
             return None;
         }
-        // The last epoch alone would mislead: a log whose records were all deleted may not know it any more.
-        let committed = logs.iter().map(|(_, log)| log.high_watermark).max().unwrap_or_default();
-        let (whole, short): (Vec<_>, Vec<_>) = logs.iter().partition(|(_, log)| log.end.offset >= committed);
-        // Of equal logs, the first one wins, so that the preferred leader leads.
-        let best = whole.into_iter().min_by_key(|(_, log)| Reverse((log.is_uninterrupted, log.end)));
-        Some(Choice {
-            // If no log can be loaded, clients get the error of one of them, as from any other leader.
-            leader: best.map_or(first.broker, |(broker, _)| broker),
-            short: short.into_iter().map(|(broker, _)| broker).collect(),
-            is_unverified: !is_certain && logs.len() < 2,
-        })
+        let (best, short) = rank(&logs);
+        // If no log can be loaded, clients get the error of one of them, as from any other leader.
+        Some(Choice { leader: best.unwrap_or(first.broker), short, is_unverified: !is_certain && logs.len() < 2 })
     }
+
+    /// Returns the running replica whose unclean election loses least; `None` if the partition has a leader, a candidate runs, or
+    /// the election waits for more reports.
+    #[must_use]
+    pub fn choose_unclean(&self, image: &ClusterImage, id: PartitionId) -> Option<BrokerId> {
+        let (partition, received) = (image.partition(id)?, self.reports.received.get(&id)?);
+        let order = LeaderRacks::of_topic(image, image.topic_by_id(id.topic)?).in_order(image, partition);
+        let running = || order.iter().copied().filter(|broker| image.is_active(*broker));
+        if running().any(|broker| partition.is_candidate(broker)) {
+            return None;
+        }
+        let reports: Vec<_> =
+            running().filter_map(|broker| current_report(image, partition, received, broker)).collect();
+        let first = reports.iter().min_by_key(|report| report.at)?;
+        let mut logs: Vec<_> = reports.iter().filter_map(|report| Some((report.broker, report.log?))).collect();
+        // An empty log loads first.
+        let is_loading = reports.len() < running().count() && logs.iter().all(|(_, log)| log.end.offset == Offset(0));
+        let wait = if is_loading { LOADING_MAX } else { self.reports.wait };
+        let is_due = logs.len() == running().count() || self.now.saturating_sub(first.at) >= wait;
+        // A replica that has missed the last unclean election may be longer only by records that were given up then.
+        let is_recent = |(_, log): &(BrokerId, ReportedLog)| log.end.epoch >= partition.unclean_epoch;
+        if partition.unclean_epoch > LeaderEpoch(0) && logs.iter().any(is_recent) {
+            logs.retain(is_recent);
+        }
+        is_due.then(|| rank(&logs).0.unwrap_or(first.broker))
+    }
+}
+
+/// Returns the report that the running process of a broker has made since the partition lost its leader.
+fn current_report<'a>(
+    image: &ClusterImage,
+    partition: &PartitionImage,
+    received: &'a [Received],
+    broker: BrokerId,
+) -> Option<&'a Received> {
+    let epoch = image.brokers.get(&broker).filter(|known| !known.fenced)?.epoch;
+    received.iter().find(|r| (r.broker, r.broker_epoch) == (broker, epoch) && awaits_reports(partition, r.leader_epoch))
+}
+
+/// Returns the broker with the most complete log, and those whose logs end below the high watermark of another one.
+fn rank(logs: &[(BrokerId, ReportedLog)]) -> (Option<BrokerId>, Vec<BrokerId>) {
+    // The last epoch alone would mislead: a log whose records were all deleted may not know it any more.
+    let committed = logs.iter().map(|(_, log)| log.high_watermark).max().unwrap_or_default();
+    let (whole, short): (Vec<_>, Vec<_>) = logs.iter().partition(|(_, log)| log.end.offset >= committed);
+    // Of equal logs, the first one wins, so that the preferred leader leads.
+    let best = whole.into_iter().min_by_key(|(_, log)| Reverse((log.is_uninterrupted, log.end)));
+    (best.map(|(broker, _)| broker), short.into_iter().map(|(broker, _)| broker).collect())
 }
 
 /// Returns true if a partition has no leader in this leader epoch.

@@ -5,7 +5,7 @@ use super::partition_sweep::{BrokerChange, Sweep};
 use super::reassignments::complete_waiting;
 use super::{CommandError, Context, Election, Evaluated, Outcome};
 use crate::controller::broker_sessions::DiskState;
-use crate::controller::elections::{ElectionRules, ElectionSettings, successor_with_room};
+use crate::controller::elections::{ElectionRules, ElectionSettings, NO_LEADER, successor_with_room};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::leaders_to_replace::is_ready;
@@ -128,7 +128,7 @@ pub(super) fn elect(
 ) -> Evaluated {
     ChangedPartitions::one_by_one(partitions, |changed, id| {
         let elected = match changed.find(image, *id) {
-            Some((topic, partition)) => elect_one(image, topic, partition, election, context),
+            Some((topic, partition)) => elect_one(image, topic, (*id, partition), election, context),
             None => Err(not_elected(ErrorCode::UnknownTopicOrPartition)),
         };
         (*id, elected)
@@ -138,7 +138,7 @@ pub(super) fn elect(
 fn elect_one(
     image: &ClusterImage,
     topic: &TopicImage,
-    partition: &PartitionImage,
+    (id, partition): (PartitionId, &PartitionImage),
     election: Election,
     context: &Context<'_>,
 ) -> Result<PartitionImage, CommandError> {
@@ -156,7 +156,16 @@ fn elect_one(
             // The automatic return means a healthy replica. Only an operator asks where there is none.
             with(|disk| disk == DiskState::HasRoom).or_else(|| with(|disk| disk != DiskState::Full))
         }
-        Election::Unclean => None,
+        Election::Unclean => {
+            let chosen = context.comparison.and_then(|comparison| comparison.choose_unclean(image, id));
+            let is_compared = context.election_rules(image, topic, &is_active).must_compare_incomplete(partition);
+            if chosen.is_none() && is_compared && partition.leader == NO_LEADER {
+                let message =
+                    "The replicas have not reported their logs yet, so the most complete one is unknown. Try again.";
+                return Err(CommandError::new(ErrorCode::LeaderNotAvailable, message));
+            }
+            chosen
+        }
         Election::WithRoom => successor_with_room(image, partition, leader_racks, disk_of),
         Election::InPlaceOf(broker) => {
             let can_lead = |id: &BrokerId| {

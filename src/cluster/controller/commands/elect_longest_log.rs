@@ -2,6 +2,7 @@
 
 use super::elect_leaders::ChangedPartitions;
 use super::{Context, Evaluated, Outcome};
+use crate::controller::elections::ElectionRules;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use coreline_formats::ids::PartitionId;
 
@@ -17,10 +18,16 @@ pub(super) fn elect(
 }
 
 fn elect_one(image: &ClusterImage, id: PartitionId, context: &Context<'_>) -> Option<PartitionImage> {
-    let choice = context.comparison?.choose(image, id, context.is_alive)?;
-    let topic = image.topic_by_id(id.topic)?;
+    let (comparison, topic) = (context.comparison?, image.topic_by_id(id.topic)?);
     let mut before = topic.partition(id.index.0)?.clone();
-    before.eligible.retain(|broker| !choice.short.contains(broker));
     let is_active = |broker| image.is_active(broker);
-    context.election_rules(image, topic, &is_active).settle(&before, &[choice.leader])
+    let rules = context.election_rules(image, topic, &is_active);
+    if rules.settings.unclean
+        && let Some(leader) = comparison.choose_unclean(image, id)
+    {
+        return ElectionRules { preferred: Some(leader), ..rules }.settle(&before, &before.isr);
+    }
+    let choice = comparison.choose(image, id, context.is_alive)?;
+    before.eligible.retain(|broker| !choice.short.contains(broker));
+    rules.settle(&before, &[choice.leader])
 }

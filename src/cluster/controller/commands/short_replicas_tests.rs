@@ -117,6 +117,57 @@ fn an_election_waits_for_absent_candidates_for_a_limited_time() {
     assert_eq!((impatient.elect(Election::Unclean), impatient.state().as_str()), (Ok(()), "2 | 2 | 1 3"));
 }
 
+/// Broker 3 was the last one in sync and is gone. The others have started again.
+fn without_complete_replica(unclean: bool) -> Cluster {
+    let settings = ElectionSettings { unclean, ..ElectionSettings::default() };
+    let mut cluster = Cluster { reports: Some(LogReports::new(WAIT)), ..Cluster::new(3, &[&[1, 2, 3]], settings) };
+    cluster.fence(&[1, 2]);
+    [1, 2].into_iter().for_each(|id| cluster.start(id, false));
+    cluster.fence(&[3]);
+    assert_eq!(cluster.state(), "none | 3 | ");
+    cluster
+}
+
+#[test]
+fn an_unclean_election_chooses_the_most_complete_log() {
+    for (first, second, expected) in [
+        (log(-1, 0, 0), log(0, 30, 0), "2 | 2 | "),
+        (log(0, 30, 30), log(0, 30, 30), "1 | 1 | "),
+        (log(0, 900, 10), log(1, 30, 10), "2 | 2 | "),
+    ] {
+        let mut automatic = without_complete_replica(true);
+        assert_eq!([automatic.report(1, first), automatic.report(2, second)], ["none | 3 | ", expected]);
+
+        let mut manual = without_complete_replica(false);
+        manual.report(1, first);
+        assert_eq!(manual.elect(Election::Unclean), Err(ErrorCode::LeaderNotAvailable));
+        assert_eq!(
+            [manual.report(2, second), manual.pass(LOADING_MAX)],
+            ["none | 3 | "; 2],
+            "nobody has accepted a loss"
+        );
+        assert_eq!((manual.elect(Election::Unclean), manual.state().as_str()), (Ok(()), expected));
+    }
+}
+
+#[test]
+fn an_unclean_election_waits_longest_before_it_chooses_an_empty_log() {
+    let moment = Duration::from_millis(1);
+    for (only, wait) in [(log(0, 30, 0), WAIT), (log(-1, 0, 0), LOADING_MAX)] {
+        let mut cluster = without_complete_replica(true);
+        cluster.report(1, only);
+        assert_eq!([cluster.pass(wait - moment), cluster.pass(moment)], ["none | 3 | ", "1 | 1 | "]);
+    }
+}
+
+#[test]
+fn a_complete_replica_that_returns_ends_the_comparison_of_the_others() {
+    let mut cluster = without_complete_replica(true);
+    cluster.report(1, log(0, 30, 0));
+    cluster.start(3, false);
+    assert_eq!([cluster.report(2, log(0, 40, 0)), cluster.pass(LOADING_MAX)], ["3 | 3 | "; 2]);
+}
+
 #[test]
 fn reports_of_an_earlier_process_epoch_or_term_do_not_count() {
     let outdated: [fn(&mut Cluster); 3] = [
