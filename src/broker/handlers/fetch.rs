@@ -26,8 +26,8 @@ use coreline_formats::protocol::fetch_session::{
     Wanted,
 };
 use coreline_formats::protocol::{ApiKey, ResponseFrame};
-use coreline_io::Runtime;
 use coreline_io::sync::{Permit, Semaphore};
+use coreline_io::{Runtime, TaskGroup};
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -37,7 +37,7 @@ use coreline_store::{Isolation, ReadError, ReadRequest, ReadResult};
 use kafka_protocol::messages::FetchRequest;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -166,12 +166,29 @@ impl AllowedTopics<'_> {
     }
 }
 
+/// Returns the current time for the expiration of sessions, by the monotonic clock, which never jumps.
+fn monotonic_ms(runtime: &impl Runtime) -> i64 {
+    (runtime.now().nanos / 1_000_000) as i64
+}
+
+/// Frees slots for other shards, which cannot evict the sessions of this one.
+async fn evict_abandoned_sessions(runtime: impl Runtime, sessions: Weak<RefCell<FetchSessions>>) {
+    loop {
+        runtime.sleep(Duration::from_secs(10)).await;
+        let Some(sessions) = sessions.upgrade() else { return };
+        let is_needed = sessions.borrow().lacks_shared_slots();
+        while is_needed && sessions.borrow_mut().evict_unused(monotonic_ms(&runtime)) {
+            runtime.yield_if_due().await;
+        }
+    }
+}
+
 /// Handles the Fetch requests of one shard.
 #[derive(Debug)]
 pub(super) struct FetchHandler<R: Runtime> {
     shard: Rc<Shard<R>>,
     /// This shard's part of the broker's fetch sessions.
-    sessions: RefCell<FetchSessions>,
+    sessions: Rc<RefCell<FetchSessions>>,
     /// Limits the memory of waiting fetches with many partitions.
     long_polls: LongPolls,
     /// The turns of reads on other shards.
@@ -185,8 +202,12 @@ impl<R: Runtime> FetchHandler<R> {
         let reserved = SessionSlots::reserved(shard.config.fetch_session_slots, shard.shards);
         let watches = Watches::new(&shard);
         let long_polls = LongPolls::new(shard.config.request_bytes_of_shard(shard.shards));
-        let sessions =
-            RefCell::new(FetchSessions::new(reserved, SESSION_EVICTION_MS).sharing(shard.session_slots.clone()));
+        let sessions = FetchSessions::new(reserved, SESSION_EVICTION_MS).sharing(shard.session_slots.clone());
+        let sessions = Rc::new(RefCell::new(sessions));
+        if shard.shards > 1 {
+            let evicting = evict_abandoned_sessions(shard.runtime.clone(), Rc::downgrade(&sessions));
+            drop(shard.runtime.spawn(TaskGroup::Background, "abandoned fetch sessions", evicting));
+        }
         Self { sessions, long_polls, remote_reads: Semaphore::new(REMOTE_READS_MAX), watches, shard }
     }
 
@@ -213,13 +234,8 @@ impl<R: Runtime> FetchHandler<R> {
 
     /// Inserts the sessions of a connection that has come from another shard.
     pub(super) fn insert_sessions(&self, moved: Vec<MovedSession>) {
-        let now_ms = self.monotonic_ms();
+        let now_ms = monotonic_ms(&self.shard.runtime);
         moved.into_iter().for_each(|session| self.sessions.borrow_mut().put(now_ms, session));
-    }
-
-    /// Returns the current time for the expiration of sessions, by the monotonic clock, which never jumps.
-    fn monotonic_ms(&self) -> i64 {
-        (self.shard.runtime.now().nanos / 1_000_000) as i64
     }
 
     pub(super) async fn handle(
@@ -301,7 +317,7 @@ impl<R: Runtime> FetchHandler<R> {
 
     /// Applies a request to its session, and returns the partitions to read.
     async fn plan(&self, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
-        let mut plan = self.sessions.borrow_mut().begin(self.monotonic_ms(), request)?;
+        let mut plan = self.sessions.borrow_mut().begin(monotonic_ms(&self.shard.runtime), request)?;
         while !plan.is_complete() {
             self.shard.runtime.yield_if_due().await;
             self.sessions.borrow_mut().plan_more(&mut plan)?;
@@ -312,7 +328,8 @@ impl<R: Runtime> FetchHandler<R> {
     /// Notes in the session what was read, and returns the partitions of the response.
     async fn select(&self, plan: &FetchPlan, reads: &[Read]) -> Result<Selection, ErrorCode> {
         let random = || self.shard.runtime.next_u64();
-        let mut selection = self.sessions.borrow_mut().finish(self.monotonic_ms(), random, plan, reads)?;
+        let mut selection =
+            self.sessions.borrow_mut().finish(monotonic_ms(&self.shard.runtime), random, plan, reads)?;
         while selection.include.len() < reads.len() {
             self.shard.runtime.yield_if_due().await;
             self.sessions.borrow_mut().select_more(plan, reads, &mut selection)?;

@@ -187,7 +187,7 @@ impl SessionSlots {
     /// Returns those of a broker's `slots` that all its shards share.
     ///
     /// The consumers of a topic may all be on a few shards, so most slots are shared. A shard can evict only its own sessions, so
-    /// without a reserve, abandoned sessions on other shards could leave it with none.
+    /// without a reserve, sessions on other shards could leave it with none.
     #[must_use]
     pub fn shared(slots: usize) -> Self {
         Self::new(slots - Self::reserved(slots, 1))
@@ -500,6 +500,17 @@ impl FetchSessions {
         self.sessions.insert(id, Session { used_ms: now_ms, ..session });
     }
 
+    /// Returns true if no shared slot is free.
+    #[must_use]
+    pub fn lacks_shared_slots(&self) -> bool {
+        self.shared_slots.free.load(Relaxed) == 0
+    }
+
+    /// Evicts a session that was unused for `eviction_ms`, so that any shard can have its slot. Returns false if there is none.
+    pub fn evict_unused(&mut self, now_ms: i64) -> bool {
+        self.evict_for(now_ms, 0).is_some()
+    }
+
     /// Creates an empty session with places for so many partitions. Returns 0 if no slot is free.
     fn create(&mut self, now_ms: i64, mut random: impl FnMut() -> u64, uses_topic_ids: bool, partitions: usize) -> i32 {
         let free = self.own_slots.take().or_else(|| self.shared_slots.take());
@@ -779,8 +790,9 @@ mod tests {
             (first..first + 20).filter(|id| open(sessions, 0, *id, 1) != 0).count()
         };
         assert_eq!((fill(&mut busy, 1), fill(&mut quiet, 1)), (14, 2));
-        drop(busy);
-        assert_eq!(fill(&mut quiet, 100), 12, "ended sessions return their slots");
+        assert!(busy.lacks_shared_slots() && !busy.evict_unused(1000));
+        while busy.evict_unused(1001) {}
+        assert_eq!(fill(&mut quiet, 100), 12, "abandoned sessions return their slots");
     }
 
     #[test]
