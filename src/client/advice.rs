@@ -106,7 +106,6 @@ mod tests {
             let advice = for_offline(&("t".to_owned(), 0), &topic, eligible, |id| id <= 2);
             assert!(advice.starts_with(beginning), "{topic:?}: {advice}");
             assert_eq!(advice.contains("--election-type unclean --topic t --partition 0"), elects, "{advice}");
-            assert_eq!(advice.contains("an empty replica can win"), elects && topic.replicas[0].len() > 1, "{advice}");
         }
     }
 

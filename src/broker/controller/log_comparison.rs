@@ -64,7 +64,7 @@ impl<R: Runtime> LogComparison<R> {
         let settings = ElectionSettings::of_node(&self.node.config);
         let unclean = |id: PartitionId| {
             let is_allowed = settings.of_topic(image, image.topic_by_id(id.topic)?).unclean;
-            let leader = is_allowed.then(|| comparison.choose_unclean(image, id))??;
+            let leader = is_allowed.then(|| comparison.choose_unclean(image, id))?.ok()??;
             Some(Choice { leader, short: Vec::new(), is_unverified: false })
         };
         let choose = |id| comparison.choose(image, id, &is_alive).or_else(|| unclean(id));

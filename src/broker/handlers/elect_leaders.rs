@@ -1,4 +1,4 @@
-//! ElectLeaders: makes the first replica of partitions their leader, or any replica where nobody leads (KIP-183,
+//! ElectLeaders: makes the first replica of partitions their leader, or the most complete one where nobody leads (KIP-183,
 //! KIP-460).
 
 use super::support::metadata_access::MetadataAccess;
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The largest number of partitions for which one command elects leaders.
 const ELECTIONS_MAX: usize = 1000;
-const REPEAT_AFTER: Duration = Duration::from_millis(250);
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
 /// A topic, and its partitions by index. Those that need an election have an id, the others the reason why they get no
 /// other leader.

@@ -97,8 +97,8 @@ fn awaited_replica(
     here: BrokerId,
     is_gone: &impl Fn(BrokerId) -> bool,
 ) -> Option<BrokerId> {
-    // Without a leader, no replica can get in sync.
-    if !partition.is_on(here) || is_gone(partition.leader) {
+    // Unless a broker with all records is expected back, no replica can get in sync.
+    if !partition.is_on(here) || partition.isr.iter().all(|id| is_gone(*id)) {
         return None;
     }
     // As in Kafka, a partition does not lack the replicas that a reassignment is adding.
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn replicas_are_awaited_unless_their_broker_is_gone() {
         // Broker 9 is gone.
-        let table: [Case; 11] = [
+        let table: [Case; 13] = [
             (1, &[1], &[1], &[], None),
             (1, &[1, 2, 3], &[1, 3, 2], &[], None),
             (1, &[1, 2, 3], &[1, 3], &[], Some(2)),
@@ -130,6 +130,8 @@ mod tests {
             (1, &[1, 9, 2], &[1], &[], Some(2)),
             (9, &[9, 1], &[9], &[], None),
             (-1, &[2, 1], &[], &[], None),
+            (-1, &[3, 1, 2], &[3], &[], Some(1)),
+            (-1, &[9, 1, 2], &[9], &[], None),
             (1, &[1, 2, 3], &[1, 2], &[3], None),
             (1, &[1, 2, 3], &[1], &[3], Some(2)),
         ];

@@ -1,4 +1,4 @@
-//! `kafka-leader-election`: makes the first replicas of partitions their leaders, or any replicas where nobody leads.
+//! `kafka-leader-election`: makes the first replicas of partitions their leaders, or the most complete ones where nobody leads.
 
 use super::client_config::connect_options;
 use super::java_exceptions::class_name;
@@ -37,8 +37,8 @@ pub(super) struct Args {
     /// All partitions that need an election.
     #[arg(long)]
     all_topic_partitions: bool,
-    /// preferred: elect the preferred leader, if it is in sync. unclean: elect any replica for a partition without a
-    /// leader, even an out-of-sync one, which may lose records.
+    /// preferred: elect the preferred leader, if it is in sync. unclean: elect the most complete running replica for a
+    /// partition without a leader, even an out-of-sync one, which may lose records.
     #[arg(long, ignore_case = true)]
     election_type: ElectionType,
 }

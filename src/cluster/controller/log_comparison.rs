@@ -18,7 +18,8 @@
 //! | of one | after the wait; after [`LOADING_MAX`] if another candidate serves clients and is still loading its log |
 //!
 //! Replicas that are no candidates report, too. While no candidate runs, an unclean election chooses among them by the same
-//! order. It waits for those that run: up to [`LOADING_MAX`] while all reported logs are empty, and otherwise for the usual time.
+//! order. It needs the report of each one that runs. It passes over a log that cannot be loaded after the wait, or after
+//! [`LOADING_MAX`] if all others are empty.
 //!
 //! The reports are not stored. Brokers repeat them to the next active controller.
 
@@ -180,30 +181,32 @@ impl Comparison<'_> {
         Some(Choice { leader: best.unwrap_or(first.broker), short, is_unverified: !is_certain && logs.len() < 2 })
     }
 
-    /// Returns the running replica whose unclean election loses least; `None` if the partition has a leader, a candidate runs, or
-    /// the election waits for more reports.
-    #[must_use]
-    pub fn choose_unclean(&self, image: &ClusterImage, id: PartitionId) -> Option<BrokerId> {
-        let (partition, received) = (image.partition(id)?, self.reports.received.get(&id)?);
-        let order = LeaderRacks::of_topic(image, image.topic_by_id(id.topic)?).in_order(image, partition);
+    /// Returns the running replica whose unclean election loses least; `None` if there is none, or a candidate runs.
+    ///
+    /// # Errors
+    /// The broker for whose log the election waits.
+    pub fn choose_unclean(&self, image: &ClusterImage, id: PartitionId) -> Result<Option<BrokerId>, BrokerId> {
+        let Some((topic, partition)) = image.topic_by_id(id.topic).zip(image.partition(id)) else { return Ok(None) };
+        let order = LeaderRacks::of_topic(image, topic).in_order(image, partition);
         let running = || order.iter().copied().filter(|broker| image.is_active(*broker));
-        if running().any(|broker| partition.is_candidate(broker)) {
-            return None;
+        if partition.leader != NO_LEADER || running().any(|broker| partition.is_candidate(broker)) {
+            return Ok(None);
         }
-        let reports: Vec<_> =
-            running().filter_map(|broker| current_report(image, partition, received, broker)).collect();
-        let first = reports.iter().min_by_key(|report| report.at)?;
+        let received = self.reports.received.get(&id).map_or(&[][..], Vec::as_slice);
+        let report_of = |broker| current_report(image, partition, received, broker).ok_or(broker);
+        let reports: Vec<_> = running().map(report_of).collect::<Result<_, _>>()?;
         let mut logs: Vec<_> = reports.iter().filter_map(|report| Some((report.broker, report.log?))).collect();
-        // An empty log loads first.
-        let is_loading = reports.len() < running().count() && logs.iter().all(|(_, log)| log.end.offset == Offset(0));
-        let wait = if is_loading { LOADING_MAX } else { self.reports.wait };
-        let is_due = logs.len() == running().count() || self.now.saturating_sub(first.at) >= wait;
+        let has_records = logs.iter().any(|(_, log)| log.end.offset > Offset(0));
+        let wait = if has_records { self.reports.wait } else { LOADING_MAX };
+        if let Some(unreadable) = reports.iter().find(|r| r.log.is_none() && self.now.saturating_sub(r.at) < wait) {
+            return Err(unreadable.broker);
+        }
         // A replica that has missed the last unclean election may be longer only by records that were given up then.
         let is_recent = |(_, log): &(BrokerId, ReportedLog)| log.end.epoch >= partition.unclean_epoch;
         if partition.unclean_epoch > LeaderEpoch(0) && logs.iter().any(is_recent) {
             logs.retain(is_recent);
         }
-        is_due.then(|| rank(&logs).0.unwrap_or(first.broker))
+        Ok(rank(&logs).0.or_else(|| running().next()))
     }
 }
 

@@ -5,7 +5,7 @@ use super::partition_sweep::{BrokerChange, Sweep};
 use super::reassignments::complete_waiting;
 use super::{CommandError, Context, Election, Evaluated, Outcome};
 use crate::controller::broker_sessions::DiskState;
-use crate::controller::elections::{ElectionRules, ElectionSettings, NO_LEADER, successor_with_room};
+use crate::controller::elections::{ElectionRules, ElectionSettings, successor_with_room};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::leaders_to_replace::is_ready;
@@ -99,6 +99,14 @@ fn not_elected(code: ErrorCode) -> CommandError {
     CommandError::new(code, message)
 }
 
+fn awaits_log(broker: BrokerId) -> CommandError {
+    let message = format!(
+        "Broker {broker} may have the most complete log, but has not loaded it. Check its log directories and try again, \
+         or stop it to elect another replica."
+    );
+    CommandError::new(ErrorCode::LeaderNotAvailable, message)
+}
+
 /// Checks whether a partition needs an election of this kind.
 ///
 /// # Errors
@@ -157,14 +165,9 @@ fn elect_one(
             with(|disk| disk == DiskState::HasRoom).or_else(|| with(|disk| disk != DiskState::Full))
         }
         Election::Unclean => {
-            let chosen = context.comparison.and_then(|comparison| comparison.choose_unclean(image, id));
             let is_compared = context.election_rules(image, topic, &is_active).must_compare_incomplete(partition);
-            if chosen.is_none() && is_compared && partition.leader == NO_LEADER {
-                let message =
-                    "The replicas have not reported their logs yet, so the most complete one is unknown. Try again.";
-                return Err(CommandError::new(ErrorCode::LeaderNotAvailable, message));
-            }
-            chosen
+            let comparison = context.comparison.filter(|_| is_compared);
+            comparison.map_or(Ok(None), |comparison| comparison.choose_unclean(image, id)).map_err(awaits_log)?
         }
         Election::WithRoom => successor_with_room(image, partition, leader_racks, disk_of),
         Election::InPlaceOf(broker) => {

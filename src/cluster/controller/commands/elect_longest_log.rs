@@ -23,7 +23,7 @@ fn elect_one(image: &ClusterImage, id: PartitionId, context: &Context<'_>) -> Op
     let is_active = |broker| image.is_active(broker);
     let rules = context.election_rules(image, topic, &is_active);
     if rules.settings.unclean
-        && let Some(leader) = comparison.choose_unclean(image, id)
+        && let Ok(Some(leader)) = comparison.choose_unclean(image, id)
     {
         return ElectionRules { preferred: Some(leader), ..rules }.settle(&before, &before.isr);
     }

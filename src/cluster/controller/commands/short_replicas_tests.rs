@@ -151,11 +151,12 @@ fn an_unclean_election_chooses_the_most_complete_log() {
 }
 
 #[test]
-fn an_unclean_election_waits_longest_before_it_chooses_an_empty_log() {
+fn an_unclean_election_waits_for_each_running_replica_and_a_while_for_an_unreadable_one() {
     let moment = Duration::from_millis(1);
     for (only, wait) in [(log(0, 30, 0), WAIT), (log(-1, 0, 0), LOADING_MAX)] {
         let mut cluster = without_complete_replica(true);
         cluster.report(1, only);
+        assert_eq!([cluster.pass(LOADING_MAX), cluster.report(2, None)], ["none | 3 | "; 2]);
         assert_eq!([cluster.pass(wait - moment), cluster.pass(moment)], ["none | 3 | ", "1 | 1 | "]);
     }
 }
