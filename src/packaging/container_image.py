@@ -39,8 +39,17 @@ def add_with_libraries(tree: Path, machine: Machine, program: Path, name: str) -
         copy(machine.root / library, tree / library)
 
 
+def add_version(tree: Path, machine: Machine, package: str) -> None:
+    """Records a package as distroless images do. The record identifies its sources, and vulnerability scanners read it."""
+    wanted = {f"Package: {package}", f"Architecture: {machine.debian_name}"}
+    [record] = (one for one in (machine.root / "var/lib/dpkg/status").read_text().split("\n\n") if wanted <= set(one.splitlines()))
+    target = tree / "var/lib/dpkg/status.d" / package
+    target.parent.mkdir(parents=True, exist_ok=True)
+    target.write_text(record + "\n")
+
+
 def add_notices(tree: Path, machine: Machine, files: list[Path]) -> None:
-    """Copies the copyright notices of the Debian packages that have these files, given as paths below the machine's root."""
+    """Copies the copyright notices and the versions of the Debian packages that have these files, given as paths below the machine's root."""
     lists = sorted(machine.root.glob("var/lib/dpkg/info/*.list"))
     if not lists:
         print("warning: this system has no dpkg, so the image lacks the copyright notices of its libraries: do not distribute it", file=sys.stderr)
@@ -53,6 +62,7 @@ def add_notices(tree: Path, machine: Machine, files: list[Path]) -> None:
         if package is None or not (machine.root / notice).is_file():
             raise SystemExit(f"cannot find the copyright notice of {machine.root / file}: install that file from a Debian package, with its documents")
         copy(machine.root / notice, tree / notice)
+        add_version(tree, machine, package)
     # The notices refer to these texts of the GPL, the LGPL and others.
     shutil.copytree(machine.root / "usr/share/common-licenses", tree / "usr/share/common-licenses", dirs_exist_ok=True)
 
@@ -70,7 +80,7 @@ def make_tree(tree: Path, build: Build) -> None:
     shutil.rmtree(tree, ignore_errors=True)
     add_program(tree, build.program)
     add_notices(tree, build.machine, build.machine.libraries(build.program))
-    (tree / "var/lib").mkdir(parents=True)
+    (tree / "var/lib").mkdir(parents=True, exist_ok=True)
     documents = tree / "usr/share/doc/coreline"
     shutil.copytree(manual.site(), documents / "manual")
     copy(TOP / "LICENSE", documents / "LICENSE")

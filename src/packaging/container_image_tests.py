@@ -27,16 +27,19 @@ class Image(unittest.TestCase):
         qualified = [entry["annotations"]["io.containerd.image.name"] for entry in index["manifests"]]
         self.assertEqual(qualified, [f"docker.io/library/{tag}" for tag in contents["RepoTags"]])
 
-    def test_each_library_comes_with_its_notice(self):
+    def test_each_library_comes_with_its_notice_and_version(self):
         machine, tree = Machine("aarch64", "arm64", self.home / "root"), self.home / "tree"
         lists = {"libc6:arm64": "/lib/libc.so.6", "libkrb5-3": "/usr/lib/libkrb5.so.3", "unused": "/lib/unused.so", "bare": "/lib/bare.so"}
         notices = ["usr/share/common-licenses/LGPL", "usr/share/doc/libc6/copyright", "usr/share/doc/libkrb5-3/copyright"]
         files = {f"var/lib/dpkg/info/{name}.list": f"/.\n{path}\n" for name, path in lists.items()}
+        records = [f"Package: {name}\nArchitecture: {kind}\nVersion: 2\n" for name in ("libc6", "libkrb5-3", "unused") for kind in ("armhf", "arm64")]
+        files["var/lib/dpkg/status"] = "\n".join(records)
         for name, text in (files | dict.fromkeys([*notices, "usr/share/doc/unused/copyright"], "")).items():
             (machine.root / name).parent.mkdir(parents=True, exist_ok=True)
             (machine.root / name).write_text(text)
         add_notices(tree, machine, [Path("usr/lib/libc.so.6"), Path("lib/libkrb5.so.3")])
-        self.assertEqual(sorted(str(path.relative_to(tree)) for path in tree.rglob("*") if path.is_file()), notices)
+        self.assertEqual(sorted(str(path.relative_to(tree)) for path in tree.glob("usr/**/*") if path.is_file()), notices)
+        self.assertEqual({path.name: path.read_text() for path in tree.glob("var/lib/dpkg/status.d/*")}, {"libc6": records[1], "libkrb5-3": records[3]})
         for library in ("lib/bare.so", "lib/unknown.so"):
             self.assertRaisesRegex(SystemExit, f"notice of .*{library}", add_notices, tree, machine, [Path(library)])
 
