@@ -77,10 +77,10 @@ class Measured(Cluster):
         self.start(1)
         self.admin = AdminClient(self.client)
 
-    def bench(self, mode: str, topic: str, *options: object) -> Any:
+    def bench(self, mode: str, topic: str, *options: object, launcher: Sequence[str] = ()) -> Any:
         result = HOME / f"{threading.get_ident()}.json"
         result.unlink(missing_ok=True)
-        run(BINARY, "bench", mode, "--bootstrap-server", self.server, "--topic", topic, "--json", result, *options, seconds=240)
+        run(*launcher, BINARY, "bench", mode, "--bootstrap-server", self.server, "--topic", topic, "--json", result, *options, seconds=240)
         return json.loads(result.read_text())
 
     def create(self, topic: str, settings: dict[str, str], partitions: int = 1) -> None:
@@ -172,8 +172,14 @@ def latency(cluster: Measured) -> None:
     cluster.create("backlog", {})
     cluster.fill("backlog", SIZE * 3 // 2)
 
+    # Even with their lowest priority, the store and the replay can keep the producer from its core until the kernel's next tick.
+    launcher = ["chrt", "--fifo", "1"]
+    if subprocess.run([*launcher, "true"], capture_output=True).returncode != 0:
+        print("The producer may not have a real-time priority, so its own waits for a core count as latency.")
+        launcher = []
+
     def p99() -> float:
-        result = cluster.bench("produce", "live", "--rate", 1000, "--seconds", ROUND_S, "--warmup", ROUND_WARMUP_S)
+        result = cluster.bench("produce", "live", "--rate", 1000, "--seconds", ROUND_S, "--warmup", ROUND_WARMUP_S, launcher=launcher)
         return float(dict(result["latency"]["percentiles_us"])[99]) / 1000
 
     def replay(is_over: threading.Event) -> None:
