@@ -129,7 +129,11 @@ class Protoc:
             os._exit(protoc.main(["protoc", *includes, "--retain_options", "--include_imports", f"-o{output}", source.name]))
         if os.waitpid(child, 0)[1] != 0:
             return Verdict(False, errors.read_text(errors="replace").strip().rpartition("\n")[2])
-        return Verdict(True, base64.b64encode(output.read_bytes()).decode())
+        verdict = Verdict(True, base64.b64encode(output.read_bytes()).decode())
+        # The manual names this difference. Python returns a string that is not UTF-8 as bytes.
+        if any(isinstance(field.json_name, bytes) for field in fields_in(files_of(verdict)[-1].message_type)):
+            return Verdict(False, "a json_name must be valid UTF-8")
+        return verdict
 
     def differences(self, registry: "Registry", schema_id: int, expected: Verdict) -> Iterator[str]:
         files = files_of(expected)
@@ -156,6 +160,12 @@ class Protoc:
 
 def files_of(verdict: Verdict) -> Any:
     return descriptor_pb2.FileDescriptorSet.FromString(base64.b64decode(verdict.text)).file
+
+
+def fields_in(messages: Any) -> Iterator[Any]:
+    for message in messages:
+        yield from message.field
+        yield from fields_in(message.nested_type)
 
 
 def comparable(pool: Any, descriptor: bytes) -> str:
