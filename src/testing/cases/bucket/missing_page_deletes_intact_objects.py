@@ -10,8 +10,9 @@ from with_store import cli, data, single, up
 with single("coreline.backup.interval.ms=1000", "remote.log.manager.task.interval.ms=100", "coreline.backup.delete.delay.ms=0") as c:
     c.begin()
     c.create("t", [[1]], remote_storage_enable="true", local_retention_ms=1, segment_ms=1, retention_ms=-1, file_delete_delay_ms=1000)
-    p, sent, end = Producer(c.client(acks="all", linger_ms=0)), 0, time.time() + 110
-    while not list(c.store.rglob("*.page")) and time.time() < end:
+    p, sent, end = Producer(c.client(acks="all", linger_ms=0)), 0, time.time() + 400
+    while not list(c.store.rglob("*.page")):
+        assert time.time() < end, f"the manifest has no page after {sent} records"
         p.produce("t", b"x" * 100, partition=0)
         p.flush(10)
         sent += 1
