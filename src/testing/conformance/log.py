@@ -350,6 +350,8 @@ def offsets():
                  NOW - 99_096, NOW - 99_095, NOW]
         say("offsets", codec, [offset(name, at) for at in asked])
     make("log-times-empty")
+    # Kafka responds with NOT_LEADER_OR_FOLLOWER until it has created the log.
+    eventually(lambda: offset("log-times-empty", -1)[0], 0)
     say("offsets of nothing", [offset("log-times-empty", at) for at in (-1, -2, -3, -4, -5, 0, NOW)])
 
 
