@@ -15,6 +15,9 @@
 //! costs more than everything else. Only files that were dropped need such a check: glommio closes them
 //! ([`CheckRingsOnDrop`]).
 //!
+//! While the idle task [attends](Idle::attend) to that list, glommio is not told at all. It would keep a clone of its waker for
+//! each wake-up until its next check, and it panics at 32,768 clones.
+//!
 //! An idle wait ends when the next timer is due ([`Idle::timers`]), and the idle task wakes the task that waits for it: with
 //! glommio's timers, the core would sleep in the rings for the last millisecond, and check them before and after that.
 //!
@@ -48,6 +51,8 @@ struct Shared {
     wait_state: AtomicU8,
     /// Tasks that other threads woke, each at most once.
     woken: Mutex<Vec<Arc<Task>>>,
+    /// True while the idle task looks at `woken` before the core can sleep.
+    is_attended: AtomicBool,
     /// True if the rings have work that nothing else reports: files to close.
     check_rings: AtomicBool,
     /// Raised to end an idle wait.
@@ -108,8 +113,9 @@ impl Idle {
     pub(super) fn new(polling: Polling) -> io::Result<Self> {
         let event = WakeEvent::new()?;
         let (ready, wait_state) = (AtomicUsize::new(0), AtomicU8::new(RUNNING));
-        let (woken, check_rings) = (Mutex::default(), AtomicBool::new(false));
-        let shared = Arc::new(Shared { thread: this_thread(), ready, wait_state, woken, check_rings, event });
+        let (woken, is_attended, check_rings) = Default::default();
+        let thread = this_thread();
+        let shared = Arc::new(Shared { thread, ready, wait_state, woken, is_attended, check_rings, event });
         let (in_ring, in_helper, timers) = (Cell::new(0), Cell::new(0), Rc::default());
         let (spin, polls) = (Cell::new(Spin::new(polling)), Cell::new(0));
         let (spare, may_wait) = (RefCell::default(), Side::default());
@@ -135,6 +141,12 @@ impl Idle {
     pub(super) fn in_helper(&self) -> InHelper<'_> {
         self.in_helper.set(self.in_helper.get() + 1);
         InHelper(&self.in_helper)
+    }
+
+    /// Notes that the caller handles all notifications, and stays ready otherwise, until the result is dropped.
+    pub(super) fn attend(&self) -> Attending<'_> {
+        self.shared.is_attended.store(true, Ordering::SeqCst);
+        Attending(self)
     }
 
     /// Returns true while a helper thread works.
@@ -247,6 +259,17 @@ impl Drop for InRing<'_> {
     }
 }
 
+/// The guard of [`Idle::attend`].
+pub(super) struct Attending<'a>(&'a Idle);
+
+impl Drop for Attending<'_> {
+    fn drop(&mut self) {
+        // In this order: a thread lists a task before it reads the flag.
+        self.0.shared.is_attended.store(false, Ordering::SeqCst);
+        self.0.wake_listed();
+    }
+}
+
 /// The guard of [`Idle::in_helper`].
 pub(super) struct InHelper<'a>(&'a Cell<usize>);
 
@@ -320,9 +343,8 @@ impl Wake for Task {
         if !on_own_thread && !self.listed.swap(true, Ordering::SeqCst) {
             self.shared.woken().push(Arc::clone(self));
         }
-        // If this ended an idle wait, the idle task wakes the listed tasks. Otherwise call glommio's waker: glommio
-        // looks at its own list of woken tasks whenever it checks its rings.
-        if !on_own_thread && self.shared.notify() {
+        // Without the idle task, the core may sleep in the rings, and only glommio's waker ends that.
+        if !on_own_thread && (self.shared.notify() || self.shared.is_attended.load(Ordering::SeqCst)) {
             return;
         }
         if let Some(inner) = self.inner.get() {

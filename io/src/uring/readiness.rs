@@ -79,6 +79,7 @@ async fn watch(runtime: UringRuntime, readiness: Rc<Readiness>) {
     loop {
         Readable::new(readiness.sockets.as_raw_fd()).await;
         readiness.take(&runtime, &mut events, Duration::ZERO);
+        runtime.0.idle.wake_listed();
         runtime.0.idle.may_wait.set_ready();
     }
 }
@@ -96,6 +97,7 @@ async fn wait_when_idle(runtime: UringRuntime, readiness: Rc<Readiness>) {
 
 async fn wait_while_idle(runtime: &UringRuntime, readiness: &Readiness, events: &mut [libc::epoll_event]) {
     let idle = &runtime.0.idle;
+    let _attending = idle.attend();
     let (mut useless_yields, mut polls) = (0, idle.polls());
     let mut last_check = Instant::now();
     loop {

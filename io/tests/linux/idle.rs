@@ -191,6 +191,21 @@ fn a_dedicated_core_polls_and_never_sleeps() {
     assert!(counters.idle_waits == 0 && counters.spins_successful > 0, "{counters:?}");
 }
 
+/// glommio counts the wake-ups that it has not seen yet in 16 bits, and a core that polls checks its rings only twice a second.
+#[test]
+fn a_polling_core_bears_any_number_of_wake_ups_by_another_thread() {
+    let options = LinuxOptions { polling: Polling::Dedicated, ..LinuxOptions::default() };
+    on_executor_with(options, async |runtime| {
+        let stream = connect_to_thread(&runtime).await;
+        while runtime.counters().spins == 0 {
+            round_trip(&stream).await;
+        }
+        let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+        std::thread::spawn(move || (0..40_000).for_each(|_| waker.wake_by_ref())).join().expect("no panic");
+        round_trip(&stream).await;
+    });
+}
+
 #[test]
 fn adaptive_polling_misses_no_event() {
     wait_for_everything(Polling::Adaptive);
