@@ -15,8 +15,10 @@
 //! latency ring. If this happens before the first task of a round has run, the ready tasks wait for the next
 //! [`HEARTBEAT`].
 //!
-//! A single poll has only one [`Turn`]. After a longer one, the sockets and helper threads are checked, which costs much less
-//! than a check of the rings. Shorter slices for all tasks would cost 15 % of the throughput of small requests.
+//! Such a check takes about 10 system calls. While the rings have no work, a slice therefore ends with a check of the sockets,
+//! helper threads and timers alone, which takes 1. The rings are then checked only after [`IDLE_RINGS_CHECKED_AFTER`].
+//!
+//! A single poll has only one [`Turn`]. After a longer one, the sockets and helper threads are checked. Shorter slices for all tasks would cost 15 % of the throughput of small requests.
 
 use super::UringRuntime;
 use super::file::cause_of;
@@ -28,10 +30,13 @@ use std::io::{self, Read, Write};
 use std::os::fd::{FromRawFd, IntoRawFd};
 use std::os::unix::net::UnixStream;
 use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 /// The time for which tasks run before the rings are checked.
 const SLICE: Duration = Duration::from_millis(1);
+/// The same while nothing is in progress there. Dropped files are closed only in such a check.
+const IDLE_RINGS_CHECKED_AFTER: Duration = Duration::from_millis(20);
 /// If the pause between two polls is longer than this, glommio has checked its rings (at least three system calls) or
 /// slept in between. [`CLOCK_READS`] covers slow clocks.
 const GAP: Duration = Duration::from_micros(3);
@@ -53,6 +58,8 @@ pub(super) struct Slice {
     turn: Cell<Turn>,
     /// The end of the last poll of a task.
     last: Cell<Instant>,
+    /// When a check of the rings was last requested.
+    requested: Cell<Instant>,
     round: Cell<Round>,
     channels: [PreemptChannel; CHANNELS],
 }
@@ -80,8 +87,9 @@ type Round = u64;
 impl Default for Slice {
     fn default() -> Self {
         let now = Instant::now();
-        let (started, turn_began, last) = (Cell::new(now), Cell::new(now), Cell::new(now));
-        Self { started, turn_began, turn: Cell::default(), last, round: Cell::new(0), channels: Default::default() }
+        let [started, turn_began, last, requested] = [now; 4].map(Cell::new);
+        let (turn, round, channels) = Default::default();
+        Self { started, turn_began, turn, last, requested, round, channels }
     }
 }
 
@@ -111,7 +119,6 @@ impl Slice {
     /// Records that a poll ended. Returns for how long it has held the core.
     pub(super) fn poll_ended(&self, now: Instant) -> Duration {
         self.last.set(now);
-        self.check(now);
         now.duration_since(self.turn_began.get())
     }
 
@@ -120,16 +127,15 @@ impl Slice {
         self.last.set(now);
     }
 
-    /// Returns true if the rings or the sockets must be checked: the caller then yields.
-    pub(super) fn is_over(&self) -> bool {
-        let now = Instant::now();
-        self.check(now) || now.duration_since(self.turn_began.get()) > self.turn.get().time()
+    /// Returns true if the current poll has used up its turn.
+    pub(super) fn turn_is_over(&self, now: Instant) -> bool {
+        now.duration_since(self.turn_began.get()) > self.turn.get().time()
     }
 
-    fn check(&self, now: Instant) -> bool {
+    /// Begins the next slice if this one is over, and returns true then.
+    fn renew(&self, now: Instant) -> bool {
         let over = now.duration_since(self.started.get()) > SLICE;
         if over {
-            self.request_preemption();
             self.started.set(now);
         }
         over
@@ -145,7 +151,7 @@ impl Slice {
     }
 
     #[cold]
-    fn request_preemption(&self) {
+    fn request_preemption(&self, now: Instant) {
         let round = self.round();
         let ready = |channel: &&PreemptChannel| matches!(channel.state.get(), ChannelState::ReadQueued(queued) if queued != round);
         let Some(channel) = self.channels.iter().find(ready) else { return };
@@ -153,7 +159,33 @@ impl Slice {
             // The socket's buffer is empty, so one byte always fits.
             let _ = sender.write(&[1]);
             channel.state.set(ChannelState::Unavailable);
+            self.requested.set(now);
         }
+    }
+}
+
+impl UringRuntime {
+    /// Ends the slice if it is over, and returns true then: a caller that is being polled must yield.
+    #[inline]
+    pub(super) fn end_slice_if_over(&self, now: Instant) -> bool {
+        let is_over = self.0.slice.renew(now);
+        if is_over {
+            self.end_slice(now);
+        }
+        is_over
+    }
+
+    #[cold]
+    fn end_slice(&self, now: Instant) {
+        let (slice, idle) = (&self.0.slice, &self.0.idle);
+        if idle.is_ring_busy() || now.duration_since(slice.requested.get()) > IDLE_RINGS_CHECKED_AFTER {
+            slice.request_preemption(now);
+        }
+        self.wake_waiting();
+        idle.timers.fire(now);
+        // The first poll of a yield makes glommio choose a queue anew after the current task, as a preemption does.
+        let _ = pin!(self.yield_now()).poll(&mut Context::from_waker(Waker::noop()));
+        slice.worked_until(Instant::now());
     }
 }
 
@@ -273,7 +305,7 @@ mod tests {
             clock.pass(Duration::from_micros(10));
             let now = clock.read();
             slice.last.set(now);
-            let over = slice.check(now);
+            let over = slice.renew(now);
             clock.pass(check_time);
             over
         })

@@ -161,8 +161,9 @@ impl Future for Timed {
         let polled = counted.poll(future.as_mut(), cx);
         let after = Instant::now();
         let took = slice.poll_ended(after);
-        if turn.end(took) {
-            // glommio queues a task that has yielded only after this poll, and so behind those that are woken here.
+        let must_check = turn.end(took);
+        // glommio queues a task that has yielded only after this poll, and so behind those that are woken here.
+        if !self.runtime.end_slice_if_over(after) && must_check {
             self.runtime.wake_waiting();
             slice.worked_until(Instant::now());
         }
@@ -216,6 +217,9 @@ impl UringRuntime {
     }
 
     pub(crate) fn should_yield(&self) -> bool {
-        glommio::executor().need_preempt() || self.0.slice.is_over()
+        glommio::executor().need_preempt() || {
+            let now = Instant::now();
+            self.end_slice_if_over(now) || self.0.slice.turn_is_over(now)
+        }
     }
 }

@@ -241,6 +241,35 @@ fn a_busy_background_task_hardly_delays_sockets() {
     });
 }
 
+/// Neither task yields, and neither has a long turn, so only the end of a slice lets anything else happen.
+#[test]
+fn tasks_that_keep_waking_each_other_hold_up_no_timer_and_no_other_group() {
+    on_executor(async |runtime| {
+        let (done, waker) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(None::<std::task::Waker>)));
+        let pair = [(); 2].map(|()| {
+            let (done, waker) = (Rc::clone(&done), Rc::clone(&waker));
+            let task = std::future::poll_fn(move |cx| {
+                waker.replace(Some(cx.waker().clone())).into_iter().for_each(std::task::Waker::wake);
+                if done.get() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+            });
+            runtime.spawn(TaskGroup::Requests, "pair", task)
+        });
+        let (clock, before) = (runtime.clone(), thread_cpu());
+        let sleeps = async move {
+            for _ in 0..100 {
+                clock.sleep(Duration::from_micros(100)).await;
+            }
+            done.set(true);
+        };
+        runtime.spawn(TaskGroup::Replication, "sleeps", sleeps).await;
+        let used = thread_cpu() - before;
+        assert!(used < Duration::from_secs(1), "the core was busy for {used:?} during 100 short sleeps");
+        for task in pair {
+            task.await;
+        }
+    });
+}
+
 /// A time slice is longer than this task's turns together.
 #[test]
 fn a_request_waits_for_2_turns_of_a_long_task_at_most() {
