@@ -1,6 +1,7 @@
 //! One file: reads of any alignment, gathered writes, syncs.
 
 use super::UringRuntime;
+use super::duplicate::Duplicate;
 use super::idle::CheckRingsOnDrop;
 use crate::BLOCK;
 use crate::counters::add;
@@ -15,7 +16,6 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// The most bytes of one read operation. A longer read is split into several operations, [`READS_IN_FLIGHT`] at a time,
 /// and their bytes are copied into one buffer.
@@ -30,6 +30,8 @@ const _: () = assert!(READ_BYTES_MAX.is_multiple_of(BLOCK) && WRITE_BYTES_MAX.is
 #[derive(Debug)]
 pub struct UringFile {
     runtime: UringRuntime,
+    /// Dropped before the handle: closing the last descriptor of a deleted file frees its blocks, which must not stop the shard.
+    kept: Duplicate,
     handle: Handle,
     path: Rc<Path>,
     /// `None` on the disk of the data directory.
@@ -97,11 +99,10 @@ impl UringFile {
     pub(super) fn new(runtime: UringRuntime, handle: Handle, path: &Path) -> Self {
         let _check_rings = runtime.check_rings_on_drop();
         let disk = runtime.0.other_disks.of(path).cloned();
-        Self { runtime, handle, path: Rc::from(path), disk, _check_rings }
+        Self { runtime, kept: Duplicate::default(), handle, path: Rc::from(path), disk, _check_rings }
     }
 
-    /// Returns the file for a helper thread: a duplicate of the descriptor, which the thread may hold longer than this
-    /// file lives. It is not kept for the next write: thousands of open files would take twice as many descriptors.
+    /// Returns the file for a helper thread: a duplicate of the descriptor.
     fn duplicate(&self) -> io::Result<std::fs::File> {
         // SAFETY: the descriptor is open as long as `self`, and the next call is the only use of the borrow.
         #[allow(unsafe_code)]
@@ -291,7 +292,7 @@ impl File for UringFile {
 
     async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
         // Without a free descriptor, the ring does it.
-        let Ok(file) = self.duplicate() else {
+        let Ok(file) = self.runtime.0.last_written.of(&self.kept, || self.duplicate()) else {
             self.write_at(offset, parts).await.map_err(WriteSyncError::Write)?;
             return self.sync_data().await.map_err(WriteSyncError::Sync);
         };
@@ -302,7 +303,7 @@ impl File for UringFile {
         let _helped = runtime.idle.in_helper();
         let threads = self.disk.as_ref().and_then(|disk| disk.threads());
         let durable = threads.map_or(&runtime.durable, |threads| &threads.durable);
-        let written = durable.write(Arc::new(file), offset, parts, len).await;
+        let written = durable.write(file, offset, parts, len).await;
         runtime.counters.count_durable_write(len);
         written.map_err(|failure| failure.at(&self.path, offset))
     }
@@ -342,7 +343,8 @@ impl File for UringFile {
     }
 
     async fn close(self) -> IoResult<()> {
-        let Self { handle, path, runtime, .. } = self;
+        let Self { kept, handle, path, runtime, .. } = self;
+        drop(kept);
         let _under_way = runtime.0.idle.in_ring();
         let closed = runtime.0.abandoned.run(handle.close()).await;
         closed.map_err(|cause| IoError::new("close", cause).on(&path))

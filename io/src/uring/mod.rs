@@ -16,6 +16,7 @@
 mod abandoned;
 mod alarm;
 mod disk;
+mod duplicate;
 mod file;
 mod idle;
 mod loan;
@@ -62,6 +63,7 @@ pub(crate) struct Inner {
     /// The executor is about to end: glommio's thread begins no more jobs.
     is_ending: Arc<AtomicBool>,
     durable: DurableWrites,
+    last_written: duplicate::LastWritten,
     other_disks: OtherDisks,
     /// Created with the first socket.
     readiness: RefCell<Option<Rc<readiness::Readiness>>>,
@@ -101,6 +103,7 @@ impl UringRuntime {
             abandoned: abandoned::Abandoned::default(),
             is_ending: Arc::default(),
             durable,
+            last_written: duplicate::LastWritten::default(),
             readiness: RefCell::default(),
         }));
         slice::start(&runtime);

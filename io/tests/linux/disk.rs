@@ -146,15 +146,25 @@ fn descriptors_of(path: &Path) -> usize {
 
 /// Thousands of files may be open, and all of them written durably.
 #[test]
-fn a_durable_write_keeps_no_descriptor() {
+fn only_the_file_of_the_last_durable_write_keeps_a_second_descriptor() {
     let dir = directory();
     on_executor(async |runtime| {
-        let path = dir.path().canonicalize().expect("a directory").join("a");
-        let file = written(&runtime, &path, &pattern(BLOCK, 8)).await;
-        let before = descriptors_of(&path);
-        file.write_and_sync(0, &[Bytes::from(pattern(BLOCK, 9))]).await.expect("write");
-        assert_eq!(descriptors_of(&path), before);
-        file.close().await.expect("close");
+        let paths = ["a", "b", "c"].map(|name| dir.path().canonicalize().expect("a directory").join(name));
+        let mut files = Vec::new();
+        for path in &paths {
+            files.push(written(&runtime, path, &pattern(BLOCK, 8)).await);
+        }
+        let open = || paths.iter().map(|path| descriptors_of(path)).sum::<usize>();
+        let before = open();
+        for (at, seed) in [(0, 9), (0, 10), (1, 12), (0, 14), (2, 16)] {
+            files[at].write_and_sync(0, &[Bytes::from(pattern(BLOCK, seed))]).await.expect("write");
+            assert_eq!(std::fs::read(&paths[at]).expect("read"), pattern(BLOCK, seed));
+            assert!(open() <= before + 1, "{} descriptors, {before} before", open());
+        }
+        for file in files {
+            file.close().await.expect("close");
+        }
+        assert_eq!(open(), before - paths.len());
     });
 }
 
