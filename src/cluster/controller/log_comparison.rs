@@ -201,7 +201,8 @@ impl Comparison<'_> {
         if let Some(unreadable) = reports.iter().find(|r| r.log.is_none() && self.now.saturating_sub(r.at) < wait) {
             return Err(unreadable.broker);
         }
-        // A replica that has missed the last unclean election may be longer only by records that were given up then.
+        // A replica that has missed the last unclean election may be longer only by records that were given up then. One
+        // that knows no epoch may be such a replica. It has no records of its own to lose, and a leader skips those of a bucket.
         let is_recent = |(_, log): &(BrokerId, ReportedLog)| log.end.epoch >= partition.unclean_epoch;
         if partition.unclean_epoch > LeaderEpoch(0) && logs.iter().any(is_recent) {
             logs.retain(is_recent);

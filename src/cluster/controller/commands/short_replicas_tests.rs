@@ -151,6 +151,26 @@ fn an_unclean_election_chooses_the_most_complete_log() {
 }
 
 #[test]
+fn a_second_unclean_election_keeps_what_was_written_after_the_first() {
+    for (first, second, expected) in [
+        // The first replica has missed the election in epoch 5.
+        (log(4, 200, 200), log(5, 120, 120), "2 | 2 | "),
+        // It may have missed it, and has no records that the other one could truncate.
+        (log(-1, 200, 200), log(5, 120, 120), "2 | 2 | "),
+        (log(6, 200, 200), log(5, 120, 120), "1 | 1 | "),
+        // Neither has a record from after the election.
+        (log(4, 100, 100), log(-1, 200, 200), "2 | 2 | "),
+    ] {
+        let mut cluster = without_complete_replica(true);
+        let partition = PartitionImage { unclean_epoch: LeaderEpoch(5), ..cluster.partition().clone() };
+        let partitions = vec![(FIRST.index, partition)];
+        cluster.image.apply(&MetadataRecord::PartitionsChanged { topic: TOPIC, partitions });
+        cluster.report(1, first);
+        assert_eq!(cluster.report(2, second), expected, "{first:?}, {second:?}");
+    }
+}
+
+#[test]
 fn an_unclean_election_waits_for_each_running_replica_and_a_while_for_an_unreadable_one() {
     let moment = Duration::from_millis(1);
     for (only, wait) in [(log(0, 30, 0), WAIT), (log(-1, 0, 0), LOADING_MAX)] {
