@@ -49,17 +49,8 @@ pub(super) async fn handle<R: Runtime>(
         Some(topics) => topics.into_iter().map(|topic| named(&image, election, topic)).collect(),
         None => image.visible_topics().map(|topic| needed(&image, election, topic)).collect(),
     };
-    let mut due: Vec<&mut Result<PartitionId, CommandError>> =
-        asked.iter_mut().flat_map(|(_, partitions)| partitions).map(|(_, found)| found).filter(|f| f.is_ok()).collect();
-    for due in due.chunks_mut(ELECTIONS_MAX) {
-        let partitions: Vec<_> = due.iter().filter_map(|found| found.as_ref().ok().copied()).collect();
-        let results = elect(node, election, &partitions, until).await;
-        for (found, result) in due.iter_mut().zip(results) {
-            if let Err(why) = result {
-                **found = Err(why);
-            }
-        }
-    }
+    let due = asked.iter_mut().flat_map(|(_, partitions)| partitions).map(|(_, found)| found);
+    elect(node, election, due.filter_map(|found| Some((*found.as_ref().ok()?, found))).collect(), until).await;
     if is_for_all {
         // As in Kafka. Somebody else may have elected the leader meanwhile.
         let is_done =
@@ -70,28 +61,29 @@ pub(super) async fn handle<R: Runtime>(
     ElectLeadersResponse::default().with_replica_election_results(asked.into_iter().map(results_of).collect())
 }
 
-/// Elects leaders, and repeats those elections that wait for the reports of logs.
+/// Elects leaders, and notes each result. Elections that wait for the reports of logs are repeated only after all others, whose
+/// time they must not use up.
 async fn elect<R: Runtime>(
     node: &MetadataAccess<'_, R>,
     election: Election,
-    partitions: &[PartitionId],
+    mut open: Vec<(PartitionId, &mut Result<PartitionId, CommandError>)>,
     until: Monotonic,
-) -> Vec<Result<(), CommandError>> {
-    let mut results = vec![Ok(()); partitions.len()];
-    let mut open: Vec<usize> = (0..partitions.len()).collect();
+) {
     loop {
-        let left = i32::try_from(until.since(node.runtime.now()).as_millis()).unwrap_or(i32::MAX);
-        let command = Command::ElectLeaders { election, partitions: open.iter().map(|at| partitions[*at]).collect() };
-        let newest = match node.controller.submit_within(node.runtime, command, left).await {
-            Ok(Outcome::Partitions(results)) => results,
-            Ok(other) => unreachable!("expected the outcome of elections, got {other:?}"),
-            Err(error) => vec![Err(error); open.len()],
-        };
-        open.iter().zip(newest).for_each(|(at, result)| results[*at] = result);
-        open.retain(|at| results[*at].as_ref().is_err_and(|why| why.code == ErrorCode::LeaderNotAvailable));
+        for part in open.chunks_mut(ELECTIONS_MAX) {
+            let left = i32::try_from(until.since(node.runtime.now()).as_millis()).unwrap_or(i32::MAX);
+            let command = Command::ElectLeaders { election, partitions: part.iter().map(|(id, _)| *id).collect() };
+            let results = match node.controller.submit_within(node.runtime, command, left).await {
+                Ok(Outcome::Partitions(results)) => results,
+                Ok(other) => unreachable!("expected the outcome of elections, got {other:?}"),
+                Err(error) => vec![Err(error); part.len()],
+            };
+            part.iter_mut().zip(results).for_each(|((id, found), result)| **found = result.map(|()| *id));
+        }
+        open.retain(|(_, found)| found.as_ref().is_err_and(|why| why.code == ErrorCode::LeaderNotAvailable));
         // The client should get the reason before its own timeout.
         if open.is_empty() || until.since(node.runtime.now()) < 4 * REPEAT_AFTER {
-            return results;
+            return;
         }
         node.runtime.sleep(REPEAT_AFTER).await;
     }
