@@ -115,6 +115,7 @@ const BROKER_EDGES: Edges = &[
             "controller/status",
             "cores/messages",
             "disks",
+            "peers",
             "security",
             "shard",
         ],

@@ -4,24 +4,20 @@
 use super::host::append_as_leader;
 use crate::Shard;
 use crate::controller::ControllerHandle;
-use crate::peers::Peers;
+use crate::peers::{Peers, check_error};
 use bytes::Bytes;
 use coreline_audit::{AuditLog, Destination, Writer};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_config::{BrokerConfig, Endpoint};
-use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_formats::protocol::client_frame::{decode_answer, encode_request};
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::forward::ForwardRequest;
-use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_io::sync::oneshot;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Jobs;
 use coreline_shards::ShardId;
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,29 +121,14 @@ impl<R: Runtime> Destination for ToLeader<R> {
 }
 
 impl<R: Runtime> ToLeader<R> {
-    /// Produces in the name of this node, which only a request inside Forward can do.
     async fn send(&self, to: &Endpoint, batch: Bytes) -> Result<(), String> {
         let partition = PartitionProduceData::default().with_records(Some(batch));
         let topic =
             TopicProduceData::default().with_name(text(AUDIT_TOPIC).into()).with_partition_data(vec![partition]);
         let produce = ProduceRequest::default().with_acks(-1).with_timeout_ms(WITHIN_MS).with_topic_data(vec![topic]);
-        let request =
-            encode_request(&text("coreline audit"), 0, PRODUCE_VERSION, &produce).map_err(|e| e.to_string())?;
-        let forward = ForwardRequest { request, ..ForwardRequest::default() };
-        let forwarded = self.peers.call_alone(to, 0, &forward, 2 * WITHIN).await.map_err(|error| error.to_string())?;
-        check(forwarded.error_code, forwarded.error_message.as_deref())?;
-        let mut frame = forwarded.response.slice(SIZE_LEN.min(forwarded.response.len())..);
-        let response: ProduceResponse =
-            decode_answer(&mut frame, PRODUCE_VERSION).map_err(|error| error.to_string())?;
+        let response = self.peers.call_as_node(to, "coreline audit", (PRODUCE_VERSION, &produce), 2 * WITHIN).await?;
         let found = response.responses.first().and_then(|topic| topic.partition_responses.first());
         let found = found.ok_or("its response has no partition")?;
-        check(found.error_code, found.error_message.as_deref())
-    }
-}
-
-fn check(code: i16, message: Option<&str>) -> Result<(), String> {
-    match ErrorCode::from(code) {
-        ErrorCode::None => Ok(()),
-        code => Err(message.unwrap_or(code.text()).trim_end_matches('.').to_owned()),
+        check_error(found.error_code, found.error_message.as_deref())
     }
 }

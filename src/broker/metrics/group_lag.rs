@@ -1,5 +1,5 @@
 //! The lag of groups on a page: the groups' committed offsets, from the shards of their coordinators, and the high
-//! watermarks, from the shards that own the partitions. Partitions of other nodes are not part of it.
+//! watermarks, from the shards that own the partitions or from [their leaders](super::leaders_offsets).
 
 use super::node_report::NodeReport;
 use coreline_coordinators::groups::CommittedOffsets;
@@ -36,14 +36,16 @@ pub(super) async fn put_lags(page: &mut Page, node: &mut NodeReport, pause: &imp
     pause().await;
 }
 
-/// Returns how many records of the topic's loaded partitions the group has not committed; `None` if no partition with a
-/// committed offset is loaded.
+/// Returns how many records of the topic the group has not committed, in the partitions whose high watermarks are known. Returns
+/// `None` if there are none, and instead of a 0 that a silent leader might contradict.
 fn lag_of(node: &NodeReport, committed: &CommittedOffsets) -> Option<u64> {
-    let topic = node.image.topic(&committed.topic)?;
-    let lags = committed.offsets.iter().filter_map(|(index, offset)| {
-        let partition = topic.partition(*index)?;
-        let log = node.log_of(partition, topic.partition_id(usize::try_from(*index).ok()?))?;
-        Some(log.high_watermark.saturating_sub(u64::try_from(*offset).unwrap_or(0)))
-    });
-    lags.fold(None, |sum, lag| Some(sum.unwrap_or(0) + lag))
+    let (mut sum, mut lacks_response) = (None, false);
+    for (id, partition, offset) in node.committed_partitions(committed) {
+        let (own, leaders) = (node.log_of(partition, id), node.leaders_offsets.high_watermark(id));
+        lacks_response |= leaders.is_none() && node.must_ask_leader(partition, id);
+        if let Some(high_watermark) = own.map(|log| log.high_watermark).max(leaders) {
+            *sum.get_or_insert(0) += high_watermark.saturating_sub(u64::try_from(offset).unwrap_or(0));
+        }
+    }
+    sum.filter(|sum| *sum > 0 || !lacks_response)
 }

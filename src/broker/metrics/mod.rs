@@ -13,6 +13,7 @@
 //! | `core_connections` | the open connections of one core |
 //! | `node_report`, `write_page` | the page: samples of all shards, and those of the node |
 //! | `request_times`, `top_clients`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
+//! | `leaders_offsets` | the high watermarks of partitions on other brokers |
 //! | `fair_share` | the part of the page about the disk's model and the latency objective |
 //! | `feature_report` | the parts of the page that features write |
 //! | `isr_change_counts` | how often replicas fell out of sync and came back |
@@ -36,6 +37,7 @@ mod group_lag;
 mod http_queries;
 mod isr_change_counts;
 mod latencies;
+mod leaders_offsets;
 mod meters;
 mod node_health_checks;
 mod node_report;

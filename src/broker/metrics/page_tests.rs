@@ -56,6 +56,7 @@ fn node(image: ClusterImage, settings: &[(&str, &str)], shards: Vec<ShardReport>
     NodeReport {
         shards,
         image,
+        leaders_offsets: Default::default(),
         quorum,
         isr_changes,
         config,
@@ -359,6 +360,20 @@ fn the_lag_is_that_of_all_loaded_partitions() {
     let text = text_of(node(image, &[], vec![one, two]));
     let lags = expected(&[("{group=late,topic=t}", 40.0), ("{group=ahead,topic=t}", 0.0)]);
     assert_eq!(samples(&text, "coreline_group_lag"), lags);
+}
+
+#[test]
+fn no_lag_reads_0_while_a_leader_is_silent() {
+    let image = image(vec![("t", vec![partition(0, NODE, &[1], &[1]), partition(0, BrokerId(2), &[2], &[2])])]);
+    let mut report = loaded(&[(1, 0, 0, 100)]);
+    let committed = |(group, offset): (&str, i64)| CommittedOffsets {
+        group: Arc::from(group),
+        topic: Arc::from("t"),
+        offsets: vec![(0, offset), (1, 0)],
+    };
+    report.groups.committed = [("late", 90), ("unknown", 100)].map(committed).into();
+    let text = text_of(node(image, &[], vec![report]));
+    assert_eq!(samples(&text, "coreline_group_lag"), expected(&[("{group=late,topic=t}", 10.0)]));
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Requests to other nodes. Each shard has its own connections: one for each address, opened when it is first used.
 
+mod as_node;
 mod connection;
 mod name_lookups;
 #[cfg(test)]
 mod tests;
 
 use crate::security::outgoing::Outgoing;
+pub(crate) use as_node::check_error;
 pub use connection::Connection;
 use coreline_config::Endpoint;
 use coreline_formats::protocol::source_versions::SourceVersions;

@@ -328,8 +328,8 @@ families! {
     Members Gauge "coreline_group_members" ["shard"]
         "Members of all groups.";
     GroupLag Gauge "coreline_group_lag" ["group" "topic"]
-        "Consumer lag of a group in records, summed over the loaded partitions of a topic. Only the 1,000 largest \
-         values are exported.";
+        "Consumer lag of a group in records, summed over the partitions of a topic. Only the 1,000 largest values \
+         are exported.";
     ShareLag Gauge "coreline_share_group_lag" ["group" "topic"]
         "Records that a share group has not finished, summed over the partitions of a topic that this node serves to it. \
          Only the 1,000 largest values are exported.";

@@ -4,6 +4,7 @@
 use super::commands::spawn;
 use super::features::tool;
 use super::harness::{Cluster, NODES, eventually};
+use super::metrics::{ANY_PORT, endpoint, scrape, sum};
 use super::released::{KEEP, facts, releases, unpack};
 use super::{Node, PATIENCE, expected, lines, refused, start_command, text};
 use coreline_connection::Client;
@@ -111,6 +112,33 @@ fn remove_broker(cluster: &Cluster, through: &Node, id: i32, partition: usize) {
     assert!(code == Some(0) && described.contains(&format!("t-{partition}: {why}")), "{described}");
     let status = text(&through.run(&["status", "--json"], "").stdout);
     assert!(status.contains(&why), "{status}");
+}
+
+/// Waits until the node that coordinates the group `late` reports its lag in all partitions of `t`.
+fn lag_becomes(nodes: &[Node], expected: f64) {
+    let of_node = |node| sum(&scrape(endpoint(node)), "coreline_group_lag", &[("group", "late"), ("topic", "t")]);
+    eventually("the lag is wrong", || (nodes.iter().map(of_node).sum::<f64>() == expected).then_some(()));
+}
+
+#[test]
+fn the_lag_of_a_group_includes_the_partitions_of_other_nodes() {
+    let cluster = Cluster::configure();
+    NODES.iter().for_each(|id| cluster.edit(*id, |settings| format!("{settings}{ANY_PORT}\n")));
+    cluster.format_new(&NODES);
+    let mut nodes = Vec::from(cluster.start_all());
+    nodes[0].ok(&["topic", "create", "t", "--partitions", "3", "--replication-factor", "1"], "");
+    nodes.iter().for_each(|node| drop(leaders(node, "t")));
+    nodes[0].ok(&["group", "reset", "late", "--topic", "t", "--to-earliest", "--execute"], "");
+    for partition in ["0", "1", "2"] {
+        nodes[0].ok(&["produce", "t", "-p", partition], &lines(0..10));
+    }
+    lag_becomes(&nodes, 30.0);
+
+    let reports_lag = |node: &Node| sum(&scrape(endpoint(node)), "coreline_group_lag", &[]) > 0.0;
+    let other = nodes.iter().position(|node| !reports_lag(node)).expect("only the coordinator reports");
+    nodes.remove(other).kill();
+    lag_becomes(&nodes, 30.0);
+    nodes.into_iter().for_each(Node::kill);
 }
 
 #[test]
