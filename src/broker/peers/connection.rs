@@ -9,6 +9,7 @@ use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_formats::protocol::source_versions::{API_VERSIONS_VERSION, SourceVersions, check_response};
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Permit, oneshot};
 use coreline_io::{Monotonic, Runtime, Stream, TaskGroup};
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::{Request, StrBytes};
@@ -30,8 +31,11 @@ type Waiting = (i32, OneshotSender<Bytes>);
 
 struct Shared<S> {
     stream: S,
+    /// Requests that wait for an earlier one to be written.
     out: RefCell<VecDeque<Bytes>>,
-    more: Notify,
+    /// True while [`write()`] runs.
+    is_writing: Cell<bool>,
+    has_closed: Notify,
     waiting: RefCell<VecDeque<Waiting>>,
     next_id: Cell<i32>,
     closed: Cell<bool>,
@@ -51,7 +55,7 @@ impl<S: Stream> Shared<S> {
     fn close(&self) {
         if !self.closed.replace(true) {
             self.stream.shutdown();
-            self.more.notify_all();
+            self.has_closed.notify_all();
         }
         // Dropping the senders ends all waiting calls.
         drop(self.waiting.take());
@@ -125,7 +129,8 @@ impl<R: Runtime> Connection<R> {
         let shared = Rc::new(Shared {
             stream,
             out: RefCell::default(),
-            more: Notify::default(),
+            is_writing: Cell::new(false),
+            has_closed: Notify::default(),
             waiting: RefCell::default(),
             next_id: Cell::new(0),
             closed: Cell::new(false),
@@ -135,7 +140,6 @@ impl<R: Runtime> Connection<R> {
             heard: Rc::default(),
             refusal: RefCell::default(),
         });
-        drop(runtime.spawn(group, "peer-writer", write(Rc::clone(&shared))));
         drop(runtime.spawn(group, "peer-reader", read(runtime.clone(), Rc::clone(&shared), Rc::clone(security))));
         let client_id = StrBytes::from_string(client_id.to_owned());
         let until = lifetime.map(|lifetime| runtime.now().plus(lifetime));
@@ -204,7 +208,7 @@ impl<R: Runtime> Connection<R> {
     /// Waits until the connection is closed.
     pub(super) async fn closed(&self) {
         while !self.is_closed() {
-            self.shared.more.notified().await;
+            self.shared.has_closed.notified().await;
         }
     }
 
@@ -271,9 +275,21 @@ impl<R: Runtime> Connection<R> {
             self.shared.next_id.set(id.wrapping_add(1));
             self.shared.waiting.borrow_mut().push_back((id, sender));
             self.shared.out.borrow_mut().push_back(frame);
-            self.shared.more.notify_all();
+            self.begin_writing();
         }
         Ok((id, answer))
+    }
+
+    /// Writes at once, and starts a task only if that has to wait. Each acknowledgement of a follower would otherwise take one more
+    /// turn of the scheduler.
+    fn begin_writing(&self) {
+        if self.shared.is_writing.replace(true) {
+            return;
+        }
+        let mut writing = Box::pin(write(Rc::clone(&self.shared)));
+        if writing.as_mut().now_or_never().is_none() {
+            drop(self.runtime.spawn(self.group, "peer-writer", writing));
+        }
     }
 }
 
@@ -302,15 +318,15 @@ impl<R: Runtime> Drop for Watched<'_, R> {
     }
 }
 
+/// Writes requests until none is left.
 async fn write<S: Stream>(shared: Rc<Shared<S>>) {
-    while !shared.closed.get() {
+    while !shared.closed.get() && !shared.out.borrow().is_empty() {
         let mut parts = shared.out.take();
-        if parts.is_empty() {
-            shared.more.notified().await;
-        } else if shared.stream.write_all(&mut parts).await.is_err() {
+        if shared.stream.write_all(&mut parts).await.is_err() {
             shared.close();
         }
     }
+    shared.is_writing.set(false);
 }
 
 async fn read<R: Runtime>(runtime: R, shared: Rc<Shared<Transport<R::Stream>>>, security: Rc<Outgoing>) {
