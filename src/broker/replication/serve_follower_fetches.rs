@@ -152,10 +152,7 @@ impl<R: Runtime> Server<R> {
             } else {
                 left
             };
-            if let Either::Left(_) = select(pin!(woken), pin!(runtime.sleep(wait))).await {
-                // Other partitions of the same group commit may follow.
-                runtime.yield_now().await;
-            }
+            select(pin!(woken), pin!(runtime.sleep(wait))).await;
         }
         // Not earlier: a response has at most `replica.fetch.max.bytes` of a partition that has more.
         for (news, _) in news.iter().filter(|(news, _)| news.lag_bytes > 0) {
