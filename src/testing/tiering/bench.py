@@ -202,23 +202,16 @@ def latency(cluster: Measured) -> None:
         until("the transfers have ended", is_at_rest)
         return p99()
 
-    def beside_busy_loop() -> float:
-        """Returns the p99 that the machine causes by itself when the core of the store and the replay is busy."""
-        loop = in_background(lambda: subprocess.Popen(["timeout", "60", "sh", "-c", "while :; do :; done"])).result()
-        try:
-            return p99()
-        finally:
-            loop.terminate()
-            loop.wait()
-
-    def beside_tiering() -> tuple[float, float, float]:
-        """Returns the p99, and the rates of uploads and downloads in MB/s."""
+    def beside_tiering() -> tuple[float, float, float, float]:
+        """Returns the p99, that of a timer which the broker cannot delay, and the rates of uploads and downloads in MB/s."""
         is_over = threading.Event()
         replaying = in_background(lambda: replay(is_over))
         cluster.alter("backlog", {"remote.storage.enable": "true", "remote.log.copy.disable": "false"})
         began, written, read = time.monotonic(), store.written_bytes, store.read_bytes
+        ticker = [*launcher, sys.executable, "-IS", Path(__file__).with_name("ticker.py"), ROUND_WARMUP_S, ROUND_S]
+        timer = ThreadPoolExecutor(1).submit(run, *ticker)
         loaded, seconds = p99(), time.monotonic() - began
-        figures = loaded, (store.written_bytes - written) / seconds / 1e6, (store.read_bytes - read) / seconds / 1e6
+        figures = loaded, float(timer.result()), (store.written_bytes - written) / seconds / 1e6, (store.read_bytes - read) / seconds / 1e6
         assert cluster.metric("remotecopylagbytes", "backlog") > 0, "the backlog was too small: increase MIB"
         cluster.alter("backlog", {"remote.log.copy.disable": "true"})
         is_over.set()
@@ -233,12 +226,13 @@ def latency(cluster: Measured) -> None:
         cluster[1].configure({f"remote.log.manager.{kind}.max.bytes.per.second": quota for kind in ("copy", "fetch")})
         cluster.start(1)
         p99()
-        before, control, loaded, uploads, downloads = zip(*[(alone(), beside_busy_loop(), *beside_tiering()) for _ in range(ROUNDS)], strict=True)
+        before, loaded, timers, uploads, downloads = zip(*[(alone(), *beside_tiering()) for _ in range(ROUNDS)], strict=True)
         # Each round is compared with the seconds before it, because the speed of a machine drifts.
         ratios = [during / without for during, without in zip(loaded, before, strict=True)]
         what = f"p99 of a producer beside uploads of {statistics.median(uploads):.0f} MB/s and a replay of {statistics.median(downloads):.0f} MB/s"
         show(what, f"{quartiles(loaded)} ms, alone {quartiles(before)} ms, {quartiles(ratios)} times", "at most 2 times")
-        print(f"  without transfers, beside a busy loop on another core: {quartiles(control)} ms", flush=True)
+        rounds = ", ".join(f"{producer:.1f}/{timer:.1f}" for producer, timer in sorted(zip(loaded, timers, strict=True)))
+        print(f"  each round's p99 of the producer/of a timer on its core, in ms: {rounds}", flush=True)
 
 
 def write_history(store: Mock, key: str, count: int) -> None:
