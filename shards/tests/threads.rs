@@ -8,12 +8,26 @@ use coreline_io::linux::{Backend, LinuxRuntime};
 use coreline_io::{Clock, ListenOptions, Listener, Meter, Net};
 use coreline_shards::threads::{ShardsError, ShardsOptions, run};
 use coreline_shards::{CoreError, CoreSelection, ShardId};
+use std::backtrace::Backtrace;
+use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Once, mpsc};
 use std::time::Duration;
+
+/// Writes panics past the test harness. It prints what it has captured only after a test, and a shard's panic aborts before that.
+fn show_panics() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        std::panic::set_hook(Box::new(|panic| {
+            let thread = std::thread::current();
+            let _ = writeln!(std::io::stderr(), "{:?} {panic}\n{}", thread.name(), Backtrace::force_capture());
+        }));
+    });
+}
 
 /// Returns options for up to four shards, one for each backend, or none if there are fewer than `least` cores.
 fn options(least: usize) -> Vec<ShardsOptions> {
+    show_panics();
     let cores = CoreSelection::All.resolve().unwrap().len().min(4);
     if cores < least {
         eprintln!("skipped: needs {least} cores, has {cores}");
