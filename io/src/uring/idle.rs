@@ -15,7 +15,7 @@
 //! costs more than everything else. Only files that were dropped need such a check: glommio closes them
 //! ([`CheckRingsOnDrop`]).
 //!
-//! While the idle task [attends](Idle::attend) to that list, glommio is not told at all. It would keep a clone of its waker for
+//! While the idle task [watches](Idle::watch_list) that list, glommio is not told at all. It would keep a clone of its waker for
 //! each wake-up until its next check, and it panics at 32,768 clones.
 //!
 //! An idle wait ends when the next timer is due ([`Idle::timers`]), and the idle task wakes the task that waits for it: with
@@ -52,7 +52,7 @@ struct Shared {
     /// Tasks that other threads woke, each at most once.
     woken: Mutex<Vec<Arc<Task>>>,
     /// True while the idle task looks at `woken` before the core can sleep.
-    is_attended: AtomicBool,
+    is_watched: AtomicBool,
     /// True if the rings have work that nothing else reports: files to close.
     check_rings: AtomicBool,
     /// Raised to end an idle wait.
@@ -113,9 +113,9 @@ impl Idle {
     pub(super) fn new(polling: Polling) -> io::Result<Self> {
         let event = WakeEvent::new()?;
         let (ready, wait_state) = (AtomicUsize::new(0), AtomicU8::new(RUNNING));
-        let (woken, is_attended, check_rings) = Default::default();
+        let (woken, is_watched, check_rings) = Default::default();
         let thread = this_thread();
-        let shared = Arc::new(Shared { thread, ready, wait_state, woken, is_attended, check_rings, event });
+        let shared = Arc::new(Shared { thread, ready, wait_state, woken, is_watched, check_rings, event });
         let (in_ring, in_helper, timers) = (Cell::new(0), Cell::new(0), Rc::default());
         let (spin, polls) = (Cell::new(Spin::new(polling)), Cell::new(0));
         let (spare, may_wait) = (RefCell::default(), Side::default());
@@ -144,9 +144,9 @@ impl Idle {
     }
 
     /// Notes that the caller handles all notifications, and stays ready otherwise, until the result is dropped.
-    pub(super) fn attend(&self) -> Attending<'_> {
-        self.shared.is_attended.store(true, Ordering::SeqCst);
-        Attending(self)
+    pub(super) fn watch_list(&self) -> Watching<'_> {
+        self.shared.is_watched.store(true, Ordering::SeqCst);
+        Watching(self)
     }
 
     /// Returns true while a helper thread works.
@@ -259,13 +259,13 @@ impl Drop for InRing<'_> {
     }
 }
 
-/// The guard of [`Idle::attend`].
-pub(super) struct Attending<'a>(&'a Idle);
+/// The guard of [`Idle::watch_list`].
+pub(super) struct Watching<'a>(&'a Idle);
 
-impl Drop for Attending<'_> {
+impl Drop for Watching<'_> {
     fn drop(&mut self) {
         // In this order: a thread lists a task before it reads the flag.
-        self.0.shared.is_attended.store(false, Ordering::SeqCst);
+        self.0.shared.is_watched.store(false, Ordering::SeqCst);
         self.0.wake_listed();
     }
 }
@@ -344,7 +344,7 @@ impl Wake for Task {
             self.shared.woken().push(Arc::clone(self));
         }
         // Without the idle task, the core may sleep in the rings, and only glommio's waker ends that.
-        if !on_own_thread && (self.shared.notify() || self.shared.is_attended.load(Ordering::SeqCst)) {
+        if !on_own_thread && (self.shared.notify() || self.shared.is_watched.load(Ordering::SeqCst)) {
             return;
         }
         if let Some(inner) = self.inner.get() {

@@ -97,7 +97,7 @@ async fn wait_when_idle(runtime: UringRuntime, readiness: Rc<Readiness>) {
 
 async fn wait_while_idle(runtime: &UringRuntime, readiness: &Readiness, events: &mut [libc::epoll_event]) {
     let idle = &runtime.0.idle;
-    let _attending = idle.attend();
+    let _watching = idle.watch_list();
     let (mut useless_yields, mut polls) = (0, idle.polls());
     let mut last_check = Instant::now();
     loop {

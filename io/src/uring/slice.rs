@@ -18,7 +18,8 @@
 //! Such a check takes about 10 system calls. While the rings have no work, a slice therefore ends with a check of the sockets,
 //! helper threads and timers alone, which takes 1. The rings are then checked only after [`IDLE_RINGS_CHECKED_AFTER`].
 //!
-//! A single poll has only one [`Turn`]. After a longer one, the sockets and helper threads are checked. Shorter slices for all tasks would cost 15 % of the throughput of small requests.
+//! A single poll has only one [`Turn`]. After a longer one, the sockets and helper threads are checked. Shorter slices for
+//! all tasks would cost 15 % of the throughput of small requests.
 
 use super::UringRuntime;
 use super::file::cause_of;
