@@ -37,15 +37,15 @@ pub(super) async fn put_lags(page: &mut Page, node: &mut NodeReport, pause: &imp
 }
 
 /// Returns how many records of the topic the group has not committed, in the partitions whose high watermarks are known. Returns
-/// `None` if there are none, and instead of a 0 that a silent leader might contradict.
+/// `None` if there are none, and instead of a 0 that a silent leader or a log that is not loaded might contradict.
 fn lag_of(node: &NodeReport, committed: &CommittedOffsets) -> Option<u64> {
-    let (mut sum, mut lacks_response) = (None, false);
+    let (mut sum, mut is_incomplete) = (None, false);
     for (id, partition, offset) in node.committed_partitions(committed) {
         let (own, leaders) = (node.log_of(partition, id), node.leaders_offsets.high_watermark(id));
-        lacks_response |= leaders.is_none() && node.must_ask_leader(partition, id);
+        is_incomplete |= leaders.is_none() && (own.is_none() || node.must_ask_leader(partition, id));
         if let Some(high_watermark) = own.map(|log| log.high_watermark).max(leaders) {
             *sum.get_or_insert(0) += high_watermark.saturating_sub(u64::try_from(offset).unwrap_or(0));
         }
     }
-    sum.filter(|sum| *sum > 0 || !lacks_response)
+    sum.filter(|sum| *sum > 0 || !is_incomplete)
 }

@@ -52,17 +52,19 @@ impl LeadersOffsets {
         pause: &impl AsyncFn(),
     ) {
         let (mut by_leader, now) = (BTreeMap::<_, BTreeSet<_>>::new(), shard.runtime.now());
-        let last = self.known.take();
+        // `known` stays whole during the pauses, at which the scrape may be given up.
+        let mut kept = BTreeMap::new();
         for committed in node.shards.iter().flat_map(|report| &report.groups.committed) {
             let all = node.committed_partitions(committed);
             for (id, partition, _) in all.filter(|(id, partition, _)| node.must_ask_leader(partition, *id)) {
-                if let Some(recent) = last.get(&id).filter(|(_, at)| now.since(*at) < AGE_MAX) {
-                    self.known.borrow_mut().entry(id).or_insert(*recent);
+                if let Some(recent) = self.known.borrow().get(&id).filter(|(_, at)| now.since(*at) < AGE_MAX) {
+                    kept.insert(id, *recent);
                 }
                 by_leader.entry(partition.leader).or_default().insert(id);
             }
             pause().await;
         }
+        self.known.replace(kept);
         by_leader.retain(|leader, _| self.asked.borrow_mut().insert(*leader));
         let begin = |(leader, partitions)| {
             let (this, shard, image) = (Rc::clone(self), Rc::clone(shard), Arc::clone(&node.image));

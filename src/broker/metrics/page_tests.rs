@@ -364,7 +364,16 @@ fn the_lag_is_that_of_all_loaded_partitions() {
 
 #[test]
 fn no_lag_reads_0_while_a_leader_is_silent() {
-    let image = image(vec![("t", vec![partition(0, NODE, &[1], &[1]), partition(0, BrokerId(2), &[2], &[2])])]);
+    no_lag_reads_0_beside(partition(0, BrokerId(2), &[2], &[2]));
+}
+
+#[test]
+fn no_lag_reads_0_while_a_log_is_not_loaded() {
+    no_lag_reads_0_beside(partition(0, NODE, &[1], &[1]));
+}
+
+fn no_lag_reads_0_beside(unknown: PartitionImage) {
+    let image = image(vec![("t", vec![partition(0, NODE, &[1], &[1]), unknown])]);
     let mut report = loaded(&[(1, 0, 0, 100)]);
     let committed = |(group, offset): (&str, i64)| CommittedOffsets {
         group: Arc::from(group),
