@@ -203,12 +203,12 @@ def latency(cluster: Measured) -> None:
         return p99()
 
     def beside_tiering() -> tuple[float, float, float, float]:
-        """Returns the p99, that of a timer which the broker cannot delay, and the rates of uploads and downloads in MB/s."""
+        """Returns the p99, that of a timer on the producer's core, and the rates of uploads and downloads in MB/s."""
         is_over = threading.Event()
         replaying = in_background(lambda: replay(is_over))
         cluster.alter("backlog", {"remote.storage.enable": "true", "remote.log.copy.disable": "false"})
         began, written, read = time.monotonic(), store.written_bytes, store.read_bytes
-        ticker = [*launcher, sys.executable, "-IS", Path(__file__).with_name("ticker.py"), ROUND_WARMUP_S, ROUND_S]
+        ticker = [*(launcher and ["chrt", "--fifo", "2"]), sys.executable, "-IS", Path(__file__).with_name("ticker.py"), ROUND_WARMUP_S, ROUND_S]
         timer = ThreadPoolExecutor(1).submit(run, *ticker)
         loaded, seconds = p99(), time.monotonic() - began
         figures = loaded, float(timer.result()), (store.written_bytes - written) / seconds / 1e6, (store.read_bytes - read) / seconds / 1e6

@@ -1,7 +1,7 @@
 """Prints how late a timer of 1 ms is, as the p99 in milliseconds: ticker.py WARMUP SECONDS.
 
-With a real-time priority, no process of this machine can delay it, so it shows the pauses of a virtual machine's host. Like the
-load generator, it counts every tick that was due during a pause.
+With the highest real-time priority of the benchmark, only the kernel and a virtual machine's host can delay it. Like the load
+generator, it counts every tick that was due during a pause.
 """
 
 import statistics
