@@ -112,6 +112,10 @@ def refuse_unsafe_changes(release: Release) -> None:
     for path in (f"{STATEFUL_SET}/scale", STATEFUL_SET):
         check_refused("kubectl cannot remove a broker", release.api.attempt("PATCH", path, {"spec": {"replicas": 4}}), "use helm upgrade")
     check_refused("a rollback cannot remove brokers", release.helm("rollback", NAME), "without decommissioning them")
+    # Helm has lost track of this revision's Job, so the manual has the operator delete it.
+    jobs = f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs"
+    (join,) = release.api.items(jobs)
+    release.api.delete(f"{jobs}/{join['metadata']['name']}")
     check_refused("the cluster id cannot change", release.try_upgrade(clusterId="A" * 22), "clusterId cannot be changed")
     check_refused("TLS cannot be enabled pod by pod", release.try_upgrade(tls={"secretName": "tls"}), "stopped=true")
     release.coreline("topic", "create", "wide", "--replication-factor", 5)
