@@ -3,7 +3,9 @@
 use super::{directory, on_executor, on_executor_with};
 use bytes::{Bytes, BytesMut};
 use coreline_io::linux::{Backend, LinuxOptions, LinuxRuntime, LinuxStream, Polling};
-use coreline_io::{Clock, Counters, Disk, File, ListenOptions, Listener, Meter, Net, OpenOptions, Stream};
+use coreline_io::{
+    Clock, Counters, Disk, File, ListenOptions, Listener, Meter, Net, OpenOptions, Stream, TaskGroup, Tasks,
+};
 use std::future::poll_fn;
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,6 +42,25 @@ fn a_core_that_waits_only_for_sockets_sleeps_in_epoll() {
         // Not every round has an idle wait: the answer may come before the core sleeps.
         let waits = runtime.counters().idle_waits;
         assert!(waits >= ROUNDS / 2, "{waits} idle waits in {ROUNDS} round trips");
+    });
+}
+
+/// The check of the sockets after a long poll takes their events before the rings report them.
+#[test]
+fn a_core_sleeps_in_epoll_if_its_only_socket_event_came_during_a_long_poll() {
+    on_executor(async |runtime| {
+        let inner = runtime.clone();
+        let long_poll = async move {
+            let listener = inner.listen(([127, 0, 0, 1], 0).into(), ListenOptions::default()).await.unwrap();
+            let peer = std::net::TcpStream::connect(listener.local_addr()).unwrap();
+            std::thread::sleep(Duration::from_millis(2));
+            (listener, peer)
+        };
+        let _open = runtime.spawn(TaskGroup::Requests, "long poll", long_poll).await;
+        for _ in 0..ROUNDS {
+            runtime.sleep(Duration::from_millis(3)).await;
+        }
+        assert!(runtime.counters().idle_waits > 0);
     });
 }
 
