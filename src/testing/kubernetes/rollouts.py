@@ -8,20 +8,25 @@ from load import Load
 from release import CHART, NAME, SERVICE, STATEFUL_SET, Release
 
 RELEASED_COMMIT = "b1b18319"
+REFUSAL = "is not replaced while"
 
 
 def check_rollout_waits(release: Release, down: str, **changes: object) -> None:
     """Begins an upgrade while a pod is down."""
 
     def refusals() -> int:
-        events = release.api.items(f"{CORE}/events?fieldSelector=reason%3DFailedDelete")
-        return sum(event["count"] for event in events if "is not replaced while" in event["message"])
+        # After 25 events of one object, Kubernetes records only 1 in 5 minutes.
+        return (release.runtime.logs / "kube-controller-manager").read_text().count(REFUSAL)
+
+    def has_event() -> bool:
+        return any(REFUSAL in event["message"] for event in release.api.items(f"{CORE}/events?fieldSelector=reason%3DFailedDelete"))
 
     release.take_down(down)
     before, refused = release.kubelet.nodes(), refusals()
     release.upgrade("helm begins an upgrade", waits=False, **changes)
     eventually("the StatefulSet controller has acted", lambda: refusals() > refused or release.kubelet.nodes() != before)
-    check("no second pod is stopped, and an event says why", release.kubelet.nodes() == before)
+    check("no second pod is stopped", release.kubelet.nodes() == before)
+    eventually("an event says why", has_event)
 
 
 def rollout(home: Path, program: Path) -> None:
