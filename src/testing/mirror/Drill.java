@@ -362,8 +362,9 @@ public class Drill {
     }
 
     /** Makes the source a mirror of the target. Returns the records that this has set aside, as text. */
-    static String reverse(String name, String topics) throws Exception {
-        String report = coreline(0, "mirror", source, "reverse", name, "--from", target, "--topics", topics, "--timeout", "180");
+    static String reverse(String name, String... flags) throws Exception {
+        var words = Stream.concat(Stream.of("reverse", name, "--from", target, "--timeout", "180"), Stream.of(flags));
+        String report = coreline(0, "mirror", source, words.toArray(String[]::new));
         System.out.print(report);
         check(report.split("were never mirrored").length == 2, "expected one partition with records to set aside");
         try (var files = Files.list(Path.of(find("set aside on broker \\d+ in (\\S+)", report)))) {
@@ -374,7 +375,7 @@ public class Drill {
 
     /** Returns the applications to the source while they run against the target. */
     static Applications goBack(Applications applications, Admin there) throws Exception {
-        check(reverse("back", ".*").contains("payload: stray"), "the late write is not set aside");
+        check(reverse("back").contains("payload: stray"), "the late write is not set aside");
         await("the alert ends", () -> !mirror(0, "describe", "drill").contains("not mirrored"));
         applications.awaitProgress();
         System.out.print(coreline(0, "mirror", source, "verify", "back"));
@@ -460,7 +461,8 @@ public class Drill {
         Function<String, List<String>> values = servers -> readAll(servers, "forced", "read_committed").stream().map(ConsumerRecord::value).toList();
         check(values.apply(target).equals(List.of("new")), "the transaction is not aborted");
         if (goesBack) {
-            check(reverse("forced", "forced").contains("endTxnMarker: COMMIT"), "the commit marker is not set aside");
+            // Since the drill's mirror was deleted, each cluster has a _schemas of its own, which would block the promotion.
+            check(reverse("forced", "--topics", "forced", "--no-schemas").contains("endTxnMarker: COMMIT"), "the commit marker is not set aside");
             System.out.print(coreline(0, "mirror", source, "promote", "forced"));
             check(values.apply(source).equals(List.of("new")), "the transaction is not aborted at the source");
         }
