@@ -77,7 +77,7 @@ fn a_call_ends_an_idle_wait() {
         async move {
             let notified = &notified[usize::from(ctx.runtime.backend() == Backend::Epoll.name())];
             let _handler = Handler::install(&ctx);
-            // Idle waits begin after the first socket has become ready.
+            // Only a core with sockets has idle waits.
             let listener = ctx.runtime.listen(([127, 0, 0, 1], 0).into(), ListenOptions::default()).await.unwrap();
             let _out = ctx.runtime.connect(listener.local_addr()).await.unwrap();
             let _accepted = listener.accept().await.unwrap();

@@ -204,9 +204,9 @@ impl Sockets {
         count
     }
 
-    /// Wakes the tasks whose sockets have become ready, between two turns. Returns the number of events.
-    pub(crate) fn check(&self) -> usize {
-        self.deliver(&mut self.events.borrow_mut(), Duration::ZERO)
+    /// Wakes the tasks whose sockets have become ready, between two turns.
+    pub(crate) fn check(&self) {
+        self.deliver(&mut self.events.borrow_mut(), Duration::ZERO);
     }
 
     /// Releases the buffers that the kernel is done with. Returns true if the socket has lent no others.

@@ -94,8 +94,8 @@ pub(super) struct Idle {
     /// The memory of an earlier list of woken tasks, for the next one. Otherwise another thread would allocate each list,
     /// and this one free it: the allocator has no fast way for that.
     spare: RefCell<Vec<Arc<Task>>>,
-    /// Ready when an idle wait may pay off: after socket events, and when the rings have done their work. The idle task
-    /// waits for it.
+    /// Ready when an idle wait may pay off: after socket events, when the rings have done their work, and at each
+    /// heartbeat. The idle task waits for it.
     pub(super) may_wait: Side,
     /// Operations in progress in the rings or on glommio's thread pool.
     in_ring: Cell<usize>,

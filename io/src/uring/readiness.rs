@@ -49,11 +49,8 @@ impl UringRuntime {
     /// Wakes the tasks whose sockets are ready or whose helper threads are done, without a check of the rings.
     pub(super) fn wake_waiting(&self) {
         self.0.idle.wake_listed();
-        if let Some(readiness) = &*self.0.readiness.borrow()
-            && readiness.sockets.check() > 0
-        {
-            // `watch` does not see these events any more.
-            self.0.idle.may_wait.set_ready();
+        if let Some(readiness) = &*self.0.readiness.borrow() {
+            readiness.sockets.check();
         }
     }
 

@@ -263,6 +263,8 @@ async fn heartbeat(runtime: UringRuntime) {
         select(pin!(runtime.sleep(HEARTBEAT)), own).await;
         runtime.0.lender.free_returned();
         runtime.0.idle.forget_ended();
+        // The idle task may have missed the last socket event, or given up since. A core without traffic gets no other one.
+        runtime.0.idle.may_wait.set_ready();
         runtime.0.abandoned.forget_ended();
         runtime.0.stalls.heartbeat(Instant::now());
     }
