@@ -295,6 +295,12 @@ impl<R: Runtime> Follower<R> {
         }
     }
 
+    /// Drops a partition from its connection, and fetches it from the end of its log on.
+    fn join_again(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, epoch: LeaderEpoch, purpose: Purpose) {
+        fetcher.remove(id);
+        spawn(&self.shard, "join a leader", Rc::clone(self).join(id, fetcher.leader, epoch, purpose));
+    }
+
     /// Fetches a partition from this position on, as one that is near the end of the leader's log. If it is not, the
     /// leader says so.
     fn keep_up(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd) {
@@ -503,16 +509,20 @@ impl<R: Runtime> Follower<R> {
             let leader_epoch = LeaderEpoch(news.leader_epoch);
             // It may have left meanwhile, and joined again at another position.
             let Some(told) = fetcher.position(id, leader_epoch) else { continue };
-            let committed = self.shard.store.log(id).local_end_offsets().map_or(told.end, |ends| ends.committed.0);
-            let end = match commit {
-                Some(Ok((end, last_epoch))) if (told.end..=committed).contains(&end.0) => {
-                    LogEnd { leader_epoch, end: end.0, last_epoch }
-                }
-                Some(Ok(_)) | None => told,
-                Some(Err(error)) => {
+            let end = match (commit, self.shard.store.log(id).local_end_offsets()) {
+                (Some(Err(error)), _) => {
                     self.try_again(fetcher, id, &news, &error);
                     continue;
                 }
+                // The log is hidden for a move, which may fail. The leader repeats its news only if the partition joins again.
+                (_, None) => {
+                    self.join_again(fetcher, id, leader_epoch, Purpose::KeepUp);
+                    continue;
+                }
+                (Some(Ok((end, last_epoch))), Some(ends)) if (told.end..=ends.committed.0).contains(&end.0) => {
+                    LogEnd { leader_epoch, end: end.0, last_epoch }
+                }
+                (_, Some(_)) => told,
             };
             self.take_offsets(id, &news);
             let lag_bytes = u64::try_from(news.lag_bytes).unwrap_or(0);
@@ -543,17 +553,12 @@ impl<R: Runtime> Follower<R> {
         if error.code == ErrorCode::KafkaStorageError && self.shard.store.log(id).disk_is_full() {
             self.without_room.lacks_room(id);
         }
-        fetcher.remove(id);
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
             self.with_gaps.borrow_mut().insert(id);
-            let epoch = LeaderEpoch(news.leader_epoch);
-            return spawn(
-                &self.shard,
-                "join a leader",
-                Rc::clone(self).join(id, fetcher.leader, epoch, Purpose::CatchUp),
-            );
+            return self.join_again(fetcher, id, LeaderEpoch(news.leader_epoch), Purpose::CatchUp);
         }
+        fetcher.remove(id);
         let refused = self.refused(id, news, error.code);
         spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, refused));
     }

@@ -218,16 +218,16 @@ impl<R: Runtime> Server<R> {
             // The follower asks again.
             Ok(None) if asks_for_producers && !has_room => news.error_code = ErrorCode::LeaderNotAvailable.code(),
             Ok(None) => {
-                let own = store.log(id).local_end_offsets()?;
-                if told.log_start < own.log_start.0 {
+                let own = store.log(id).local_end_offsets();
+                if own.is_some_and(|own| told.log_start < own.log_start.0) {
                     // The follower may know where this log begins, but its disk was full.
                     serving.session.borrow_mut().lacks_log_start(id);
                 }
-                if self.leader.followed(id, serving, position, told.log_start, own.committed) {
+                if own.is_some_and(|own| self.leader.followed(id, serving, position, told.log_start, own.committed)) {
                     return None;
                 }
-                // The follower may have heard of its new replica earlier than this broker. It must tell its position
-                // again: in a quiet partition it would not, and never get in sync.
+                // The follower may have heard of its new replica earlier than this broker, or the log has begun to move. It must
+                // tell its position again: in a quiet partition it would not, and never get in sync.
                 news.error_code = ErrorCode::NotLeaderOrFollower.code();
             }
             Ok(Some(diverged)) => (news.diverged_epoch, news.diverged_end) = (diverged.epoch.0, diverged.end.0),
@@ -409,10 +409,12 @@ impl<R: Runtime> Server<R> {
     /// Adds the partitions with a new high watermark or log start, and without records.
     fn add_offsets(&self, serving: &Serving, news: &mut Vec<News>) {
         let quiet = serving.session.borrow_mut().take_quiet();
-        for (id, position) in quiet {
-            let ends =
-                self.shard.store.log(id).local_end_offsets().filter(|_| self.leader.leads(id, position.leader_epoch));
-            let Some(ends) = ends else { continue };
+        for (id, position) in quiet.into_iter().filter(|(id, position)| self.leader.leads(*id, position.leader_epoch)) {
+            let Some(ends) = self.shard.store.log(id).local_end_offsets() else {
+                // The log is hidden for a move. The next response tells its offsets.
+                serving.session.borrow_mut().has_offsets(id);
+                continue;
+            };
             let offsets = SentOffsets { high_watermark: ends.high_watermark.0, log_start: ends.log_start.0 };
             if serving.session.borrow_mut().tell(id, offsets) {
                 let SentOffsets { high_watermark, log_start } = offsets;

@@ -391,6 +391,20 @@ fn moves_of_leaders_and_followers_hardly_delay_a_producer() {
     });
 }
 
+/// A high watermark without records waits for the end of the followers' requests. By then the leader's log is between two disks.
+#[test]
+fn followers_learn_the_high_watermark_although_the_leader_moves() {
+    with_cluster_of(Scenario { log_dirs: &[DISK_A, DISK_B], ..scenario() }, &[], async |cluster| {
+        let leader = cluster.leader().await;
+        let from = disk_of(cluster, leader).await;
+        cluster.write(1).await;
+        cluster.machine(leader).disk_faults(|faults| faults.slow(DiskOp::Sync, &format!("{from}/journal/"), ms(1000)));
+        assert_eq!(ask_to_move(cluster, leader, (TOPIC, 0), other_than(&from)).await, Some(ErrorCode::None));
+        wait_until_on(cluster, leader, (TOPIC, 0), other_than(&from)).await;
+        cluster.check_all().await;
+    });
+}
+
 /// All brokers move their replica and lose power together, so none can make up for what another loses.
 #[test]
 fn a_move_survives_a_power_loss_at_any_step() {

@@ -11,7 +11,7 @@ use crate::topics::ServerNumber;
 use crate::world::World;
 use crate::{features, mirror, side_topic};
 use coreline::protocol::move_partition::MovePartitionRequest;
-use coreline_io::sim::{SimRng, seeds};
+use coreline_io::sim::{DiskFaults, DiskOp, SimRng, seeds};
 use coreline_io::{TaskGroup, Tasks};
 use std::rc::Rc;
 use std::time::Duration;
@@ -84,6 +84,28 @@ fn power_losses_during_moves_lose_nothing() {
             cluster.check_all().await;
         });
     }
+}
+
+/// The follower commits a record while its log is hidden for the move. No further record makes it report its position.
+#[test]
+fn a_follower_rejoins_after_a_move_that_has_failed() {
+    let mut plan = ClusterPlan::of_three(&SimRng::new(1));
+    plan.servers.iter_mut().for_each(|server| server.shards = 2);
+    with_seeded_cluster(1, Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+        cluster.write(1).await;
+        let leader = cluster.leader().await;
+        let (world, follower) = (Rc::clone(&cluster.world), (leader + 1) % 3);
+        cluster.machine(follower).disk_faults(|faults| faults.stuck(DiskOp::Sync, "/journal/"));
+        assert!(cluster.try_write(leader, 1).await);
+        cluster.hosts.pass(Duration::from_millis(10)).await;
+        let (moved, _) = futures_util::join!(
+            move_replica(&world, follower),
+            cluster.partition("the follower has left the ISR", |partition| !partition.in_sync.contains(&follower))
+        );
+        assert!(moved.is_err());
+        cluster.machine(follower).disk_faults(DiskFaults::clear);
+        cluster.check_all().await;
+    });
 }
 
 /// On a single node, the partition keeps its leader epoch when it moves.
