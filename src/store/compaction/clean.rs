@@ -4,7 +4,7 @@
 //! The task does not block the core: it can yield after each step, and a step processes about 64 KiB of records.
 
 use crate::compaction::files::{BatchReader, CleanedSegment};
-use crate::compaction::{CleanError, Compactor, check_not_rebuilding, rules, sealed_segments};
+use crate::compaction::{CleanError, Compactor, check_not_rebuilding, check_unchanged, rules, sealed_segments};
 use crate::files::PartitionPath;
 use crate::partition::{Partition, TxnFile};
 use bytes::Bytes;
@@ -161,6 +161,7 @@ impl<R: Runtime> Compactor<R> {
         check_not_rebuilding(partition)?;
         let (from, to) = (segments.first().map_or(0, |s| s.base), found.first_uncleanable);
         let aborted = self.indexes.aborted_between(partition, Offset(from), Offset(to)).await;
+        check_unchanged(partition, generation)?;
         let aborted = aborted.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or(CleanError::Changed)?;
         Ok(Job {
             partition: partition.clone(),
@@ -386,16 +387,14 @@ impl<R: Runtime> Compactor<R> {
     /// Fails if the partition's segments changed or are about to, it is leaving this shard or not compacted any more, its records must stay
     /// for longer than when the cleaning began, or the store is closing.
     pub(super) fn check_still_valid(&self, job: &Job) -> Result<(), CleanError> {
-        // A log that is held may lose its directory before it is taken out of memory.
-        let same =
-            job.partition.with(|log| !log.is_held() && log.segments.generation() == job.generation.get()) == Some(true);
+        check_unchanged(&job.partition, job.generation.get())?;
         let (spec, begun) = (job.partition.spec.borrow(), &job.config);
         let may_remove = spec.config.compacted
             && spec.config.min_compaction_lag_ms <= begun.min_compaction_lag_ms
             && spec.config.delete_retention_ms <= begun.delete_retention_ms
             && (spec.all_in_sync || !job.all_in_sync);
         let stays = !job.partition.leaving.get() && may_remove;
-        if same && stays && self.lifecycle.is_open() { Ok(()) } else { Err(CleanError::Changed) }
+        if stays && self.lifecycle.is_open() { Ok(()) } else { Err(CleanError::Changed) }
     }
 
     /// Removes the files of a cleaned segment that is not swapped in. A file that cannot be removed is removed by the

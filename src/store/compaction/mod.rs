@@ -203,9 +203,7 @@ impl<R: Runtime> Compactor<R> {
         check_not_rebuilding(partition)?;
         let generation = partition.with(|log| log.segments.generation()).ok_or(CleanError::Changed)?;
         let found = self.assess_loaded(partition).await;
-        if partition.with(|log| log.segments.generation()) != Some(generation) {
-            return Err(CleanError::Changed);
-        }
+        check_unchanged(partition, generation)?;
         Ok((found?, generation))
     }
 
@@ -309,6 +307,14 @@ impl<R: Runtime> Compactor<R> {
         self.settings.replace(options);
         self.cleaner_queue.wake();
     }
+}
+
+/// Fails if the segments of a log are not those of `generation` any more, or are about to change. A file that could not be read is
+/// then no reason to give up the partition.
+fn check_unchanged(partition: &Partition, generation: u64) -> Result<(), CleanError> {
+    // A log that is held may lose its directory before it is taken out of memory.
+    let same = partition.with(|log| !log.is_held() && log.segments.generation() == generation);
+    if same == Some(true) { Ok(()) } else { Err(CleanError::Changed) }
 }
 
 /// Fails while indexes of the partition are being rebuilt: until then, the age of such a segment is not known.

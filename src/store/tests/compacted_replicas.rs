@@ -128,3 +128,28 @@ fn a_follower_begins_again_at_any_moment_of_a_compaction() {
         assert!(fatals.borrow().is_empty(), "step {step}: {fatals:?}");
     }
 }
+
+/// The directory goes while the cleaner reads the ages of its segments, which it does after each load.
+#[test]
+fn a_follower_that_begins_again_is_still_compacted() {
+    for step in 0..40 {
+        let ((world, one, two), fatals) = (two_nodes(step), Fatals::default());
+        let config = LogConfig { compacted: true, max_compaction_lag_ms: i64::MAX / 2, ..small_config() };
+        let config = LogConfig { segment_bytes: 100, min_cleanable_dirty_ratio: Ratio::new(1.0), ..config };
+        let open = async |node: &SimNode, role| open_cleaning(node, &fatals, [replica(role, 1, config.clone())]).await;
+        world.block_on(async {
+            let (leader, follower) = (open(&one, Role::Alone).await, open(&two, Role::Follower).await);
+            append(&leader, 40).await;
+            catch_up(&leader, &follower, 1).await;
+            let old = follower.log(id(0));
+            old.truncate(Offset(39)).await.expect("loaded again");
+            let emptying = async {
+                two.runtime().sleep(Duration::from_micros(100 * step)).await;
+                old.begin_again(LeaderEpoch(1), false, |_, _| true).await.expect("emptied");
+            };
+            let _ = futures_util::join!(old.compact_now(), emptying);
+            assert_eq!(follower.stats().uncleanable_partitions, 0, "step {step}");
+        });
+        assert!(fatals.borrow().is_empty(), "step {step}: {fatals:?}");
+    }
+}
