@@ -49,6 +49,8 @@ struct Process {
     shutdown: ShutdownHandle,
     ready: Arc<AtomicBool>,
     disks: Arc<OnceLock<Arc<Disks>>>,
+    /// It has started during a fault of a disk. It tells what it has found only once it has the metadata, which may be much later.
+    may_lack_a_disk: bool,
     /// The result of the shards' main functions, once they have returned.
     ended: Ended,
 }
@@ -215,7 +217,7 @@ impl Host {
             let result = shards.join().await;
             end.replace(Some(result));
         }));
-        self.process = Some(Process { config, shutdown, ready, disks, ended });
+        self.process = Some(Process { config, shutdown, ready, disks, may_lack_a_disk: false, ended });
     }
 
     /// Adds a setting to the server's file. A process that runs reads the file again, as SIGHUP has it do.
@@ -317,10 +319,14 @@ impl Host {
     }
 
     /// Fails the run if a disk is offline although no fault may end the process.
-    fn check_disks(&self) {
+    fn check_disks(&mut self) {
+        let has_fault = !self.may_exit_with.is_empty() || !self.may_not_start.is_empty();
+        if let Some(process) = &mut self.process {
+            process.may_lack_a_disk |= has_fault && process.disks.get().is_none();
+        }
         let Some(process) = self.process.as_ref().filter(|_| !self.keeps_offline_disks) else { return };
         if let Some(why) = self.offline_disk().filter(|_| !process.shutdown.is_requested()) {
-            if self.may_exit_with.is_empty() && self.may_not_start.is_empty() {
+            if !has_fault && !process.may_lack_a_disk {
                 fail(format!("{}: {why}", self.name()));
             }
             self.ask_to_stop();

@@ -77,7 +77,8 @@ impl Probe {
             Err(Lost) => Err(Lost),
         };
         let Ok(answer) = answer else {
-            self.links.lost();
+            // Some finales replicate their topic in a cluster whose other partitions have one replica.
+            self.links.forget();
             return Err(format!("{at}: no answer"));
         };
         let found = &answer.responses[0].partition_responses[0];
