@@ -176,15 +176,17 @@ def is_missed(lost, others):
 
 def make(name, through, on):
     """Creates a topic with one partition, as soon as there is a controller. Returns the error code."""
+    # After these errors, the topic may be there or not. Kafka sometimes answers -1 while its controllers start; Coreline must not.
+    undecided = (7, -1) if RUNNER == os.environ["KAFKA"] else (7,)
     code = late = None
-    while code in (None, 7):
-        late = code  # after error 7, the topic may be there or not
+    while code is None or code in undecided:
+        late = code
         with Connection(address(through)) as connection:
             connection.socket.settimeout(PATIENCE_S)
             answer = outcome(connection.ask(create_topics(7, [new(name, -1, -1, [(0, [on])])])), created(7))
         assert isinstance(answer, list), answer
         code = int(re.search(r"error (-?\d+)", answer[0])[1])
-    return 0 if code == 36 and late == 7 else code
+    return 0 if code == 36 and late in undecided else code
 
 
 class Traffic(threading.Thread):

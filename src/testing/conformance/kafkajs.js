@@ -44,7 +44,12 @@ async function main() {
   await attempt('offsets by time', async () => (await admin.fetchTopicOffsetsByTimestamp('js-b', 0)).map((o) => o.offset))
   await attempt('grow', () => admin.createPartitions({ topicPartitions: [{ topic: 'js-b', count: 2 }] }))
   await attempt('metadata', async () => {
-    const { topics } = await admin.fetchTopicMetadata({ topics: ['js-b'] })
+    // In a cluster, the broker that answers may learn of the new partition a little later.
+    const end = Date.now() + 60000
+    let topics
+    do {
+      topics = (await admin.fetchTopicMetadata({ topics: ['js-b'] })).topics
+    } while (topics[0].partitions.length < 2 && Date.now() < end)
     return topics.map((t) => [t.name, t.partitions.length, t.partitions.map((p) => p.partitionErrorCode)])
   })
   await attempt('config', async () => {
