@@ -167,7 +167,7 @@ impl<R: Runtime> WholeLog<'_, R> {
     /// # Errors
     /// As [`PartitionLog::load_local_offsets`]; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
     pub async fn load_end_offsets(self) -> Result<EndOffsets, ReadError> {
-        let ends = self.local.load_local_offsets().await?;
+        let ends = self.ask_local(|| self.local.load_local_offsets()).await.0?;
         Ok(self.tiering.whole(self.local.store().ok_or_else(|| self.local.refusal())?.0, self.id, ends))
     }
 
@@ -185,14 +185,27 @@ impl<R: Runtime> WholeLog<'_, R> {
         request: ReadRequest,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
-        let local = match self.local.read_local_now(&request) {
-            Some(result) => Ok(result),
+        let (local, spec) = match self.local.read_local_now(&request) {
+            Some(result) => (Ok(result), self.tiered_spec()),
             // In boxes: otherwise the future of each read would have space for them.
-            None => Box::pin(self.local.read_local(request)).await,
+            None => Box::pin(self.ask_local(move || self.local.read_local(request))).await,
         };
-        match self.tiered_spec().filter(|_| request.isolation != Isolation::Replica) {
+        match spec.filter(|_| request.isolation != Isolation::Replica) {
             None => local,
             Some(spec) => Box::pin(self.read_tiered(spec, request, local, until)).await,
+        }
+    }
+
+    /// Asks the local part, and also returns the spec if the partition is tiered. Asks again if the partition has left its store
+    /// meanwhile: without a spec, the answer would pass for that of the whole log.
+    async fn ask_local<F: Future>(self, ask: impl Fn() -> F) -> (F::Output, Option<PartitionSpec>) {
+        loop {
+            let was_tiered = self.tiered_spec().is_some();
+            let answer = ask().await;
+            match self.tiered_spec() {
+                None if was_tiered => {}
+                spec => return (answer, spec),
+            }
         }
     }
 
@@ -314,8 +327,9 @@ impl<R: Runtime> WholeLog<'_, R> {
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let local = self.local.list_local_offset(query, current_leader_epoch).await?;
-        match self.tiered_spec().filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
+        let (local, spec) = self.ask_local(|| self.local.list_local_offset(query, current_leader_epoch)).await;
+        let local = local?;
+        match spec.filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
             None => Ok(local),
             Some(spec) => Box::pin(self.list_tiered(spec, query, local)).await,
         }
@@ -364,8 +378,9 @@ impl<R: Runtime> WholeLog<'_, R> {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<EpochEnd, ReadError> {
-        let local = self.local.local_epoch_end(epoch, current_leader_epoch).await?;
-        let Some(spec) = self.tiered_spec().filter(|spec| epoch < spec.leader_epoch) else { return Ok(local) };
+        let (local, spec) = self.ask_local(|| self.local.local_epoch_end(epoch, current_leader_epoch)).await;
+        let local = local?;
+        let Some(spec) = spec.filter(|spec| epoch < spec.leader_epoch) else { return Ok(local) };
         let local_start = self.local.load_local_offsets().await?.log_start;
         if !(Offset(0)..=local_start).contains(&local.end_offset) {
             return Ok(local);
