@@ -258,6 +258,14 @@ impl<R: Runtime> Follower<R> {
         spawn(&self.shard, "join a leader", Rc::clone(self).join(id, leader, epoch, Purpose::KeepUp));
     }
 
+    /// Tells the leader everything about a partition again, because its log was hidden for a move.
+    pub(super) fn follow_again(self: &Rc<Self>, id: PartitionId) {
+        if let Some((leader, epoch)) = self.leader_of(id) {
+            self.stop_following(id);
+            self.follow(id, LeaderCore { disk: self.shard.store.disk_of(id), ..leader }, epoch);
+        }
+    }
+
     /// Stops fetching a partition.
     pub(super) fn stop_following(&self, id: PartitionId) {
         let Some((leader, _)) = self.followed.borrow_mut().remove(&id) else { return };

@@ -155,9 +155,17 @@ impl<R: Runtime> Leader<R> {
         self.move_low_watermark(id);
     }
 
-    /// Tells the store what the followers have, because another store has the partition now.
-    pub(super) fn tell_store_again(&self, id: PartitionId) {
+    /// Tells the store what the followers have, because the log was hidden for a move. It may have missed that, or be in another
+    /// store now.
+    pub(super) async fn tell_store_again(&self, id: PartitionId) {
+        if !self.has(id) {
+            return;
+        }
+        // The store takes it only for a loaded log.
+        drop(self.shard.store.log(id).load_end_offsets().await);
+        let ends = self.shard.store.log(id).local_end_offsets();
         if let Some(led) = self.led.borrow_mut().get_mut(&id) {
+            led.end = ends.map_or(led.end, |ends| led.end.max(ends.committed.0));
             (led.low_watermark, led.followers_begin) = (-1, i64::MAX);
         }
         self.move_high_watermark(id);

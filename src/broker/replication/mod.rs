@@ -179,6 +179,12 @@ impl<R: Runtime> Replication<R> {
         CoreSample { writes, writes_to_several, silent_leaders: self.follower.silent_leaders(now) }
     }
 
+    /// Resumes the replication of a partition whose move to another core has failed.
+    pub(crate) async fn partition_stays(&self, id: PartitionId) {
+        self.follower.follow_again(id);
+        self.leader.tell_store_again(id).await;
+    }
+
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
     #[must_use]
     pub fn may_be_replaced(&self) -> bool {

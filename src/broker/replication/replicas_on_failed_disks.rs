@@ -7,7 +7,7 @@
 //! | offline | its replicas also leave the ISR and the ELR, unless no other replica has all records |
 //! | removed, replaced | the same; then they begin empty on other disks |
 
-use super::common::{CHANGES_MAX, LeaderCore};
+use super::common::CHANGES_MAX;
 use super::following::Follower;
 use super::leading::Leader;
 use crate::Shard;
@@ -49,16 +49,12 @@ impl<R: Runtime> SickDisks<R> {
         loop {
             let changed = disks.changed.notified();
             for id in disks.take_rerouted() {
-                if let Some((leader, epoch)) = self.follower.leader_of(id) {
-                    assert!(!self.leader.has(id), "{id}: a leader does not follow another one");
-                    self.follower.stop_following(id);
-                    self.follower.follow(id, LeaderCore { disk: self.shard.store.disk_of(id), ..leader }, epoch);
-                }
-                if self.leader.has(id) {
-                    // The new store knows nothing of the other replicas, and takes it only for a loaded log.
-                    drop(self.shard.store.log(id).load_end_offsets().await);
-                    self.leader.tell_store_again(id);
-                }
+                assert!(
+                    !self.leader.has(id) || self.follower.leader_of(id).is_none(),
+                    "{id}: a leader does not follow"
+                );
+                self.follower.follow_again(id);
+                self.leader.tell_store_again(id).await;
                 self.shard.runtime.yield_if_due().await;
             }
             changed.await;
