@@ -92,7 +92,7 @@ pub(crate) async fn operates(world: Rc<World>) {
             fail(format!("{connection:?}: {action:?} of broker {}: {code:?}", server + 1));
         }
     }
-    // The last checks need all brokers. One that is already decommissioned may join again, and does with the last restart.
+    // The last checks need all brokers. One that is already decommissioned may join again, and does once it restarts.
     for (server, action) in world.brokers().into_iter().flat_map(|at| [(at, CancelDecommission), (at, EndMaintenance)])
     {
         world.doing(OPERATOR, format!("{action:?} of broker {}", server + 1));
@@ -102,6 +102,16 @@ pub(crate) async fn operates(world: Rc<World>) {
         }
     }
     world.done(OPERATOR);
+}
+
+/// Restarts the decommissioned brokers that may join again. Without them, there may be too few for the replicas of a new topic.
+pub(crate) fn restart_returning(world: &World, hosts: &Hosts) {
+    for server in world.brokers().into_iter().filter(|server| is_on(world) && hosts.all[*server].is_ready()) {
+        let (image, id) = (world.metadata.image(), BrokerId(node_id(server)));
+        if !image.brokers.contains_key(&id) && image.balancing.mode(id) != Some(Mode::Retired) {
+            hosts.all[server].ask_to_stop();
+        }
+    }
 }
 
 /// Switches the balancer off, if it is on, and waits for its last moves. The operator must have finished.

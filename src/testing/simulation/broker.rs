@@ -20,6 +20,7 @@ use coreline_io::sim::{CrashKind, NodeExit, SimNode, SimRng, exit_node};
 use coreline_shards::ShutdownHandle;
 use coreline_shards::sim::{SimShardError, start};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -321,8 +322,10 @@ impl Host {
     /// Fails the run if a disk is offline although no fault may end the process.
     fn check_disks(&mut self) {
         let has_fault = !self.may_exit_with.is_empty() || !self.may_not_start.is_empty();
+        let has_all = self.is_ready() && self.offline_disk().is_none();
         if let Some(process) = &mut self.process {
-            process.may_lack_a_disk |= has_fault && process.disks.get().is_none();
+            process.may_lack_a_disk =
+                !has_all && (process.may_lack_a_disk || has_fault && process.disks.get().is_none());
         }
         let Some(process) = self.process.as_ref().filter(|_| !self.keeps_offline_disks) else { return };
         if let Some(why) = self.offline_disk().filter(|_| !process.shutdown.is_requested()) {
@@ -348,6 +351,15 @@ impl Host {
             .filter_map(|path| Some((self.node().file_contents(&path)?, path)))
             .map(|(bytes, path)| (path, bytes))
             .collect()
+    }
+
+    /// Returns true if a partition has a directory on two disks, as at the end of a move. Only the metadata directory tells which
+    /// one counts, so a node that loses it then refuses to start.
+    pub(crate) fn has_two_copies(&self) -> bool {
+        let (files, mut names) = (self.node().files(), BTreeSet::new());
+        let markers = files.iter().filter(|(path, _)| path.ends_with("partition.metadata"));
+        let mut in_log_dirs = markers.flat_map(|(path, _)| self.log_dirs.iter().flat_map(|dir| path.strip_prefix(dir)));
+        in_log_dirs.any(|name| !names.insert(name))
     }
 
     /// Takes a directory away, with all its files.

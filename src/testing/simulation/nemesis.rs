@@ -73,7 +73,7 @@ pub(crate) async fn others_have_all(world: &World, hosts: &mut Hosts, at: Server
     // By the time, not by attempts: one may take seconds, and an earlier fault lasts meanwhile.
     let until = world.handle.now().plus(ms(10_000));
     while world.handle.now() < until {
-        if replicas::others_will_have_all(world, at).await {
+        if replicas::others_will_have_all(world, at).await && !hosts.all[at].has_two_copies() {
             return true;
         }
         hosts.pass(ms(100)).await;

@@ -144,6 +144,9 @@ impl Operator<'_> {
 
     async fn restore(&mut self, follows_manual: bool) {
         self.wait_a_while().await;
+        if self.host().has_two_copies() {
+            return;
+        }
         let (copy, cluster_id) = (self.host().copy_files("/"), self.host().cluster_id());
         self.wait_a_while().await;
         if !others_have_all(self.world, self.hosts, self.at).await {

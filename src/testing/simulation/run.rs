@@ -361,6 +361,7 @@ async fn last<T: 'static>(world: &Rc<World>, what: &'static str, client: impl Fu
 async fn finish(world: &Rc<World>, nemesis: &mut Nemesis) {
     let begun = world.handle.now();
     while !world.unfinished().is_empty() {
+        balancer::restart_returning(world, &nemesis.hosts);
         nemesis.hosts.pass(Duration::from_millis(5)).await;
         if world.handle.now().since(begun) > FINISH_MAX {
             fail(format!("clients are not done {FINISH_MAX:?} after the last fault: {:#?}", world.unfinished()));
