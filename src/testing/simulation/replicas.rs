@@ -221,8 +221,9 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
         let of_other = Connection::open_to(world, WHO, other).await?;
         // One that has led before may have deleted more.
         let range = (range.0.max(offset(&of_other, partition, EARLIEST_LOCAL).await?), range.1);
-        let mut first = read(world, &connection, partition, range).await?;
-        let mut second = read(world, &of_other, partition, range).await?;
+        // New connections: all reads together may take longer than a SASL session lasts.
+        let from = async |server| read(world, &Connection::open_to(world, WHO, server).await?, partition, range).await;
+        let (mut first, mut second) = (from(leader).await?, from(other).await?);
         let (first_newer, second_newer) = (first.split_off(&range.1), second.split_off(&range.1));
         if let Some(what) = difference(&first, &second, is_compacted) {
             let (one, other) = (server_name(leader), server_name(other));
