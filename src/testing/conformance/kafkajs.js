@@ -1,4 +1,4 @@
-// Runs kafkajs against a broker: node kafkajs.js HOST:PORT.
+// Runs kafkajs against a broker: node kafkajs.js HOST:PORT coreline|kafka.
 // Prints what a user observes, which must be the same on every broker. The program does not read records back:
 // consumers of kafkajs need a group, and `groups.js` covers groups.
 const { Kafka, CompressionTypes, logLevel } = require('kafkajs')
@@ -44,8 +44,8 @@ async function main() {
   await attempt('offsets by time', async () => (await admin.fetchTopicOffsetsByTimestamp('js-b', 0)).map((o) => o.offset))
   await attempt('grow', () => admin.createPartitions({ topicPartitions: [{ topic: 'js-b', count: 2 }] }))
   await attempt('metadata', async () => {
-    // In a cluster, the broker that answers may learn of the new partition a little later.
-    const end = Date.now() + 60000
+    // A broker of Kafka may learn of the new partition a little later. Coreline must name it at once.
+    const end = Date.now() + (process.argv[3] === 'kafka' ? 60000 : 0)
     let topics
     do {
       topics = (await admin.fetchTopicMetadata({ topics: ['js-b'] })).topics
