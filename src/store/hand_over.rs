@@ -222,8 +222,8 @@ impl<R: Runtime> HandOver<R> {
                 let mut log = log.into_log();
                 log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
                 let (runs, version) = (log.take_runs(), log.segments.version());
-                let (partition, handed) = (Rc::clone(partition), Handed::of(*log, &spec, segments));
-                Ok((runs, Departed { partition, handed, invalidated, version }))
+                let handed = Handed::of(*log, &spec, segments, self.cleaner_queue.request_of(partition.id));
+                Ok((runs, Departed { partition: Rc::clone(partition), handed, invalidated, version }))
             }
             _ => Err(StoreError::Stopped),
         })?;

@@ -102,6 +102,7 @@ impl<R: Runtime> LogStore<R> {
             &common,
             &turns,
             &damage,
+            &cleaner_queue,
             &journal,
             &high_watermarks,
             &lists,

@@ -152,8 +152,10 @@ impl<R: Runtime> Compactor<R> {
         let mut candidates = Vec::new();
         for id in self.cleaner_queue.take_due(self.rt.wall_ms()) {
             let Some(partition) = self.partitions.get_active(id).filter(|p| p.spec.borrow().config.compacted) else {
-                // Deleted, leaving this shard, or not compacted any more: drop a request to compact it.
-                self.cleaner_queue.cancel_request(id);
+                // A request to compact it moves along with it, and ends if it is deleted or not compacted any more.
+                if !self.partitions.get(id).is_some_and(|partition| partition.leaving.get()) {
+                    self.cleaner_queue.cancel_request(id);
+                }
                 continue;
             };
             match self.assess_with_request(&partition).await {

@@ -18,13 +18,20 @@ pub struct Handed {
     verifications: Verifications,
     /// The log's segments, for the other shard's file of segment lists: it may never load the log.
     segments: Option<SegmentList>,
+    /// The offset that a requested compaction must reach.
+    pub(crate) compaction_target: Option<i64>,
 }
 
 impl Handed {
-    pub(crate) fn of(log: Log, spec: &PartitionSpec, segments: Option<SegmentList>) -> Self {
+    pub(crate) fn of(
+        log: Log,
+        spec: &PartitionSpec,
+        segments: Option<SegmentList>,
+        compaction_target: Option<i64>,
+    ) -> Self {
         let (high_watermark, leadership) = (log.high_watermark, (spec.role, spec.leader_epoch));
         let (producers, verifications) = log.producers.into_carried();
-        Self { end: log.log_end, high_watermark, leadership, producers, verifications, segments }
+        Self { end: log.log_end, high_watermark, leadership, producers, verifications, segments, compaction_target }
     }
 
     /// Returns the role and the leader epoch that the log had.

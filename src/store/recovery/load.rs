@@ -135,6 +135,9 @@ impl<R: Runtime> Loader<R> {
         match result {
             Ok(mut log) => {
                 if let Some(handed) = self.partitions.take_arriving(partition.id) {
+                    if let Some(target) = handed.compaction_target {
+                        self.cleaner_queue.request(partition.id, target);
+                    }
                     handed.put_into(&mut log);
                 }
                 log.segments.loaded(self.partitions.next_generation());

@@ -31,6 +31,7 @@ mod unsynced_files;
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::StateCheckpoints;
+use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
 use crate::corrupt_replicas::Damage;
@@ -59,6 +60,7 @@ pub(crate) struct Loader<R: Runtime> {
     partitions: Rc<Partitions>,
     turns: Rc<Turns>,
     damage: Rc<Damage<R>>,
+    cleaner_queue: Rc<CleanerQueue>,
     journal: Rc<Journal<R>>,
     high_watermarks: Rc<HighWatermarks<R>>,
     lists: Rc<SegmentLists<R>>,
@@ -81,6 +83,7 @@ impl<R: Runtime> Loader<R> {
         common: &Common<R>,
         turns: &Rc<Turns>,
         damage: &Rc<Damage<R>>,
+        cleaner_queue: &Rc<CleanerQueue>,
         journal: &Rc<Journal<R>>,
         high_watermarks: &Rc<HighWatermarks<R>>,
         lists: &Rc<SegmentLists<R>>,
@@ -102,6 +105,7 @@ impl<R: Runtime> Loader<R> {
             partitions: Rc::clone(&common.partitions),
             turns: Rc::clone(turns),
             damage: Rc::clone(damage),
+            cleaner_queue: Rc::clone(cleaner_queue),
             journal: Rc::clone(journal),
             high_watermarks: Rc::clone(high_watermarks),
             lists: Rc::clone(lists),

@@ -92,6 +92,35 @@ fn nobody_waits_for_a_topic_that_is_no_longer_compacted() {
     });
 }
 
+/// Otherwise the request would count as done, although the old values are still there.
+#[test]
+fn a_request_outlasts_a_move_whether_it_fails_or_not() {
+    for end in ["put back", "taken back", "moved"] {
+        let (world, node) = world(3);
+        world.block_on(async {
+            let mut store = open_compacted(&node).await;
+            produce(&store).await;
+            assert!(store.log(id(0)).compact_now().await.expect("begun").pending);
+            let withdrawn = store.withdraw(id(0)).expect("it is here");
+            world.handle().sleep(Duration::from_secs(60)).await;
+            if end == "put back" {
+                store.put_back(withdrawn);
+            } else {
+                let handed = store.hand_over(withdrawn).await.expect("handed over");
+                if end == "taken back" {
+                    assert!(store.log(id(0)).take_back());
+                } else {
+                    store = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
+                    store.assignments_complete();
+                    store.expect(id(0), handed);
+                    store.assign(spec(0, 0, config()));
+                }
+            }
+            assert_eq!(done(&world, &store).await.compacted_end, Offset(5), "{end}");
+        });
+    }
+}
+
 /// The next leader may have others in their place. The compaction goes on when the other replicas have them, too.
 #[test]
 fn records_above_the_high_watermark_stay() {
