@@ -15,7 +15,7 @@ pub const AUDIT_TOPIC: &str = "__coreline_audit";
 pub const TOPIC_NAME_LEN_MAX: usize = 249;
 
 /// Largest length of a file name on common file systems.
-const DIRECTORY_NAME_LEN_MAX: usize = 255;
+pub const DIRECTORY_NAME_LEN_MAX: usize = 255;
 
 /// The broker's own files and directories in the data directory. [`is_reserved`] refuses topics whose partitions would use
 /// one of these names. Add new entries here: a test compares this list with the directory of a started broker.

@@ -81,7 +81,7 @@ impl<R: Runtime> Replicas<R> {
 
     /// Reads the whole segment that holds `offset`. Returns true if a batch of it is corrupt or missing, or the device
     /// cannot read it. Returns false also if the segment was removed or replaced meanwhile.
-    async fn is_damaged_at(&self, partition: &Rc<Partition>, offset: i64) -> bool {
+    pub(super) async fn is_damaged_at(&self, partition: &Rc<Partition>, offset: i64) -> bool {
         let segment = partition.with(|log| {
             let base = log.segments.holding(offset).base;
             (base, log.flushed_size_of(base).unwrap_or(0), log.segments.generation())

@@ -3,13 +3,13 @@
 //! ```text
 //! orders-3.<32 hex digits>-truncated/00000000000000000100.log     whole batches, as in a segment
 //! ```
-//! The broker never reads or removes such a directory. Its name follows from the truncation, so an attempt that is repeated
-//! after a failure or a crash replaces the files of the earlier one.
+//! The broker never reads or removes such a directory. Its name follows from the leader epoch and the offsets of the copy. So an
+//! attempt that is repeated after a failure replaces the files of the earlier one, unless that has begun to truncate the log.
 
 use crate::partition::Partition;
 use crate::reads::read::CacheUse;
 use crate::replicas::{CheckRole, Replicas};
-use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
+use crate::types::{Isolation, ReadError, ReadRequest, Role, read_failed};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
@@ -34,7 +34,7 @@ pub(super) struct SetAside {
 
 impl<R: Runtime> Replicas<R> {
     /// Copies the batches from `from` on. The caller has the turn of the partition, which must keep its role in
-    /// `leader_epoch`. Batches that cannot be read end the copy: the replica would never get in sync otherwise.
+    /// `leader_epoch`. Fails if a batch cannot be read.
     pub(super) async fn copy_aside(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -43,7 +43,10 @@ impl<R: Runtime> Replicas<R> {
         check_role: CheckRole,
     ) -> Result<SetAside, ReadError> {
         let (id, data_dir) = (partition.id, &self.options.data_dir);
-        let truncation = u128::from(leader_epoch.0.unsigned_abs()) << 64 | u128::from(from.0.unsigned_abs());
+        let end = self.partitions.with_log(partition, |log, _| log.end())?;
+        let records = u128::from(end.abs_diff(from.0) as u32);
+        let truncation =
+            records << 96 | u128::from(leader_epoch.0.unsigned_abs()) << 64 | u128::from(from.0.unsigned_abs());
         let topic = partition.spec.borrow().topic.clone();
         let name = directory_aside(&topic, id.index.0, id.topic.0.as_u128() ^ truncation, TRUNCATED_SUFFIX);
         let mut aside = SetAside { directory: data_dir.join(name), records: 0, end: from };
@@ -72,9 +75,15 @@ impl<R: Runtime> Replicas<R> {
             let file = match self.reader.read_partition(id, &request, CacheUse::Once).await {
                 Ok(read) => Bytes::from(read.records.concat()),
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
-                    let name = partition.dir_name();
-                    tracing::warn!(partition = %name, %offset, "failed to set aside the records from this offset on: {error}");
-                    return Ok(aside);
+                    // A corrupt follower would never get in sync. Its repair keeps all files.
+                    let is_follower = partition.spec.borrow().role == Role::Follower;
+                    if is_follower && self.is_damaged_at(partition, offset.0).await {
+                        self.damage.found_damage(id);
+                    }
+                    let message = format!(
+                        "the records from offset {offset} on cannot be read, and so cannot be set aside: {error}"
+                    );
+                    return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
                 }
                 Err(error) => return Err(error),
             };

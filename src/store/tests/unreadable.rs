@@ -5,11 +5,15 @@ use super::harness::*;
 use super::replicas::{bytes_of, catch_up, crash_all, replica, two_nodes};
 use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch;
 use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, directory_aside};
 use coreline_io::sim::{DiskOp, SimNode};
 use coreline_io::{Clock, TaskGroup, Tasks};
 use futures_util::FutureExt;
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -273,6 +277,85 @@ fn a_disk_that_damages_the_next_copy_too_gets_no_other_one() {
         store.damage.read_has_failed(&store.partitions.get_active(id(0)).expect("assigned"), 0, false);
         assert!(!store.look_into_failed_read(|_| true, |_, _| false).await, "nobody looks into it");
     });
+}
+
+/// Truncates the log of [`cold`] to its first batch, as after an unclean election. Returns false if that fails.
+async fn set_aside(store: &Store) -> bool {
+    store.assign(replica(Role::Follower, 2, two_batches_a_segment()));
+    let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
+    store.log(id(0)).set_aside_and_truncate(LeaderEpoch(2), diverged, Offset(1)).await.is_ok()
+}
+
+/// Returns the offsets of the batches that are set aside.
+fn offsets_aside(node: &SimNode) -> BTreeSet<i64> {
+    let is_copy =
+        |path: &Path| path.to_string_lossy().contains("-truncated/") && path.extension() == Some("log".as_ref());
+    let copies =
+        node.files().into_iter().filter(|(path, _)| is_copy(path)).filter_map(|(path, _)| node.file_contents(path));
+    let offsets =
+        |file: Vec<u8>| Vec::from_iter(batch::batches(&file).map(|found| found.expect("whole").0.base_offset.0));
+    copies.flat_map(offsets).collect()
+}
+
+#[test]
+fn records_that_cannot_be_set_aside_are_not_truncated() {
+    for is_corrupt in [false, true] {
+        let (world, node) = world(6);
+        world.block_on(async {
+            let store = cold(&node, &Fatals::default(), Role::Leader, None).await;
+            let second = batch_of(&[0], 4_000).len() as u64;
+            match is_corrupt {
+                true => damage(&node, second + MAGIC.start..second + MAGIC.end),
+                false => node.disk_faults(|faults| faults.fail_next(DiskOp::Read, &first_segment())),
+            }
+            assert!(!set_aside(&store).await, "corrupt: {is_corrupt}");
+            assert_eq!(store.log(id(0)).appended_end(), Some(10));
+            if is_corrupt {
+                // The repair keeps all its files.
+                assert_eq!(store.damaged(), [id(0)]);
+            } else {
+                assert!(set_aside(&store).await && store.damaged().is_empty());
+                assert_eq!(offsets_aside(&node), (1..10).collect());
+            }
+        });
+    }
+}
+
+/// The first attempt removes only the last segments, as if the process had died then. Its copy is one file, read from memory.
+#[test]
+fn a_truncation_that_is_repeated_keeps_the_first_copy() {
+    let (world, node) = world(7);
+    world.block_on(async {
+        let store = open_in(&node, &Fatals::default(), Role::Leader, 1).await;
+        for number in 0..10 {
+            store.append(id(0), batch_of(&[number], 4_000), LOCAL).await.expect("committed here");
+        }
+        store.assign(replica(Role::Follower, 2, two_batches_a_segment()));
+        let halfway = Diverged { epoch: LeaderEpoch(1), end: Offset(2) };
+        store.log(id(0)).set_aside_and_truncate(LeaderEpoch(2), halfway, Offset(1)).await.expect("truncated");
+        assert!(set_aside(&store).await);
+    });
+    assert_eq!(offsets_aside(&node), (1..10).collect());
+}
+
+/// The broker does not find a topic under its shortened name, and would take it for a deleted one.
+#[test]
+fn corrupt_files_of_a_topic_with_a_long_name_do_not_make_room() {
+    for (length, makes_room) in [(10, true), (249, false)] {
+        let (world, node) = world(8);
+        world.block_on(async {
+            let store = cold(&node, &Fatals::default(), Role::Leader, None).await;
+            for index in 0..16 {
+                let name = directory_aside(&"t".repeat(length), index, 0, DAMAGED_SUFFIX);
+                node.put_file(Path::new(SimNode::DATA_DIR).join(name).join("0.log"), b"records");
+            }
+            damage(&node, MAGIC);
+            assert!(!can_read(&store, 0).await);
+            node.runtime().sleep(Duration::from_secs(60)).await;
+            store.look_into_failed_read(|_| true, |_, _| true).await;
+            assert_eq!(!store.damaged().is_empty(), makes_room);
+        });
+    }
 }
 
 #[test]

@@ -4,7 +4,9 @@ use super::Directories;
 use crate::files::PartitionPath;
 use crate::types::{ReadError, read_failed};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, parse_directory_aside};
+use coreline_formats::protocol::topic_name::{
+    DAMAGED_SUFFIX, DELETED_SUFFIX, DIRECTORY_NAME_LEN_MAX, parse_directory_aside,
+};
 use coreline_io::Runtime;
 use std::rc::Rc;
 
@@ -46,7 +48,9 @@ impl<R: Runtime> Directories<R> {
         if kept.len() < KEPT_MAX {
             return Ok(());
         }
-        let Some((name, _)) = kept.iter().find(|(_, (topic, index))| is_in_sync(topic, *index)) else {
+        // A name that may be shortened does not tell whose files these are.
+        let mut named = kept.iter().filter(|(name, _)| name.len() < DIRECTORY_NAME_LEN_MAX);
+        let Some((name, _)) = named.find(|(_, (topic, index))| is_in_sync(topic, *index)) else {
             return Err(ReadError::new(
                 ErrorCode::KafkaStorageError,
                 format!(
