@@ -206,7 +206,13 @@ impl<H: ShareHost> Shares<H> {
         let isolation = Isolation::ReadUncommitted;
         let read =
             ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch: None };
-        Ok(host.read(queue.id, read).await.map_err(failed)?.records)
+        let read = host.read(queue.id, read).await.map_err(failed)?;
+        // A new leader may not know yet what its predecessor has delivered. No records would pass for deleted ones.
+        if read.high_watermark <= offset {
+            let message = format!("the record at offset {offset} is not yet known to be committed");
+            return Err(CommandError::new(ErrorCode::OffsetNotAvailable, message));
+        }
+        Ok(read.records)
     }
 
     /// Returns the topic with this name if it may get dead letters. Creates it if the broker's settings say so.

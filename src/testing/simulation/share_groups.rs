@@ -7,7 +7,6 @@ use crate::cluster::ClusterPlan;
 use crate::coverage::Reach;
 use crate::features::with_object_store;
 use crate::groups::text;
-use crate::mirror;
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::queue::redrive;
@@ -19,8 +18,10 @@ use crate::share_consumer::{
 };
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_seeded_cluster};
 use crate::world::World;
+use crate::{mirror, replicas, side_topic};
 use coreline::controller::features::FORMAT_VERSION;
 use coreline::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline::log::batch;
 use coreline::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline::protocol::move_partition::MovePartitionRequest;
 use coreline::protocol::share::AcknowledgeType::{self, Accept, Release};
@@ -392,6 +393,53 @@ fn records_at_offsets_that_an_unclean_election_has_reused_are_delivered() {
         cluster.until("the backlog", async |world| has_backlog(world, 0, 6).await).await;
         assert_eq!(accept_all(cluster).await, Vec::from_iter(3..9));
     });
+}
+
+/// After the crash, the high watermark is that of an old checkpoint, until all 3 replicas are back.
+#[test]
+fn a_dead_letter_waits_for_its_copy_while_the_high_watermark_is_behind() {
+    let plan = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
+    with_seeded_cluster(
+        1,
+        Scenario { cluster: plan, ..scenario() },
+        &[("min.insync.replicas", "3")],
+        async |cluster| {
+            begin(cluster, &[SETTINGS[2], ("errors.deadletterqueue.copy.record.enable", "true")]).await;
+            cluster.write(1).await;
+            let reject = async |world: &World| {
+                let mut worker = Worker::connect(world, 0).await.map_err(lost)?;
+                let (offset, _) = worker.send(None, 1000).await.map_err(lost)?.ok_or("no record")?;
+                worker.send(Some((offset, AcknowledgeType::Reject)), 0).await.map_err(lost)
+            };
+            cluster.until("reject the record", reject).await;
+            cluster.kill(&[0, 1, 2]);
+            cluster.start(&[0, 1]);
+            cluster.hosts.pass(ms(12_000)).await;
+            let takes_letters = [("errors.deadletterqueue.group.enable", "true")];
+            cluster
+                .until("create the topic", async |world| {
+                    side_topic::create(world, DEAD_LETTERS, 2, &takes_letters).await
+                })
+                .await;
+            let fetch = async |world: &World| {
+                Worker::connect(world, 0).await.map_err(lost)?.send(None, 1000).await.map_err(lost)
+            };
+            cluster.until("load the queue", fetch).await;
+            cluster.hosts.pass(ms(5000)).await;
+            cluster.start(&[2]);
+            cluster.until("the record is finished", async |world| has_finished(world, 0, 1).await).await;
+
+            let read = async |world: &World| {
+                let partition = find(world, DEAD_LETTERS, 0).await?;
+                let connection = Connection::open_to(world, "reader", partition.leader.ok_or(Lost)?).await?;
+                replicas::read(world, &connection, &partition, (0, 1)).await
+            };
+            let letter = &cluster.until("read the letter", async |world| read(world).await.map_err(lost)).await[&0];
+            let has_value = batch::records(&batch::parse_header(letter).expect("a batch"), letter)
+                .map(|record| record.expect("a record").value.is_some());
+            assert_eq!(Vec::from_iter(has_value), [true]);
+        },
+    );
 }
 
 #[test]
