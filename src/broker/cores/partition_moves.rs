@@ -266,11 +266,13 @@ async fn send_to_all<R: Runtime>(shard: &Rc<Shard<R>>, step: impl Fn() -> MoveSt
     results.iter().all(Result::is_ok)
 }
 
-/// Carries out a step on this shard. `on_handed_over` is called when a partition has left this shard.
+/// Carries out a step on this shard. `on_handed_over` is called when a partition has left this shard, and `on_staying` when
+/// its move has failed.
 pub(crate) async fn carry_out<R: Runtime>(
     shard: &Rc<Shard<R>>,
     step: MoveStep,
     on_handed_over: impl Fn(PartitionId),
+    on_staying: impl Fn(PartitionId),
 ) -> MoveStepResult {
     let (gate, store) = (&shard.gate, &shard.store);
     match step {
@@ -281,7 +283,9 @@ pub(crate) async fn carry_out<R: Runtime>(
             send(shard, owner, MoveStep::Barrier).await?;
         }
         MoveStep::Barrier => {}
-        MoveStep::HandOver(partition) => return hand_over(shard, partition, on_handed_over).await,
+        MoveStep::HandOver(partition) => {
+            return hand_over(shard, partition, on_handed_over).await.inspect_err(|_| on_staying(partition));
+        }
         MoveStep::TakeBack(partition) => {
             let image = shard.image();
             if image.partition(partition).is_some_and(|found| found.is_on(shard.node_id()) && !shard.owns(found)) {
@@ -294,6 +298,7 @@ pub(crate) async fn carry_out<R: Runtime>(
             // This load uses the state that would have moved along. If the load fails, the next request loads without
             // that state.
             drop(store.log(partition).load_end_offsets().await);
+            on_staying(partition);
         }
         MoveStep::Expect(partition, state) => store.expect(partition, *state).await,
         MoveStep::TakeOver(partition) => drop(store.log(partition).load_end_offsets().await),

@@ -160,6 +160,9 @@ pub(super) struct Follower<R: Runtime> {
     without_room: Rc<WithoutRoom<R>>,
     /// Where the leader of each partition is, and in which epoch.
     followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
+    /// The partitions that no connection fetches, because a task aligns their log or finds its end. There is at most one task in a
+    /// leader epoch, also if the partition was not followed for a while: a second one could truncate what was fetched after the first.
+    joining: RefCell<BTreeSet<(PartitionId, LeaderEpoch)>>,
     fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
     /// The number of open connections to leaders.
     fetch_connections: Cell<usize>,
@@ -190,6 +193,7 @@ impl<R: Runtime> Follower<R> {
             throttles: Rc::clone(throttles),
             without_room: Rc::clone(without_room),
             followed: RefCell::default(),
+            joining: RefCell::default(),
             fetchers: RefCell::default(),
             fetch_connections: Cell::default(),
             moving_starts: RefCell::default(),
@@ -248,14 +252,16 @@ impl<R: Runtime> Follower<R> {
 
     /// Follows the leader of a partition, from now on in this epoch.
     pub(super) fn follow(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, epoch: LeaderEpoch) {
-        if self.followed.borrow().get(&id) == Some(&(leader, epoch)) {
+        if self.leader_of(id) == Some((leader, epoch)) {
             return;
         }
         assert_ne!(leader.broker, self.shard.node_id(), "{id}: a broker does not follow itself");
 
         self.stop_following(id);
         self.followed.borrow_mut().insert(id, (leader, epoch));
-        spawn(&self.shard, "join a leader", Rc::clone(self).join(id, leader, epoch, Purpose::KeepUp));
+        if self.joining.borrow_mut().insert((id, epoch)) {
+            spawn(&self.shard, "join a leader", Rc::clone(self).join(id, epoch, Purpose::KeepUp));
+        }
     }
 
     /// Tells the leader everything about a partition again, because its log was hidden for a move.
@@ -277,23 +283,31 @@ impl<R: Runtime> Follower<R> {
         all.into_iter().flatten().for_each(|fetcher| fetcher.remove(id));
     }
 
-    fn follows(&self, id: PartitionId, leader: LeaderCore, epoch: LeaderEpoch) -> bool {
-        self.followed.borrow().get(&id) == Some(&(leader, epoch))
+    /// Returns the leader of a partition, if it is followed in this epoch.
+    fn leader_in(&self, id: PartitionId, epoch: LeaderEpoch) -> Option<LeaderCore> {
+        self.leader_of(id).filter(|(_, followed)| *followed == epoch).map(|(leader, _)| leader)
     }
 
-    /// Fetches a partition from the end of its log on, once that is known. It begins on the connection for `purpose`.
-    async fn join(self: Rc<Self>, id: PartitionId, leader: LeaderCore, leader_epoch: LeaderEpoch, purpose: Purpose) {
-        while self.follows(id, leader, leader_epoch) {
+    /// Fetches a partition from the end of its log on, once that is known. It begins on the connection for `purpose`. Each task
+    /// in [`Self::joining`] ends with this.
+    async fn join(self: Rc<Self>, id: PartitionId, leader_epoch: LeaderEpoch, purpose: Purpose) {
+        let store = &self.shard.store;
+        while self.leader_in(id, leader_epoch).is_some() {
             // It would rejoin the ISR of an idle partition at once, and hold up the next write.
-            if self.shard.store.several().is_some_and(|disks| disks.hangs(id)) {
+            if store.several().is_some_and(|disks| disks.hangs(id)) {
                 self.shard.runtime.sleep(pause_after(ErrorCode::KafkaStorageError.code())).await;
                 continue;
             }
-            match self.shard.store.log(id).committed_end().await {
-                Ok((end, last_epoch)) if self.follows(id, leader, leader_epoch) => {
-                    return self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);
+            match store.log(id).committed_end().await {
+                // A move has hidden the log meanwhile, so it cannot tell whether it lacks producers.
+                Ok(_) if store.log(id).local_end_offsets().is_none() => self.shard.runtime.sleep(AGAIN).await,
+                Ok((end, last_epoch)) => {
+                    let Some(leader) = self.leader_in(id, leader_epoch) else { break };
+                    let lacks_producers = last_epoch.0 < 0 && store.log(id).lacks_producers();
+                    let last_epoch = if lacks_producers { LeaderEpoch(LACKS_PRODUCERS) } else { last_epoch };
+                    self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);
+                    break;
                 }
-                Ok(_) => return,
                 Err(error) => {
                     tracing::debug!(partition = %id, "cannot be followed yet: {error}");
                     self.failed(id, format_args!("the log cannot be loaded: {error}"), next_step_here(error.code));
@@ -301,12 +315,19 @@ impl<R: Runtime> Follower<R> {
                 }
             }
         }
+        self.joining.borrow_mut().remove(&(id, leader_epoch));
     }
 
-    /// Drops a partition from its connection, and fetches it from the end of its log on.
-    fn join_again(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, epoch: LeaderEpoch, purpose: Purpose) {
+    /// Drops a partition from its connection until a task has joined it again.
+    fn take_off(&self, fetcher: &Fetcher, id: PartitionId, epoch: LeaderEpoch) {
         fetcher.remove(id);
-        spawn(&self.shard, "join a leader", Rc::clone(self).join(id, fetcher.leader, epoch, purpose));
+        let is_first = self.joining.borrow_mut().insert((id, epoch));
+        assert!(is_first, "{id}: a partition is not fetched while it joins");
+    }
+
+    fn start_aligning(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, news: ReplicaNews) {
+        self.take_off(fetcher, id, LeaderEpoch(news.leader_epoch));
+        spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, news));
     }
 
     /// Fetches a partition from this position on, as one that is near the end of the leader's log. If it is not, the
@@ -426,10 +447,7 @@ impl<R: Runtime> Follower<R> {
             index: id.index.0,
             leader_epoch: end.leader_epoch.0,
             end: end.end,
-            last_epoch: match end.last_epoch.0 {
-                ..0 if self.shard.store.log(id).lacks_producers() => LACKS_PRODUCERS,
-                epoch => epoch,
-            },
+            last_epoch: end.last_epoch.0,
             log_start: self.shard.store.log(id).local_end_offsets().map_or(-1, |ends| ends.log_start.0),
         };
         let request = ReplicaFetchRequest {
@@ -484,15 +502,13 @@ impl<R: Runtime> Follower<R> {
                     let cause = format_args!("the leader, broker {}, responds with {code}", fetcher.leader.broker);
                     self.failed(id, cause, "check the log and the disk of that broker");
                 }
-                fetcher.remove(id);
-                spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
+                self.start_aligning(fetcher, id, news);
                 continue;
             }
             if self.checked_logs.must_check(id, &news) {
-                fetcher.remove(id);
                 // The records would stay in memory during the check.
                 let news = ReplicaNews { records: Bytes::new(), ..news };
-                spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
+                self.start_aligning(fetcher, id, news);
                 continue;
             }
             let added = match news.records.is_empty() {
@@ -517,20 +533,17 @@ impl<R: Runtime> Follower<R> {
             let leader_epoch = LeaderEpoch(news.leader_epoch);
             // It may have left meanwhile, and joined again at another position.
             let Some(told) = fetcher.position(id, leader_epoch) else { continue };
-            let end = match (commit, self.shard.store.log(id).local_end_offsets()) {
-                (Some(Err(error)), _) => {
+            // A log that is hidden for a move follows again afterwards.
+            let committed = self.shard.store.log(id).local_end_offsets().map_or(told.end, |ends| ends.committed.0);
+            let end = match commit {
+                Some(Ok((end, last_epoch))) if (told.end..=committed).contains(&end.0) => {
+                    LogEnd { leader_epoch, end: end.0, last_epoch }
+                }
+                Some(Ok(_)) | None => told,
+                Some(Err(error)) => {
                     self.try_again(fetcher, id, &news, &error);
                     continue;
                 }
-                // The log is hidden for a move, which may fail. The leader repeats its news only if the partition joins again.
-                (_, None) => {
-                    self.join_again(fetcher, id, leader_epoch, Purpose::KeepUp);
-                    continue;
-                }
-                (Some(Ok((end, last_epoch))), Some(ends)) if (told.end..=ends.committed.0).contains(&end.0) => {
-                    LogEnd { leader_epoch, end: end.0, last_epoch }
-                }
-                (_, Some(_)) => told,
             };
             self.take_offsets(id, &news);
             let lag_bytes = u64::try_from(news.lag_bytes).unwrap_or(0);
@@ -564,11 +577,11 @@ impl<R: Runtime> Follower<R> {
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
             self.with_gaps.borrow_mut().insert(id);
-            return self.join_again(fetcher, id, LeaderEpoch(news.leader_epoch), Purpose::CatchUp);
+            let epoch = LeaderEpoch(news.leader_epoch);
+            self.take_off(fetcher, id, epoch);
+            return spawn(&self.shard, "join a leader", Rc::clone(self).join(id, epoch, Purpose::CatchUp));
         }
-        fetcher.remove(id);
-        let refused = self.refused(id, news, error.code);
-        spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, refused));
+        self.start_aligning(fetcher, id, self.refused(id, news, error.code));
     }
 
     /// Returns what to do about records that could not be appended, as a leader tells it. The records are left out: they
@@ -620,18 +633,15 @@ impl<R: Runtime> Follower<R> {
                 }
                 this.moving_starts.borrow_mut().remove(&id);
                 // A client may wait until the records are gone here, too. If more are to go, the leader tells it again.
-                let leader = this.followed.borrow().get(&id).map(|(leader, _)| *leader);
-                leader.into_iter().for_each(|leader| this.tell_again(id, leader));
+                this.leader_of(id).into_iter().for_each(|(leader, _)| this.tell_again(id, leader));
             });
         }
     }
 
     /// Makes the end of a log fit that of its leader, and fetches from there on.
-    async fn align(self: Rc<Self>, id: PartitionId, leader: LeaderCore, news: ReplicaNews) {
+    async fn align(self: Rc<Self>, id: PartitionId, news: ReplicaNews) {
         let (store, epoch) = (&self.shard.store, LeaderEpoch(news.leader_epoch));
-        if !self.follows(id, leader, epoch) {
-            return;
-        }
+        let Some(leader) = self.leader_in(id, epoch) else { return self.join(id, epoch, Purpose::KeepUp).await };
         let aligned = if news.diverged_end >= 0 {
             let refused = || {
                 let cause = format_args!(
@@ -666,6 +676,6 @@ impl<R: Runtime> Follower<R> {
             }
             self.shard.runtime.sleep(RECONNECT).await;
         }
-        self.join(id, leader, epoch, Purpose::KeepUp).await;
+        self.join(id, epoch, Purpose::KeepUp).await;
     }
 }

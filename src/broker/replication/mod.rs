@@ -180,9 +180,10 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Resumes the replication of a partition whose move to another core has failed.
-    pub(crate) async fn partition_stays(&self, id: PartitionId) {
+    pub(crate) fn partition_stays(&self, id: PartitionId) {
         self.follower.follow_again(id);
-        self.leader.tell_store_again(id).await;
+        let leader = Rc::clone(&self.leader);
+        spawn(&self.shard, "lead again", async move { leader.tell_store_again(id).await });
     }
 
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).

@@ -2,7 +2,7 @@
 
 use crate::controller::{apply_image, apply_settings, is_for_same_process};
 use crate::cores::connection_hand_over::Arrivals;
-use crate::cores::messages::{BrokerMesh, Event, MoveStep, Reply, Request};
+use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
 use crate::cores::{balancing, partition_moves, partition_requests};
 use crate::handlers::Handlers;
 use crate::metrics::{core_connections, core_load, core_traffic};
@@ -102,17 +102,9 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 let handlers = handlers.clone();
                 self.runtime.spawn(TaskGroup::Requests, "step of a move", async move {
                     let on_handed_over = |partition| handlers.partition_left(partition);
-                    let (handed_over, taken_back) = match step {
-                        MoveStep::HandOver(id) => (Some(id), None),
-                        MoveStep::TakeBack(id) => (None, Some(id)),
-                        _ => (None, None),
-                    };
-                    let result = partition_moves::carry_out(handlers.shard(), step, on_handed_over).await;
-                    let stays = taken_back.or(handed_over.filter(|_| result.is_err()));
+                    let on_staying = |partition| handlers.replication().partition_stays(partition);
+                    let result = partition_moves::carry_out(handlers.shard(), step, on_handed_over, on_staying).await;
                     reply.send(Reply::MoveStep(result));
-                    if let Some(id) = stays {
-                        handlers.replication().partition_stays(id).await;
-                    }
                 });
             }
             (Request::LogSizes(ids), Some(handlers)) => {

@@ -12,7 +12,7 @@ pub struct LogEnd {
     pub leader_epoch: LeaderEpoch,
     /// The end of what it has committed.
     pub end: i64,
-    /// The leader epoch of the last record before it; -1 if there is none.
+    /// The leader epoch of the last record before it. If there is none, -1 or the protocol's `LACKS_PRODUCERS`.
     pub last_epoch: LeaderEpoch,
 }
 

@@ -7,6 +7,7 @@ use crate::disks::{DISK_A, DISK_B, Sickness, describe, request_move};
 use crate::groups::text;
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
+use crate::racks;
 use crate::records::{self, Codec, RecordId};
 use crate::replicas;
 use crate::scenario::Scenario;
@@ -16,7 +17,7 @@ use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
 use coreline::protocol::describe_health::{DescribeHealthRequest, STUCK};
 use coreline_io::Clock;
-use coreline_io::sim::{DiskFaults, DiskOp};
+use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, TopicName};
 use std::path::{Path, PathBuf};
@@ -24,6 +25,8 @@ use std::time::Duration;
 
 /// A topic with partitions on all disks.
 const OTHER: &str = "other";
+/// The server that is no broker, in clusters that have one.
+const CONTROLLER: ServerNumber = 3;
 
 fn with_disks(test: impl AsyncFnOnce(&mut Cluster)) {
     let plain = scenario();
@@ -468,6 +471,83 @@ fn startup_completes_a_move_that_was_recorded() {
         for (server, to) in targets.iter().enumerate() {
             assert_eq!(listed(cluster, server, (TOPIC, 0)).await, [((*to).to_owned(), false)]);
         }
+    });
+}
+
+/// Partitions set records aside one after the other. While this one waits, `disturb` makes it follow its leader anew. Another
+/// partition delays further truncations until the follower could have fetched new records. `disturb` gets the follower and the leader.
+fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNumber)) {
+    let settings = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
+    let plan = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
+    let scenario = Scenario { log_dirs: &[DISK_A, DISK_B], cluster: plan, ..scenario() };
+    with_cluster_of(scenario, &settings, async |cluster| {
+        cluster.create(OTHER, 2, &settings).await;
+        cluster.write(5).await;
+        let [first, second, last] = cluster.all_in_sync().await.replicas[..] else { panic!("3 replicas") };
+        cluster.kill(&[last]);
+        cluster.all_tell("a follower leaves", |partition| partition.in_sync.len() == 2).await;
+        cluster.write(10).await;
+        for index in 0..2 {
+            let id = RecordId { producer: 1, number: 0 };
+            let batch = records::encode(0, id, &[100], false, cluster.world.client.wall_ms(), Codec::None, None);
+            let write = async |world: &_| match produce_to(world, first, (OTHER, index), ALL, batch.clone()).await {
+                Err(_) => produce_to(world, second, (OTHER, index), ALL, batch.clone()).await,
+                written => written,
+            };
+            cluster.until("write to the other topic", write).await;
+        }
+        // High watermarks reach the disks.
+        cluster.hosts.pass(ms(6000)).await;
+        cluster.kill(&[first, second]);
+        cluster.start(&[last]);
+        cluster.partition("an unclean election", |partition| partition.leader == Some(last)).await;
+        cluster.give_up_from(5);
+        cluster.write(5).await;
+
+        cluster.machine(first).disk_faults(|faults| {
+            faults.slow(DiskOp::Read, &format!("/{TOPIC}-0/"), ms(10));
+            faults.slow(DiskOp::Read, &format!("/{OTHER}-1/"), ms(100));
+            faults.slow(DiskOp::Write, "-truncated", ms(20_000));
+        });
+        cluster.start(&[first]);
+        cluster.hosts.pass(ms(3000)).await;
+        disturb(cluster, first, last).await;
+        cluster.hosts.pass(ms(80_000)).await;
+        let machine = cluster.machine(first);
+        let is_aside = |path: &str| path.contains(&format!("/{TOPIC}-0.")) && path.contains("-truncated/");
+        let paths = machine.files().into_iter().map(|(path, _)| path).filter(|path| is_aside(&path.to_string_lossy()));
+        let batches =
+            paths.flat_map(|path| records::decode(0, &machine.file_contents(path).expect("a file")).expect("batches"));
+        let numbers: Vec<u32> = batches.flat_map(|batch| batch.records).map(|record| record.id.number).collect();
+        assert_eq!(numbers, Vec::from_iter(5..15));
+        cluster.start(&[second]);
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn moves_do_not_make_a_follower_truncate_twice() {
+    truncates_once(async |cluster, follower, _| {
+        let from = disk_of(cluster, follower).await;
+        for to in [other_than(&from), &from] {
+            assert_eq!(ask_to_move(cluster, follower, (TOPIC, 0), to).await, Some(ErrorCode::None));
+            wait_until_on(cluster, follower, (TOPIC, 0), to).await;
+        }
+    });
+}
+
+/// No other replica may lead, so the leader keeps its epoch.
+#[test]
+fn a_leader_that_is_fenced_for_a_while_does_not_make_a_follower_truncate_twice() {
+    truncates_once(async |cluster, _, leader| {
+        for topic in [TOPIC, OTHER] {
+            let forbid =
+                async |world: &_| racks::set(world, Some(topic), "unclean.leader.election.enable", "false").await;
+            cluster.until("forbid unclean elections", forbid).await;
+        }
+        cluster.cut(leader, CONTROLLER);
+        cluster.hosts.pass(ms(11_000)).await;
+        cluster.heal(leader, CONTROLLER);
     });
 }
 

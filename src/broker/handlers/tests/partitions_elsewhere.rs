@@ -142,7 +142,7 @@ fn a_partition_that_was_handed_over_does_not_count_as_unknown() {
         let owner = shards.into_iter().find(|shard| shard.store.log(id).is_here()).expect("a shard has the partition");
         let moved = owner.runtime.clone().spawn(TaskGroup::Requests, "move", async move {
             for step in [MoveStep::HandOver(id), MoveStep::Open(id)] {
-                assert!(carry_out(&owner, step, drop).await.is_ok());
+                assert!(carry_out(&owner, step, drop, drop).await.is_ok());
             }
         });
         moved.await;
