@@ -27,7 +27,7 @@ const LEFT_OUT: [&str; 3] = [".deleted", ".cleaned", ".tmp"];
 #[derive(Clone, Debug)]
 pub(super) struct FutureReplica(PathBuf);
 
-fn unless_missing<T>(result: IoResult<T>) -> IoResult<Option<T>> {
+pub(super) fn unless_missing<T>(result: IoResult<T>) -> IoResult<Option<T>> {
     match result {
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
         result => result.map(Some),

@@ -357,7 +357,10 @@ impl<R: Runtime> Attempt<'_, R> {
             return Ok(());
         }
         if let Ok(Err(error)) = self.on(self.from, self.source.remove_departed(departed)).await {
-            tracing::warn!("failed to remove the old directory of the replica {}: {error}", self.name);
+            tracing::warn!(
+                "failed to remove the old directory of the replica {}; the next startup makes it a stray directory: {error}",
+                self.name
+            );
         }
         Ok(())
     }

@@ -13,7 +13,7 @@
 //! | its new replica is on an absent disk, and may be needed | stays as it is, until that disk returns |
 //! | otherwise | is the replica again |
 
-use super::copy::{FutureReplica, remove_directory, rename_aside};
+use super::copy::{FutureReplica, remove_directory, rename_aside, unless_missing};
 use super::log_dir::Trouble;
 use super::node_disks::Disks;
 use super::startup_directory_checks::{Refusal, has_journals};
@@ -77,10 +77,13 @@ pub(crate) async fn locate<R: Runtime>(
     for (id, disk) in led_by_others {
         this.set_aside(id, disk, "another broker leads the partition").await;
     }
-    let has_moved = if is_recorded { this.follow_directories().await? } else { this.record_first().await? };
+    let listing = this.list(|_| true).await;
+    let has_moved =
+        if is_recorded { this.follow_directories(&listing).await? } else { this.record_first(&listing).await? };
     for (id, disk) in old_copies {
         this.settle_old_copy(id, disk).await;
     }
+    this.set_duplicates_aside(listing).await;
     disks.placements.with(|known, entries| {
         for placement in entries.values() {
             disks.dir(placement.disk).replicas.fetch_add(1, Relaxed);
@@ -169,15 +172,40 @@ impl<R: Runtime> Locator<'_, R> {
         );
     }
 
+    /// Sets aside further directories of replicas that have one on their recorded disk, such as one that a move has left.
+    async fn set_duplicates_aside(&self, listing: Listing) {
+        for (id, listed) in listing.into_entries().filter(|(_, listed)| listed.len() > 1) {
+            let Some(recorded) = self.disks.disk_of(id).filter(|recorded| listed.contains(recorded)) else { continue };
+            for disk in listed.into_iter().filter(|disk| *disk != recorded) {
+                if !self.holds(disk, id).await || !self.holds(recorded, id).await {
+                    continue;
+                }
+                let why = format!("the replica is in {}", self.disks.dir(recorded).name);
+                // It is not used in any case, so a failure must not cost the other replicas of its disk.
+                if let Some(Err(error)) =
+                    self.disks.unless_offline(self.rt, disk, self.make_stray(id, disk, &why)).await
+                {
+                    let name = self.image.partition_name(id);
+                    tracing::warn!("failed to rename an old copy of {name}; will retry at the next startup: {error}");
+                }
+            }
+        }
+    }
+
     /// Makes an old copy a stray directory. Under its own name, a later startup could take it for the replica.
     async fn set_aside(&self, id: PartitionId, disk: u16, why: &str) {
+        self.on_disk(disk, self.make_stray(id, disk, why)).await;
+    }
+
+    async fn make_stray(&self, id: PartitionId, disk: u16, why: &str) -> IoResult<()> {
         let (name, dir) = (self.image.partition_name(id), self.disks.dir(disk));
-        if let Some(Some(aside)) = self.on_disk(disk, rename_aside(self.rt, &dir.path, &name, STRAY_SUFFIX)).await {
+        if let Some(aside) = rename_aside(self.rt, &dir.path, &name, STRAY_SUFFIX).await? {
             tracing::warn!(
                 "the old copy of {name} is not used, because {why}. Its records are kept in {}: see `coreline log stray list`",
                 aside.display()
             );
         }
+        Ok(())
     }
 
     /// Completes the moves to a disk that were recorded, and has the others begin again.
@@ -209,9 +237,9 @@ impl<R: Runtime> Locator<'_, R> {
     /// Returns true if a disk has the directory of a partition, and not that of an earlier topic with the same name.
     async fn holds(&self, disk: u16, id: PartitionId) -> bool {
         let path = self.disks.dir(disk).path.join(self.image.partition_name(id)).join("partition.metadata");
-        let file = self.disks.unless_offline(self.rt, disk, self.rt.read_file(&path)).await;
-        file.and_then(Result::ok)
-            .is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic))
+        // A directory that was overlooked could be replaced by an empty replica.
+        let file = self.on_disk(disk, async { unless_missing(self.rt.read_file(&path).await) }).await;
+        file.flatten().is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic))
     }
 
     async fn list(&self, wanted: impl Fn(u16) -> bool) -> Listing {
@@ -229,14 +257,14 @@ impl<R: Runtime> Locator<'_, R> {
     }
 
     /// Returns the partitions that have no directory on their recorded disk but one on another disk, with that disk.
-    async fn misplaced(&self) -> Result<Vec<(PartitionId, u16)>, Refusal> {
+    async fn misplaced(&self, listing: &Listing) -> Result<Vec<(PartitionId, u16)>, Refusal> {
         let mut misplaced = Vec::new();
-        for (id, listed) in self.list(|_| true).await.into_entries() {
+        for (id, listed) in listing.entries() {
             if self.disks.disk_of(id).is_some_and(|disk| listed.contains(&disk)) || self.awaits_disk(id) {
                 continue;
             }
             let mut holders = Vec::new();
-            for disk in listed {
+            for &disk in listed {
                 holders.extend(self.holds(disk, id).await.then_some(disk));
             }
             if let [one, other, ..] = holders[..] {
@@ -256,9 +284,10 @@ impl<R: Runtime> Locator<'_, R> {
     /// As [`Self::misplaced`], after a drain. A directory that was moved while the journal had records of it lacks these. Its
     /// partition stays with the journal, whose store refuses to load it until the directory is back.
     async fn misplaced_after_drain(&self) -> Result<Vec<(PartitionId, u16)>, Refusal> {
-        let mut misplaced = self.misplaced().await?;
+        let mut misplaced = self.misplaced(&self.list(|_| true).await).await?;
         for (disk, dir) in self.disks.online() {
-            let listed = self.disks.unless_offline(self.rt, disk, self.rt.list_dir(&dir.path.join(REFUSED))).await;
+            let listed =
+                self.on_disk(disk, async { unless_missing(self.rt.list_dir(&dir.path.join(REFUSED)).await) }).await;
             let refused: BTreeSet<String> = listed.into_iter().flatten().flatten().map(|file| file.name).collect();
             for (id, holder) in misplaced.iter_mut().filter(|(_, holder)| !refused.is_empty() && *holder != disk) {
                 let was_here = self.disks.disk_of(*id).is_none_or(|recorded| recorded == disk);
@@ -286,8 +315,8 @@ impl<R: Runtime> Locator<'_, R> {
     }
 
     /// Records the disks of partitions whose directories are elsewhere than recorded. Returns true if there are any.
-    async fn follow_directories(&self) -> Result<bool, Refusal> {
-        let misplaced = self.misplaced().await?;
+    async fn follow_directories(&self, listing: &Listing) -> Result<bool, Refusal> {
+        let misplaced = self.misplaced(listing).await?;
         if misplaced.is_empty() {
             return Ok(false);
         }
@@ -306,8 +335,8 @@ impl<R: Runtime> Locator<'_, R> {
     }
 
     /// Records the disks of all partitions, on a node that has no record yet.
-    async fn record_first(&self) -> Result<bool, Refusal> {
-        let mut used: BTreeSet<u16> = self.list(|_| true).await.values().flatten().copied().collect();
+    async fn record_first(&self, listing: &Listing) -> Result<bool, Refusal> {
+        let mut used: BTreeSet<u16> = listing.values().flatten().copied().collect();
         for (disk, dir) in self.disks.online() {
             used.extend(has_journals(self.rt, &dir.path).await.then_some(disk));
         }

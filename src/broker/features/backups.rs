@@ -237,7 +237,11 @@ impl<R: Runtime> Local for Logs<R> {
                     return Ok(None);
                 };
                 all.push(Quiet { id, epoch: LeaderEpoch(epoch), commits });
-                written.extend(store.log(id).appended_end().map(|end| (id, end)));
+                let Some(end) = store.log(id).appended_end() else {
+                    // Its disk is offline, or it switches to another one while a commit may still be in progress.
+                    return store.log(id).load_end_offsets().await.map(|_| None).map_err(|error| error.message);
+                };
+                written.push((id, end));
             }
             // A transaction counts as complete early if its markers share the group commit of its decision.
             for _ in 0..COMMIT_POLLS {

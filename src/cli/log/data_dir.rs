@@ -83,13 +83,18 @@ pub(crate) fn bases_of(names: &[String], wanted: FileKind) -> Vec<i64> {
     bases
 }
 
-/// Reads the metadata of the cluster, as far as it is readable.
+/// Reads the metadata of the cluster, as far as it is readable. It is empty if a file cannot be read at all.
 pub(crate) fn topics(data_dir: &Path) -> ClusterImage {
+    read_topics(data_dir).unwrap_or_default()
+}
+
+/// Reads the metadata of the cluster, as far as it is not corrupt.
+pub(super) fn read_topics(data_dir: &Path) -> io::Result<ClusterImage> {
     let directory = data_dir.join(METADATA);
-    let snapshot = fs::read(directory.join("snapshot")).ok().map(Bytes::from);
+    let snapshot = read_if_there(&directory.join("snapshot"))?.map(Bytes::from);
     let index = snapshot.clone().and_then(|bytes| decode_snapshot(bytes).ok()).map_or(0, |s| s.index);
-    let log = fs::read(directory.join(log_name(index))).unwrap_or_default();
-    readable_image(snapshot, &log.into())
+    let log = read_if_there(&directory.join(log_name(index)))?.unwrap_or_default();
+    Ok(readable_image(snapshot, &log.into()))
 }
 
 /// Finds the directories of partitions. The topic id comes from the file `partition.metadata` in the directory, the

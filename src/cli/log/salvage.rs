@@ -11,7 +11,7 @@
 
 use super::batch_reader::{BatchReader, Next};
 use super::data_dir::{
-    META_PROPERTIES, METADATA, bases_of, lock, names, partitions, read_if_there, sync_dir, topics, write_file,
+    META_PROPERTIES, METADATA, bases_of, lock, names, partitions, read_if_there, read_topics, sync_dir, write_file,
     write_synced,
 };
 use super::node_directories::{NodeDirectories, is_same};
@@ -154,6 +154,13 @@ fn read_laps(files: &[(PathBuf, u32)]) -> io::Result<(Vec<LapPart>, Lap)> {
     Ok((laps, newest))
 }
 
+/// Reads `meta.properties`. A node without it counts as alone, so an error must not pass for its absence.
+fn owner(data_dir: &Path) -> io::Result<Option<MetaProperties>> {
+    let path = data_dir.join(META_PROPERTIES);
+    let file = read_if_there(&path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+    Ok(file.and_then(|file| MetaProperties::parse(&file).ok()))
+}
+
 fn journal(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
     if dir.join("clean").exists() {
         return Ok(Report::nothing_to_do(dir, "the node was shut down cleanly, so its journal is not needed"));
@@ -162,13 +169,12 @@ fn journal(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
     let files = if dry_run.is_on && !dir.exists() { Vec::new() } else { journal_files(dir)? };
     let (laps, begun) = read_laps(&files)?;
     let node = NodeDirectories::of(data_dir);
-    let (mut directories, names) = (HashMap::new(), topics(&node.metadata));
+    let (mut directories, names) = (HashMap::new(), read_topics(&node.metadata)?);
     for log_dir in node.all() {
         let may_hold = node.may_hold(log_dir);
         directories.extend(partitions(log_dir)?.into_iter().filter(|(id, _)| may_hold(*id)));
     }
-    let properties = fs::read(data_dir.join(META_PROPERTIES)).unwrap_or_default();
-    let owner = MetaProperties::parse(&properties).ok();
+    let owner = owner(data_dir)?;
     // Where another broker may lead that has everything.
     let is_elsewhere = |id: PartitionId| {
         let mut may_lead =
@@ -322,8 +328,7 @@ fn metadata(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> 
     if let Some(newer) = left.undecodable() {
         return Err(refused(newer));
     }
-    let properties = fs::read(data_dir.join("meta.properties")).unwrap_or_default();
-    let owner = MetaProperties::parse(&properties).ok();
+    let owner = owner(data_dir)?;
     let salvaged = left.encode(snapshot.as_ref(), owner.as_ref()).map_err(io::Error::other)?;
     let image = left.image(snapshot.as_ref());
     let followers = followers(&image, owner.map(|owner| BrokerId(owner.node_id)));
@@ -464,6 +469,19 @@ mod tests {
             let (lost, _) = report.salvaged.expect("a frame was damaged");
             assert!(lost.contains(expected), "{in_sync} in sync: {lost}");
             assert_eq!(noted_ends(&node), ends);
+        }
+    }
+
+    /// The gaps would be filled, and this replica would never fetch them.
+    #[test]
+    fn unreadable_metadata_does_not_pass_for_a_node_without_other_replicas() {
+        for file in [META_PROPERTIES.to_owned(), format!("{METADATA}/snapshot")] {
+            let node = broker(2, [true, false]);
+            let path = node.path().join(&file);
+            drop(fs::remove_file(&path));
+            fs::create_dir(path).expect("a temporary directory");
+            assert!(journal(node.path(), &journal_of(&node, 0), DryRun::default()).is_err(), "{file}");
+            assert!(!node.path().join(SET_ASIDE).exists());
         }
     }
 

@@ -54,7 +54,7 @@ impl<R: Runtime> LogStore<R> {
         if replay.has_states {
             states.recover(replay.is_clean).await?;
         }
-        let saved_high_watermarks = saved_checkpoints(rt, options).await;
+        let saved_high_watermarks = saved_checkpoints(rt, options).await?;
 
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
         let contents = Rc::new(replay.contents);

@@ -19,7 +19,7 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
-use crate::types::{Role, StoreOptions};
+use crate::types::{Role, StoreError, StoreOptions};
 use bytes::{Buf, Bytes};
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{Offset, PartitionId};
@@ -321,23 +321,32 @@ impl SavedHighWatermarks {
 }
 
 /// Returns the checkpoints of all shards, which the stores of a node read once for all of them.
-pub(crate) async fn saved_checkpoints<R: Runtime>(rt: &R, options: &StoreOptions) -> Arc<SavedHighWatermarks> {
+pub(crate) async fn saved_checkpoints<R: Runtime>(
+    rt: &R,
+    options: &StoreOptions,
+) -> Result<Arc<SavedHighWatermarks>, StoreError> {
     let dir = options.data_dir.join("journal").join(DIRECTORY);
-    let read = read_checkpoints(rt, &options.data_dir);
-    let saved = options.startup_reads.get(rt, (&dir, options.shard), read).await;
+    let read = async { read_checkpoints(rt, &options.data_dir).await.ok().map(Arc::new) };
+    let saved = match &*options.startup_reads.get(rt, (&dir, options.shard), read).await {
+        Some(saved) => Arc::clone(saved),
+        // An error cannot be shared, and may have passed.
+        None => {
+            let context = "read the high watermark checkpoints (remove a file that stays unreadable)";
+            Arc::new(read_checkpoints(rt, &options.data_dir).await.map_err(StoreError::io(context))?)
+        }
+    };
     options.checkpoint_numbers.continue_after(saved.last_number);
-    saved
+    Ok(saved)
 }
 
-/// Reads the checkpoints of all shards. Ignores files that cannot be read.
-pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> SavedHighWatermarks {
+/// Reads the checkpoints of all shards. Ignores corrupt files, but not errors that may pass: without its high watermark, a follower
+/// would truncate committed records and keep no copy.
+pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<SavedHighWatermarks> {
     let dir = data_dir.join("journal").join(DIRECTORY);
-    let entries = rt.list_dir(&dir).await.unwrap_or_else(|error| {
-        if error.kind != IoErrorKind::NotFound {
-            tracing::warn!(%error, "failed to read the high watermark checkpoint; consumers will see records once the other replicas have confirmed them again");
-        }
-        Vec::new()
-    });
+    let entries = match rt.list_dir(&dir).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => Vec::new(),
+        entries => entries?,
+    };
     let (mut newest, mut limits) = (IdMap::<(u64, i64)>::default(), IdMap::default());
     let mut last_number = 0;
     // Ignores an unfinished file that a crash left behind.
@@ -345,10 +354,9 @@ pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> Sav
         |name: &str| name.strip_prefix(FILE_PREFIX).is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
     for entry in entries.iter().filter(|entry| is_checkpoint(&entry.name)) {
         let path = dir.join(&entry.name);
-        let file = rt.read_file(&path).await;
-        let Some((number, found)) = file.as_ref().ok().and_then(|file| decode(Bytes::copy_from_slice(file))) else {
-            let why = file.err().map_or_else(|| "it is corrupt".to_owned(), |error| error.to_string());
-            tracing::warn!(path = %path.display(), why, "failed to read the high watermark checkpoint; consumers will see records once the other replicas have confirmed them again");
+        let file = rt.read_file(&path).await?;
+        let Some((number, found)) = decode(Bytes::copy_from_slice(&file)) else {
+            tracing::warn!(path = %path.display(), why = "it is corrupt", "failed to read the high watermark checkpoint; consumers will see records once the other replicas have confirmed them again");
             continue;
         };
         last_number = last_number.max(number);
@@ -364,7 +372,7 @@ pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> Sav
         }
     }
     let high_watermarks = newest.into_entries().map(|(id, (_, high_watermark))| (id, high_watermark)).collect();
-    SavedHighWatermarks { high_watermarks, proof_limits: limits, last_number }
+    Ok(SavedHighWatermarks { high_watermarks, proof_limits: limits, last_number })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::Clock;
-use coreline_io::sim::{CrashKind, SimNode, SimWorld};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimWorld};
 use futures_util::future::select;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -100,6 +100,20 @@ fn a_replica_must_reach_its_high_watermark() {
         assert!(node.remove_path(path("journal/high-watermarks")));
         assert!(load(&world, &node, role, Durability::Durable).is_ok_and(|end| end < 5), "the loss is accepted");
     }
+}
+
+/// Without the checkpoint, the follower would truncate committed records and keep no copy.
+#[test]
+fn a_checkpoint_that_cannot_be_read_does_not_count_as_absent() {
+    let (world, node) = world(1);
+    world.block_on(async {
+        append(&open_log(&node, Role::Leader, Durability::Durable).await, 0..5, LARGE).await;
+        node.runtime().sleep(CHECKPOINTED).await;
+    });
+    restart(&node);
+    node.disk_faults(|faults| faults.fail_every(DiskOp::Read, "high-watermarks-"));
+    let opened = world.block_on(LogStore::open(node.runtime(), dying_options(0, &Fatals::default())));
+    assert!(opened.is_err_and(|error| error.to_string().contains("high watermark checkpoints")));
 }
 
 /// Its followers would delete everything before its first record.

@@ -474,6 +474,56 @@ fn startup_completes_a_move_that_was_recorded() {
     });
 }
 
+/// Under the partition's name, the outdated directory would be loaded if the other disk were lost.
+#[test]
+fn startup_sets_aside_a_directory_that_a_move_has_left() {
+    with_disks(async |cluster| {
+        write_to_segments_and_journals(cluster).await;
+        let (from, machine) = (disk_of(cluster, 0).await, cluster.machine(0).clone());
+        machine.disk_faults(|faults| faults.slow(DiskOp::Sync, "replica-placement", ms(100)));
+        let hits = || machine.disk_faults(|faults| faults.hits());
+        let before = hits();
+        assert_eq!(ask_to_move(cluster, 0, (TOPIC, 0), other_than(&from)).await, Some(ErrorCode::None));
+        while hits() == before {
+            cluster.hosts.pass(ms(1)).await;
+        }
+        machine.disk_faults(|faults| faults.no_room(DiskOp::Meta, &format!("{from}/{TOPIC}-0")));
+        cluster.hosts.pass(ms(2000)).await;
+        cluster.write(5).await;
+        // A disk without space for the new name stays online.
+        restart(cluster, 0).await;
+        neighbor(cluster, 0, &from).await;
+        assert!(cluster.hosts.all[0].has_two_copies());
+
+        machine.disk_faults(DiskFaults::clear);
+        restart(cluster, 0).await;
+        assert!(!cluster.hosts.all[0].has_two_copies());
+        assert!(machine.files().iter().any(|(path, _)| path.to_string_lossy().contains("-stray/")));
+        assert_eq!(disk_of(cluster, 0).await, other_than(&from));
+        cluster.check_all().await;
+    });
+}
+
+/// As after a restore, the node has no record of its replicas' disks. It must not give this one the other disk, empty.
+#[test]
+fn startup_does_not_overlook_a_directory_that_it_cannot_read() {
+    with_disks(async |cluster| {
+        write_to_segments_and_journals(cluster).await;
+        let dir = disk_of(cluster, 0).await;
+        neighbor(cluster, 0, other_than(&dir)).await;
+        cluster.hosts.all[0].set("cordoned.log.dirs", &dir);
+        cluster.hosts.all[0].stop().await;
+        assert!(cluster.machine(0).remove_path(format!("{DATA_DIR}/replica-placement")));
+        let file = format!("{TOPIC}-0/partition.metadata");
+        cluster.machine(0).disk_faults(|faults| faults.fail_next(DiskOp::Read, &file));
+        cluster.hosts.all[0].keeps_offline_disks = true;
+        cluster.hosts.all[0].may_not_start = vec![ExitReason::DataDirectory];
+        cluster.start(&[0]);
+        cluster.hosts.wait_until_ready().await;
+        assert_eq!(disk_of(cluster, 0).await, dir);
+    });
+}
+
 /// Partitions set records aside one after the other. While this one waits, `disturb` makes it follow its leader anew. Another
 /// partition delays further truncations until the follower could have fetched new records. `disturb` gets the follower and the leader.
 fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNumber)) {

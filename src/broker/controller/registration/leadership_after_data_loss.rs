@@ -9,7 +9,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
 use coreline_formats::log::log_config::Durability;
-use coreline_io::Runtime;
+use coreline_io::{IoErrorKind, Runtime};
 use coreline_store::{may_lack_unsynced, note_start_of_machine};
 use std::path::Path;
 use std::time::Duration;
@@ -19,6 +19,8 @@ const LOGGER: &str = "coreline_broker::controller::registration";
 /// How long a broker that may lack records waits for others that may serve soon. Each does, or its session ends. But one
 /// that ends at every start begins another session each time.
 const OTHERS_WITHIN: Duration = Duration::from_secs(60);
+/// How often the marker of a salvaged journal is read while that fails.
+const MARKER_READS: usize = 3;
 
 /// Why a broker may lack records that it has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +57,28 @@ impl<R: Runtime> OwnBroker<R> {
         }
     }
 
+    /// Returns `None` if there is none. An error that persists counts as that, too: a dead disk must not keep the others from serving.
+    async fn read_salvage_marker(&self, path: &Path) -> Option<Vec<u8>> {
+        for _ in 0..MARKER_READS {
+            match self.node.runtime.read_file(path).await {
+                Ok(file) => return Some(file),
+                Err(error) if error.kind == IoErrorKind::NotFound => break,
+                Err(error) => {
+                    tracing::warn!(target: LOGGER, "failed to determine whether a journal was salvaged: {error}")
+                }
+            }
+            self.node.runtime.sleep(RETRY).await;
+        }
+        None
+    }
+
     /// The same after a journal was salvaged, for all partitions that other brokers have, too. Waits until one of them can
     /// lead each partition: if this broker did, the others would remove what it lacks. If the others wait, too, the one
     /// whose log reaches furthest has no more to wait for, because they leave the partition to it.
     pub(super) async fn leave_salvaged(&self, log_dir: &Path) {
         let mark = log_dir.join("journal").join(LEFT_FILE);
         let mut warned = false;
-        while let Ok(file) = self.node.runtime.read_file(&mark).await {
+        while let Some(file) = self.read_salvage_marker(&mark).await {
             // Without the ends of its logs, as an earlier version has left it, this broker waits for all others.
             let log_ends: LogEnds = serde_json::from_slice(&file).unwrap_or_default();
             match self.lose_records(Risk::SalvagedJournal, &log_ends).await {

@@ -237,7 +237,7 @@ fn the_next_checkpoint_is_without_a_deleted_partition() {
             // Checkpoints are written some seconds after a change.
             node.runtime().sleep(Duration::from_secs(10)).await;
             let data_dir = Path::new(SimNode::DATA_DIR);
-            checkpoints::high_watermarks::read_checkpoints(&node.runtime(), data_dir).await.of(id(0))
+            checkpoints::high_watermarks::read_checkpoints(&node.runtime(), data_dir).await.expect("readable").of(id(0))
         };
         assert_eq!(noted().await, Some(5));
         store.delete(id(0)).await.expect("deleted");

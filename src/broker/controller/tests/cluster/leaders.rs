@@ -262,6 +262,8 @@ fn a_broker_with_a_salvaged_journal_waits_until_another_one_can_lead() {
     let cluster = Cluster::new(1, 3, 2, 0);
     let leader = with_salvaged_journal(&cluster);
     let is_active = |id: i32| cluster.image(leader).is_some_and(|image| image.is_active(BrokerId(id)));
+    // A marker that cannot be read is not absent.
+    cluster.machines[3].node.disk_faults(|faults| faults.fail_next(DiskOp::Read, LEFT_FILE));
     cluster.restart(3);
     cluster.world.run_for(Duration::from_secs(30));
     assert_eq!(leaders(&cluster, leader, "t"), [None]);
