@@ -235,11 +235,15 @@ impl<R: Runtime> Locator<'_, R> {
     }
 
     /// Returns true if a disk has the directory of a partition, and not that of an earlier topic with the same name.
-    async fn holds(&self, disk: u16, id: PartitionId) -> bool {
+    async fn try_holds(&self, disk: u16, id: PartitionId) -> IoResult<bool> {
         let path = self.disks.dir(disk).path.join(self.image.partition_name(id)).join("partition.metadata");
-        // A directory that was overlooked could be replaced by an empty replica.
-        let file = self.on_disk(disk, async { unless_missing(self.rt.read_file(&path).await) }).await;
-        file.flatten().is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic))
+        let file = unless_missing(self.rt.read_file(&path).await)?;
+        Ok(file.is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic)))
+    }
+
+    /// As [`Self::try_holds`], for directories that may be left as they are after an error.
+    async fn holds(&self, disk: u16, id: PartitionId) -> bool {
+        matches!(self.disks.unless_offline(self.rt, disk, self.try_holds(disk, id)).await, Some(Ok(true)))
     }
 
     async fn list(&self, wanted: impl Fn(u16) -> bool) -> Listing {
@@ -265,7 +269,9 @@ impl<R: Runtime> Locator<'_, R> {
             }
             let mut holders = Vec::new();
             for &disk in listed {
-                holders.extend(self.holds(disk, id).await.then_some(disk));
+                // After an error, the disk must go offline: an empty replica could take the place of this directory.
+                let holds = self.on_disk(disk, self.try_holds(disk, id)).await;
+                holders.extend((holds == Some(true)).then_some(disk));
             }
             if let [one, other, ..] = holders[..] {
                 let (name, [one, other]) =

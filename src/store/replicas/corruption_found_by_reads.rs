@@ -67,7 +67,7 @@ impl<R: Runtime> Replicas<R> {
 
     /// Removes one failed read that is a minute old and `is_wanted`, and reads its segment. Returns it if that is
     /// corrupt, and the partition still here: a deletion forgets only what was noted before.
-    async fn find_damage_in_use(
+    pub(super) async fn find_damage_in_use(
         self: &Rc<Self>,
         is_wanted: impl Fn(PartitionId, &FailedRead) -> bool,
     ) -> Option<(Rc<Partition>, FailedRead)> {
@@ -81,7 +81,7 @@ impl<R: Runtime> Replicas<R> {
 
     /// Reads the whole segment that holds `offset`. Returns true if a batch of it is corrupt or missing, or the device
     /// cannot read it. Returns false also if the segment was removed or replaced meanwhile.
-    pub(super) async fn is_damaged_at(&self, partition: &Rc<Partition>, offset: i64) -> bool {
+    async fn is_damaged_at(&self, partition: &Rc<Partition>, offset: i64) -> bool {
         let segment = partition.with(|log| {
             let base = log.segments.holding(offset).base;
             (base, log.flushed_size_of(base).unwrap_or(0), log.segments.generation())

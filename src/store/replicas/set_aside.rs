@@ -52,6 +52,8 @@ impl<R: Runtime> Replicas<R> {
         let mut aside = SetAside { directory: data_dir.join(name), records: 0, end: from };
         let (bytes, free) =
             (self.partitions.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
+        let earlier = self.rt.list_dir(&aside.directory).await.unwrap_or_default();
+        let bytes = bytes.saturating_sub(earlier.iter().map(|file| file.len).sum());
         // A part stays free: on a full disk, all partitions would refuse writes.
         if free / 5 * 4 < bytes {
             let message = format!(
@@ -77,7 +79,7 @@ impl<R: Runtime> Replicas<R> {
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
                     // A corrupt follower would never get in sync. Its repair keeps all files.
                     let is_follower = partition.spec.borrow().role == Role::Follower;
-                    if is_follower && self.is_damaged_at(partition, offset.0).await {
+                    if is_follower && self.find_damage_in_use(|failed, _| failed == id).await.is_some() {
                         self.damage.found_damage(id);
                     }
                     let message = format!(

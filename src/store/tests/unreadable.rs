@@ -306,15 +306,18 @@ fn records_that_cannot_be_set_aside_are_not_truncated() {
             let second = batch_of(&[0], 4_000).len() as u64;
             match is_corrupt {
                 true => damage(&node, second + MAGIC.start..second + MAGIC.end),
-                false => node.disk_faults(|faults| faults.fail_next(DiskOp::Read, &first_segment())),
+                false => node.disk_faults(|faults| faults.fail_every(DiskOp::Read, &first_segment())),
             }
-            assert!(!set_aside(&store).await, "corrupt: {is_corrupt}");
+            assert!(!set_aside(&store).await && store.damaged().is_empty(), "corrupt: {is_corrupt}");
             assert_eq!(store.log(id(0)).appended_end(), Some(10));
+            node.disk_faults(|faults| faults.clear());
+            node.runtime().sleep(Duration::from_secs(60)).await;
+            assert_eq!(set_aside(&store).await, !is_corrupt);
             if is_corrupt {
                 // The repair keeps all its files.
                 assert_eq!(store.damaged(), [id(0)]);
             } else {
-                assert!(set_aside(&store).await && store.damaged().is_empty());
+                assert!(store.damaged().is_empty());
                 assert_eq!(offsets_aside(&node), (1..10).collect());
             }
         });

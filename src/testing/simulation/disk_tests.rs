@@ -490,7 +490,9 @@ fn startup_sets_aside_a_directory_that_a_move_has_left() {
         machine.disk_faults(|faults| faults.no_room(DiskOp::Meta, &format!("{from}/{TOPIC}-0")));
         cluster.hosts.pass(ms(2000)).await;
         cluster.write(5).await;
-        // A disk without space for the new name stays online.
+        // The disk stays online without space for the new name, and if the directory cannot be read.
+        restart(cluster, 0).await;
+        machine.disk_faults(|faults| faults.fail_every(DiskOp::Read, &format!("{from}/{TOPIC}-0")));
         restart(cluster, 0).await;
         neighbor(cluster, 0, &from).await;
         assert!(cluster.hosts.all[0].has_two_copies());
