@@ -104,6 +104,15 @@ struct Node {
     fetches: bool,
 }
 
+impl Node {
+    /// Ends the wait for a fetch. Returns false for one of an earlier epoch or process: the current one is still under way then.
+    fn end_fetch(&mut self, leader_epoch: LeaderEpoch, process: i64) -> bool {
+        let is_current = self.partition.leader_epoch == leader_epoch && self.process == process;
+        self.fetches &= !is_current;
+        is_current
+    }
+}
+
 fn id(node: usize) -> BrokerId {
     BrokerId(i32::try_from(node).expect("small"))
 }
@@ -157,8 +166,9 @@ impl Cluster {
                 self.deliver(message);
             }
             Step::Lose(which) if !self.messages.is_empty() => match self.messages.remove(which % self.messages.len()) {
-                Message::Position { from: node, .. } | Message::Records { to: node, .. } => {
-                    self.nodes[node].fetches = false;
+                Message::Position { from: node, leader_epoch, process, .. }
+                | Message::Records { to: node, leader_epoch, process, .. } => {
+                    self.nodes[node].end_fetch(leader_epoch, process);
                 }
                 Message::Change(..) | Message::Changed { .. } => {}
             },
@@ -289,11 +299,10 @@ impl Cluster {
             }
             Message::Records { to, leader_epoch, process, log } => {
                 let this = &mut self.nodes[to];
-                if this.partition.leader_epoch == leader_epoch && this.process == process {
-                    this.fetches = false;
-                    if let Some(log) = log {
-                        this.log = log;
-                    }
+                if this.end_fetch(leader_epoch, process)
+                    && let Some(log) = log
+                {
+                    this.log = log;
                 }
             }
             Message::Change(leader, change) => {
