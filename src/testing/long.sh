@@ -83,6 +83,7 @@ model() { cargo test -q --config .cargo/optimized.toml --lib -- "$@"; }
 part_properties() {
   step "unit tests, with 2,000 cases of each property"
   PROPTEST_CASES=2000 model
+  PROPTEST_CASES=2000 cargo test -q --lib -p coreline-io -p coreline-shards -p coreline-bench
 }
 
 part_histories() {
