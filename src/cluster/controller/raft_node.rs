@@ -529,6 +529,11 @@ impl RaftNode {
             // ticks: Raft would believe for ever that the last leader is there, and ignore the message.
             self.raw.raft.election_elapsed = ELECTION_TICKS;
         }
+        if message.msg_type == MessageType::MsgRequestPreVoteResponse && message.reject {
+            // A rejection tells what is committed, which holds in every term. It may be the only way to learn that its sender
+            // was removed, and that its vote is not needed: a node without a vote never reaches a later term by itself.
+            message.term = message.term.max(self.term());
+        }
         if message.has_snapshot() {
             // Raft takes only snapshots that name this node. One from before it became a voter does not, nor does one
             // for an observer. A learner follows without a vote.

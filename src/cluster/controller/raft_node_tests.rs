@@ -505,6 +505,12 @@ fn changes_of_the_voters_lose_nothing() {
     assert!(runs.len() < MANY || enough, "{acknowledged} {changes} {sizes:?}");
 }
 
+/// In this run, the leader of 2 voters removes itself and has the longer log. The other one misses the commit, and is a term ahead.
+#[test]
+fn the_last_voter_learns_that_it_needs_no_other_vote() {
+    run(839, (3, 2), 4000);
+}
+
 #[test]
 fn a_seed_repeats_the_run() {
     let trace = |seed| {
