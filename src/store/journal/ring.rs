@@ -30,7 +30,7 @@ use bytes::Bytes;
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::journal::{Entry, Lap};
-use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup, WriteSyncError};
+use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup, WriteSyncError};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -75,6 +75,8 @@ struct Current<F> {
     writing: Cell<u64>,
     /// Start of the slice of zeros that is being written.
     filling: Cell<Option<u64>>,
+    /// The last sync of zeros.
+    fill_sync: Cell<FillSync>,
     /// A task fills the file; it may be between two slices. There must never be two: the second could begin with the
     /// same slice as the first, and its zeros could overwrite frames that were written after the first task had
     /// finished that slice.
@@ -87,6 +89,13 @@ struct Current<F> {
     unsynced_frames: Cell<u32>,
     /// The disk had no space for the last frame.
     was_refused: Cell<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FillSync {
+    Done,
+    UnderWay,
+    Failed,
 }
 
 impl<F> Current<F> {
@@ -304,6 +313,7 @@ impl<R: Runtime> Journal<R> {
             filled: Cell::new(size / FILL_ALIGN * FILL_ALIGN),
             writing: Cell::new(0),
             filling: Cell::new(None),
+            fill_sync: Cell::new(FillSync::Done),
             has_filler: Cell::new(false),
             closed: Cell::new(false),
             unsynced: Cell::new(0),
@@ -336,7 +346,10 @@ impl<R: Runtime> Journal<R> {
             Err(error) if error.kind != IoErrorKind::StorageFull => Err(WriteSyncError::Write(error)),
             // If the zeros were refused, too, there was no space for either, or both are in the file, and only its
             // metadata found no space. Then a power loss must not take just the zeros.
-            _ => current.plain.sync_data().await.map_err(WriteSyncError::Sync),
+            _ => {
+                current.plain.sync_data().await.map_err(WriteSyncError::Sync)?;
+                self.confirm_sync(current).await.map_err(WriteSyncError::Sync)
+            }
         }
     }
 
@@ -354,6 +367,7 @@ impl<R: Runtime> Journal<R> {
             current.unsynced_frames.set(current.unsynced_frames.get() + 1);
         } else {
             current.plain.write_and_sync(position, frame).await?;
+            self.confirm_sync(current).await.map_err(WriteSyncError::Sync)?;
             current.filled.set(current.filled.get().max(end));
             current.unsynced.set(0);
             current.unsynced_frames.set(0);
@@ -367,9 +381,24 @@ impl<R: Runtime> Journal<R> {
     pub(crate) async fn sync_frames(&self) -> IoResult<()> {
         let Some(current) = self.current().filter(|c| c.unsynced.get() > 0) else { return Ok(()) };
         current.plain.sync_data().await?;
+        self.confirm_sync(&current).await?;
         current.unsynced.set(0);
         current.unsynced_frames.set(0);
         Ok(())
+    }
+
+    /// Waits for a sync of zeros that has overlapped one of frames. The kernel reports an error of an open file only once, so that
+    /// sync may get the error that has cost the frames.
+    async fn confirm_sync(&self, current: &Current<R::File>) -> IoResult<()> {
+        while current.fill_sync.get() == FillSync::UnderWay {
+            self.changed.notified().await;
+        }
+        match current.fill_sync.get() {
+            FillSync::Failed => {
+                Err(IoError::new("fdatasync", std::io::Error::other("another sync of the journal has failed")))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn wait_for_fill(&self, current: &Current<R::File>, end: u64) {
@@ -416,7 +445,10 @@ impl<R: Runtime> Journal<R> {
             current.filling.set(Some(start));
             let written = current.plain.write_at(start, &[zeros.slice(..len as usize)]).await;
             written.map_err(WriteSyncError::Write)?;
-            current.plain.sync_data().await.map_err(WriteSyncError::Sync)?;
+            current.fill_sync.set(FillSync::UnderWay);
+            let synced = current.plain.sync_data().await;
+            current.fill_sync.set(if synced.is_ok() { FillSync::Done } else { FillSync::Failed });
+            synced.map_err(WriteSyncError::Sync)?;
             current.filled.set(start + len);
             // A writer that waits for this slice goes first.
             current.filling.set(None);
