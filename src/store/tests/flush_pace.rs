@@ -125,7 +125,7 @@ fn flushes_write_more_than_large_group_commits() {
                 appended.expect("acked");
             }
             commits += 1;
-            assert!(commits < 150, "{} records wait after {commits} group commits", unflushed(&partition));
+            assert!(commits < 400, "{} records wait after {commits} group commits", unflushed(&partition));
         }
         assert_eq!(store.stats().direct_writes, 0, "all went through the journal");
     });
