@@ -296,7 +296,8 @@ pub(crate) fn none_is_damaged(world: &World) {
 /// Returns true for a file of a compacted topic whose replica may have missed tombstones. Such a replica is set aside, too.
 fn may_be_outdated(world: &World, path: &str) -> bool {
     let has_operator = world.scenario.faults.iter().any(|(_, fault)| matches!(fault, Fault::Operator(_)));
-    let compacted = world.scenario.topics.iter().filter(|plan| has_operator && plan.intent().cleanup.compacted);
+    let may_return = has_operator || world.scenario.finale == Some(Finale::Handovers);
+    let compacted = world.scenario.topics.iter().filter(|plan| may_return && plan.intent().cleanup.compacted);
     compacted
         .map(|plan| plan.name.as_str())
         .chain([deleted_keys::TOPIC])
