@@ -622,9 +622,12 @@ pub(super) async fn without_room_for_swaps(node: &SimNode, fatals: &Fatals) -> S
     let store = open_cleaning(node, fatals, partitions).await;
     // The list of replaced segments can still be renamed to its final name, but there is no room to remove it.
     node.disk_faults(|f| f.no_room_after(DiskOp::Meta, "compaction.swap", 1));
+    // Otherwise the swap might wait already when this returns.
+    store.pause_compaction(Some(id(0)));
     for n in 0..40 {
         store.append(id(0), of_one_key(n), LOCAL).await.expect("acked");
     }
+    store.pause_compaction(None);
     store
 }
 
