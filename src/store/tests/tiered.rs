@@ -1,12 +1,14 @@
-//! Tests of leaders that skip the records which only the object store has.
+//! Tests of leaders that skip or delete the records which the object store has.
 
 use super::harness::*;
 use super::replicas::{append, crash_all, ends, open_as, replica};
 use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::log_config::{LogConfig, Tiering};
-use coreline_io::sim::SimNode;
+use coreline_io::sim::{DiskOp, SimNode};
+use coreline_io::within;
 use futures_util::future::join;
+use std::time::Duration;
 
 async fn open_tiered(node: &SimNode, fatals: &Fatals, epoch: i32) -> Store {
     let store = open_as(node, fatals, Role::Alone, epoch).await;
@@ -47,7 +49,7 @@ fn an_append_during_the_skip_prevents_it_or_follows_it() {
             let store = open_tiered(&node, &fatals, 1).await;
             append(&store, 0..1).await;
             let late = async {
-                coreline_io::Clock::sleep(&node.runtime(), std::time::Duration::from_micros(delay.pow(3))).await;
+                coreline_io::Clock::sleep(&node.runtime(), Duration::from_micros(delay.pow(3))).await;
                 append(&store, 1..2).await;
             };
             let (skipped, ()) =
@@ -62,4 +64,35 @@ fn an_append_during_the_skip_prevents_it_or_follows_it() {
         assert!(fatals.borrow().is_empty());
     }
     assert_eq!(outcomes.len(), 2);
+}
+
+/// The timeout for the object store ends such a call, and so does a mirror that gets new settings.
+#[test]
+fn a_deletion_that_is_given_up_does_not_hold_up_flushes() {
+    for is_local_retention in [false, true] {
+        let mut outcomes = std::collections::BTreeSet::new();
+        for patience in 0..100 {
+            let ((world, node), fatals) = (world(patience), Fatals::default());
+            world.block_on(async {
+                let (store, rt) = (open_tiered(&node, &fatals, 1).await, node.runtime());
+                for number in 0..8 {
+                    store.append(id(0), batch_of(&[number], 30_000), LOCAL).await.expect("acked");
+                }
+                node.disk_faults(|f| f.slow(DiskOp::Meta, "topic0-0", Duration::from_millis(1)));
+                let deleting = async {
+                    match is_local_retention {
+                        true => store.log(id(0)).advance_local_start(LeaderEpoch(1), Offset(8)).await,
+                        false => store.log(id(0)).delete_local_records(Offset(8)).await.map(drop),
+                    }
+                };
+                let deleted = within(&rt, Duration::from_micros(10 * patience.pow(2)), deleting).await;
+                outcomes.insert(deleted.transpose().expect("it leads").is_some());
+                append(&store, 0..1).await;
+                let flushed = within(&rt, Duration::from_secs(60), flush(&store, id(0))).await;
+                assert!(flushed.is_some(), "local retention: {is_local_retention}, patience: {patience}");
+            });
+            assert!(fatals.borrow().is_empty());
+        }
+        assert_eq!(outcomes.len(), 2, "some calls must be given up, and some must finish");
+    }
 }
