@@ -61,8 +61,10 @@ impl<R: Runtime> Committer<R> {
         let (partitions, bytes) = self.queue.joined.take();
         let mut room = self.options.group_bytes_max.saturating_sub(bytes);
         for partition in partitions {
-            if let Some(limit) = partition.with(|log| log.take_joined(&mut room)).flatten() {
-                self.add_member(group, partition, limit);
+            match partition.with(|log| log.take_joined(&mut room)).flatten() {
+                Some(limit) => self.add_member(group, partition, limit),
+                // Its batch was refused. No group will tell a deletion or a move that the log is idle.
+                None => partition.changed.notify_all(),
             }
         }
     }

@@ -195,7 +195,8 @@ impl Log {
         };
         let is_first = joined_end.is_none();
         *joined_end = NonZeroI64::new(self.log_end);
-        is_first.then_some(self.waiting_bytes)
+        // An empty log, whose batch was refused, has nothing to join.
+        (is_first && joined_end.is_some()).then_some(self.waiting_bytes)
     }
 
     /// Returns the offset up to which the group that begins now takes batches, because some are joined. Also takes the

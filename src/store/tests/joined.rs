@@ -28,6 +28,32 @@ async fn joined_in(store: &Store, n: u32) -> BTreeSet<u64> {
     all.into_iter().map(|(_, number)| number).filter(|number| *number < ALONE).collect()
 }
 
+/// A caller joins an append without knowing that the store has refused it.
+#[test]
+fn a_join_without_a_batch_does_not_hold_up_a_deletion() {
+    let (world, node) = world(1);
+    with_store(&world, &node, async |store| {
+        store.append(id(0), batch_of(&[0], 10), LOCAL).await.expect("appended");
+        assert!(store.can_join(&[id(0)], 100));
+        store.join(&[id(0)], 100);
+        let deleted = coreline_io::within(&node.runtime(), Duration::from_secs(60), store.delete(id(0))).await;
+        deleted.expect("it does not hang").expect("deleted");
+    });
+}
+
+#[test]
+fn a_join_without_a_batch_leaves_an_empty_log_to_the_next_one() {
+    let (world, node) = world(1);
+    with_store(&world, &node, async |store| {
+        assert!(joined_in(&store, 0).await.is_empty());
+        assert!(store.can_join(&[id(0)], 100));
+        store.join(&[id(0)], 100);
+        assert!(append_joined(&store, &[id(0)], 1, 10));
+        store.append(id(0), batch_of(&[ALONE], 10), LOCAL).await.expect("appended");
+        assert_eq!(joined_in(&store, 0).await, BTreeSet::from([1]));
+    });
+}
+
 #[test]
 fn a_joined_append_is_one_group() {
     let (world, node) = world(1);
