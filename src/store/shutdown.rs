@@ -109,7 +109,9 @@ impl<R: Runtime> Shutdown<R> {
         self.lifecycle.begin_closing();
         self.cleaner_queue.wake();
         self.wait_for_commits().await?;
-        self.commits.sync_journal().await?;
+        // Records of topics with `durability=written` may be acknowledged but not synced.
+        self.commits.request_sync();
+        self.wait_for_commits().await?;
         self.high_watermarks.write().await;
         self.partitions.for_each(|partition| {
             partition
@@ -212,7 +214,8 @@ impl<R: Runtime> Shutdown<R> {
                 return Err(StoreError::Stopped);
             }
             let has_uncommitted = |p: &Partition| p.with_unless_packed(|log| log.has_uncommitted()) == Some(true);
-            if !self.commits.is_busy() && !self.commits.has_work() && !self.partitions.any(has_uncommitted) {
+            let is_writing = self.commits.is_busy() || self.commits.has_work() || self.commits.is_sync_due();
+            if !is_writing && !self.partitions.any(has_uncommitted) {
                 return Ok(());
             }
             progress.await;

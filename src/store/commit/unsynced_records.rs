@@ -4,7 +4,7 @@
 use crate::commit::Committer;
 use crate::flush_queue::queue::Limit;
 use crate::partition::Partition;
-use crate::types::{FatalReason, StoreError};
+use crate::types::FatalReason;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::log_config::Durability;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
@@ -85,8 +85,7 @@ impl<R: Runtime> Committer<R> {
         if partition.spec.borrow().config.durability != Durability::Durable {
             return;
         }
-        self.queue.sync_due.set(Some(self.rt.now()));
-        self.queue.wake.notify_all();
+        self.request_sync();
         if partition.with(|log| log.unsynced_in_segments() > 0) == Some(true) {
             self.flush_queue.push(&partition);
         }
@@ -116,21 +115,25 @@ impl<R: Runtime> Committer<R> {
 
     /// Syncs the journal if the oldest unsynced record in it is due.
     pub(super) async fn sync_if_due(self: &Rc<Self>) {
-        if self.queue.sync_due.get().is_none_or(|due| due > self.rt.now()) {
+        if !self.is_sync_due() {
             return;
         }
         match self.journal.sync_frames().await {
             Ok(()) => self.all_synced(),
             Err(error) => self.lifecycle.die(FatalReason::JournalSync, &error),
         }
+        self.lifecycle.progressed();
     }
 
-    /// Syncs the journal before the store closes: records of topics with `durability=written` may be acknowledged but
-    /// not synced.
-    pub(crate) async fn sync_journal(self: &Rc<Self>) -> Result<(), StoreError> {
-        self.journal.sync_frames().await.map_err(StoreError::io("sync the journal"))?;
-        self.all_synced();
-        Ok(())
+    /// Lets the writer sync the journal at once. Only the writer may sync frames: of 2 overlapping syncs, only 1 gets an error.
+    pub(crate) fn request_sync(&self) {
+        self.queue.sync_due.set(Some(self.rt.now()));
+        self.queue.wake.notify_all();
+    }
+
+    /// Returns true from the time when a sync of the journal is due until it has succeeded.
+    pub(crate) fn is_sync_due(&self) -> bool {
+        self.queue.sync_due.get().is_some_and(|due| due <= self.rt.now())
     }
 
     /// Schedules a flush of all partitions with unflushed batches after [`FLUSH_AGE`], so that the batches of quiet

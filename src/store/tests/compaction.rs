@@ -433,12 +433,6 @@ fn the_last_record_of_each_key_survives() {
     assert!(runs.len() < 50 || enough, "the runs do too little: {all:?}");
 }
 
-/// In this run, the sync of the journal's zeros fails, and that of a frame beside it returns first, without an error.
-#[test]
-fn a_record_is_not_acknowledged_beside_a_failed_sync() {
-    run(756);
-}
-
 #[test]
 fn a_seed_is_a_run() {
     assert_eq!(run(11), run(11));

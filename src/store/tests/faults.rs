@@ -58,6 +58,58 @@ fn a_failed_write_or_sync_ends_the_process_before_an_answer() {
     }
 }
 
+/// Lets the next sync of the journal take 1 s, and returns once it has begun. Later syncs are fast and succeed.
+async fn until_slow_journal_sync(node: &SimNode, fails: bool) {
+    let before = node.disk_faults(|f| {
+        f.slow(DiskOp::Sync, ".journal", Duration::from_secs(1));
+        if fails {
+            f.fail_next(DiskOp::Sync, ".journal");
+        }
+        f.hits()
+    });
+    while node.disk_faults(|f| f.hits()) == before {
+        node.runtime().sleep(Duration::from_micros(1)).await;
+    }
+    node.disk_faults(|f| f.clear());
+}
+
+/// An error is reported once, so the sync of the zeros may have got the one that concerns the frame.
+#[test]
+fn a_record_is_not_acknowledged_beside_a_failed_sync_of_zeros() {
+    for (seed, fails) in (0..10).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let (world, node) = world(seed);
+        let fatals = Fatals::default();
+        let acked = world.block_on(async {
+            let store = open(&node, &fatals, 1, 0).await;
+            append(&store, &[0], 10).await.expect("acked");
+            // The next frame goes to the first slice of zeros, so it need not wait for the second.
+            until_slow_journal_sync(&node, false).await;
+            until_slow_journal_sync(&node, fails).await;
+            run_task(&node, async move { append(&store, &[1], 10).await.is_ok() }).await
+        });
+        let expected = if fails { (None, vec![FatalReason::JournalSync]) } else { (Some(true), vec![]) };
+        assert_eq!((acked, fatals.take()), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_shutdown_does_not_succeed_beside_a_failed_sync() {
+    for (seed, fails) in (0..10).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let (world, node) = world(seed);
+        let fatals = Fatals::default();
+        let config = LogConfig { durability: Durability::Written, flush_ms: 2000, ..small_config() };
+        let is_clean = world.block_on(async {
+            let store = open_cleaning(&node, &fatals, [spec(0, 0, config)]).await;
+            append(&store, &[0], 10).await.expect("acked");
+            // By then the whole file has zeros, and the next sync is that for `flush.ms`.
+            node.runtime().sleep(Duration::from_secs(1)).await;
+            until_slow_journal_sync(&node, fails).await;
+            run_task(&node, async move { store.shutdown().await.is_ok() }).await
+        });
+        assert_eq!(is_clean, (!fails).then_some(true), "seed {seed}");
+    }
+}
+
 /// Some file systems find out only at a sync that the disk is full. Acknowledged records may be lost then, and the next
 /// sync would not tell. In one case the sync follows zeros ahead of the writer, in the other the last frame of a file. To
 /// see it fail, take both errors for those of writes.
