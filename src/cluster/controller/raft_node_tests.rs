@@ -505,10 +505,29 @@ fn changes_of_the_voters_lose_nothing() {
     assert!(runs.len() < MANY || enough, "{acknowledged} {changes} {sizes:?}");
 }
 
-/// In this run, the leader of 2 voters removes itself and has the longer log. The other one misses the commit, and is a term ahead.
+/// The leader of 2 voters removes itself and has the longer log. The other one misses the commit, and is a term ahead.
 #[test]
 fn the_last_voter_learns_that_it_needs_no_other_vote() {
-    run(839, (3, 2), 4000);
+    let mut cluster = Cluster::new(1, 2, 0);
+    cluster.loss_percent = 0;
+    let (leader, _) = cluster.elect();
+    let other = 1 - leader;
+    let (from, to) = (leader as u64 + 1, other as u64 + 1);
+    cluster.begin_change(leader, Vec::new(), vec![from]);
+    std::mem::take(&mut cluster.network).into_values().for_each(|bytes| cluster.deliver(bytes));
+    cluster.write_one(other);
+    // Only the acknowledgement of the change is under way.
+    cluster.unreachable = Some(to);
+    cluster.propose(leader);
+    cluster.finish_work();
+    let term = cluster.voters[other].node.term();
+    let campaign = Message { msg_type: MessageType::MsgTimeoutNow, from, to, term, ..Message::default() };
+    cluster.input(other, Input::Receive(campaign));
+    cluster.finish_work();
+    assert_eq!((cluster.members(leader), cluster.members(other)), (vec![to], vec![1, 2]));
+    assert!(cluster.voters[other].node.term() > cluster.voters[leader].node.term());
+    cluster.unreachable = None;
+    assert_eq!(cluster.elect().0, other);
 }
 
 #[test]
