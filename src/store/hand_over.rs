@@ -20,6 +20,7 @@
 //! A restart may also find a partition on another shard than before, without a hand-over: other brokers got the replica
 //! while the node was down, and gave it back. The first shard then [writes the same entry](crate::LogStore::disown).
 
+use crate::Offer;
 use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::segment_lists::SegmentLists;
@@ -261,6 +262,9 @@ impl<R: Runtime> HandOver<R> {
         }
         let has_retracted = |log: &mut Log| log.replica.as_ref().is_some_and(|replica| replica.has_retracted());
         if partition.with(has_retracted) == Some(true) {
+            // Otherwise only the next append would ask for that epoch.
+            let epoch = partition.spec.borrow().leader_epoch;
+            self.commits.announce(partition.id, Some(Offer::Retracted(epoch)));
             return Err(StoreError::Unsettled("it is waiting for a new leader epoch"));
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Gets new leader epochs for partitions that have [retracted](coreline_store::Offer::Retracted) batches.
 //!
-//! Each rejected append asks again, so a failed request needs no retry of its own.
+//! Each rejected append or move asks again, so a failed request needs no retry of its own.
 
 use crate::Shard;
 use coreline_cluster::controller::Command;

@@ -33,7 +33,7 @@ impl<R: Runtime> Committer<R> {
     }
 
     /// Calls the hook. The log must not be borrowed.
-    pub(super) fn announce(&self, id: PartitionId, offer: Option<Offer>) {
+    pub(crate) fn announce(&self, id: PartitionId, offer: Option<Offer>) {
         if let Some((hook, offer)) = self.on_offer.get().zip(offer) {
             hook(id, offer);
         }

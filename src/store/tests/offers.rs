@@ -57,6 +57,8 @@ fn a_leader_that_has_retracted_a_batch_rejects_appends_until_the_next_epoch() {
         assert_eq!(write(false).await, Err(ErrorCode::KafkaStorageError));
         assert_eq!(write(true).await, Err(ErrorCode::KafkaStorageError));
         assert_eq!(offers.take(), [Offer::Extended { is_light: false }, Offer::Retracted(LeaderEpoch(1))]);
+        assert!(matches!(store.depart(id(0)).await, Err(StoreError::Unsettled(_))));
+        assert_eq!(offers.take(), [Offer::Retracted(LeaderEpoch(1))], "a move must not wait for an append");
 
         store.assign(replica(Role::Leader, 2, small_config()));
         assert_eq!(write(false).await, Err(ErrorCode::KafkaStorageError));
