@@ -77,7 +77,10 @@ impl Pipeline {
     fn begin(&self, mut response: PendingResponse) -> PendingResponse {
         let Some(writer) = self.writer.take() else { return response };
         match response.as_mut().poll(&mut Context::from_waker(&writer)) {
-            Poll::Pending => response,
+            Poll::Pending => {
+                self.waits_for_response.set(Some(writer));
+                response
+            }
             Poll::Ready(result) => {
                 writer.wake();
                 Box::pin(std::future::ready(result))
@@ -262,6 +265,18 @@ mod tests {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    #[test]
+    fn closing_wakes_the_writer_beside_a_response_that_it_has_not_seen() {
+        let (pipeline, memory, count) = (Pipeline::default(), RequestMemory::new(1000), Arc::new(Count::default()));
+        let waker = Waker::from(Arc::clone(&count));
+        assert!(pin!(pipeline.next()).poll(&mut Context::from_waker(&waker)).is_pending());
+        let info = RequestInfo { key: ApiKey::Produce, version: 7, correlation_id: 1, client_id: None, bytes: 10 };
+        let pushed = pipeline.push(Box::pin(std::future::pending()), info, memory.reserve_small(10));
+        assert_eq!(pushed.now_or_never(), Some(true));
+        pipeline.close();
+        assert_eq!(count.0.load(Ordering::Relaxed), 1);
     }
 
     #[test]

@@ -47,10 +47,11 @@ impl<R: Runtime> Repairs<R> {
         let mut told = Refusals::new();
         let mut jobs: BTreeMap<PartitionId, Job> = BTreeMap::new();
         loop {
+            // First, because a read may fail on one disk while another one is examined.
+            let found = store.damage_found();
             self.let_another_lead().await;
             let has_failed_reads =
                 store.look_into_failed_read(|id| self.can_be_spared(id), is_in_sync_again(&self.shard)).await;
-            let found = store.damage_found();
             let damaged = store.damaged();
             let mut earlier = std::mem::take(&mut jobs);
             for id in &damaged {
