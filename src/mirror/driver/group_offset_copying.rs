@@ -92,6 +92,8 @@ struct Pass<'a, H: MirrorHost> {
     source: SourceGroups,
     /// The high watermarks here.
     ends: Offsets,
+    /// The topics with a partition that no fetcher has confirmed. The source may have another topic under the name.
+    unconfirmed: BTreeSet<TopicId>,
     is_final: bool,
     /// Limits a final pass to an application.
     only: Option<&'a LastCopy>,
@@ -353,11 +355,22 @@ impl<H: MirrorHost> Mirrors<H> {
                 failure.filter(|_| only.groups.iter().any(|id| source.listed.keys().all(|group| *group.id != **id)));
         }
         let (handover, notes) = (Handover::default(), RefCell::default());
-        let mut pass = Pass { running, source, ends: Offsets::new(), is_final, only, handover, notes };
+        let mut pass = Pass {
+            running,
+            source,
+            ends: Offsets::new(),
+            unconfirmed: BTreeSet::new(),
+            is_final,
+            only,
+            handover,
+            notes,
+        };
         if !groups.is_empty() {
             pass.handover = self.handover(&running.name, &running.source).await?;
-            let rows =
-                self.progress_of_cluster(&running.name).await.partitions.into_iter().filter(|(_, row)| row.end >= 0);
+            let rows = self.progress_of_cluster(&running.name).await.partitions;
+            let unconfirmed = rows.iter().filter(|(_, row)| row.state != partition_state::FETCHING);
+            pass.unconfirmed.extend(unconfirmed.map(|(topic, _)| TopicId(*topic)));
+            let rows = rows.into_iter().filter(|(_, row)| row.end >= 0);
             let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
             pass.ends.extend(rows.map(|(topic, row)| (id(topic, row.index), row.end)));
         }
@@ -459,7 +472,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let marks = !group.is_share && image.features.has_recorded_decisions();
         let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
-        let (mut renewed, mut is_stale) = (BTreeSet::new(), false);
+        let (mut renewed, mut doubtful, mut is_stale) = (BTreeSet::new(), BTreeSet::new(), false);
         let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys().filter(|_| !is_owned_here)).copied().collect();
         for id in ids.into_iter().filter(|id| pass.copies(&image, group, id.topic)) {
             let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
@@ -490,10 +503,12 @@ impl<H: MirrorHost> Mirrors<H> {
             let offset = if let Step::Commit(offset) = step { Some(offset) } else { None };
             // No fetcher notices that a promoted topic was created again at the source.
             lowered.extend((!is_own && (is_last || offset < here.map(|(here, _)| here))).then_some(id.topic));
+            let is_doubtful = !is_own && !renewed.contains(&id) && pass.unconfirmed.contains(&id.topic);
+            doubtful.extend(is_doubtful.then_some(id.topic));
             changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
         }
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
-        let gone = self.gone_at_source(running, coordinator, &lowered, &pass.ends).await?;
+        let gone = self.gone_at_source(running, coordinator, &(&lowered | &doubtful), &lowered, &pass.ends).await?;
         changes.retain(|(id, _)| !gone.contains(&id.topic));
         let only_renews = changes.iter().all(|(id, _)| renewed.contains(id));
         if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? && !only_renews {
@@ -570,12 +585,14 @@ impl<H: MirrorHost> Mirrors<H> {
         ))
     }
 
-    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror.
+    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror. Fails if that
+    /// cannot be told of one in which an offset is `lowered`.
     async fn gone_at_source(
         self: &Rc<Self>,
         running: &Running<H>,
         broker: i32,
         ids: &BTreeSet<TopicId>,
+        lowered: &BTreeSet<TopicId>,
         ends: &Offsets,
     ) -> Result<Vec<TopicId>, String> {
         if ids.is_empty() {
@@ -601,10 +618,12 @@ impl<H: MirrorHost> Mirrors<H> {
             Some(there.error_code == 0 && !there.replaces(image.mirrors.topic(id)?.source_id))
         };
         let gone: Vec<TopicId> = ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect();
-        if !source_ends.is_empty() {
+        if !source_ends.is_empty() && !lowered.is_empty() {
             // If its logs have grown already, only the comparison of a fetcher tells.
             for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
-                let topic = image.topic_by_id(TopicId(id)).filter(|topic| source_ends.contains_key(&topic.name));
+                let topic = image
+                    .topic_by_id(TopicId(id))
+                    .filter(|topic| lowered.contains(&topic.id) && source_ends.contains_key(&topic.name));
                 if let Some(topic) =
                     topic.filter(|topic| row.state != partition_state::FETCHING && !gone.contains(&topic.id))
                 {

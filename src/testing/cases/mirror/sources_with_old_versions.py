@@ -128,6 +128,9 @@ def from_the_lowest_versions():
     source.hides_groups = True
     committed(THERE, offset=9)
     expect("a group that is not listed is followed", wait_for(lambda: committed(second.client()) == 9, 30), committed(second.client()))
+    committed(THERE, "again", 9), committed(THERE, offset=10)
+    expect("it is still followed", wait_for(lambda: committed(second.client()) == 10, 30), committed(second.client()))
+    expect("an offset in the new topic is not copied", committed(second.client(), "again") == 7)
     produce("again", 40)
 
     def has_stopped():
