@@ -14,7 +14,7 @@ use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
 use coreline_coordinators::groups::share::records::ShareKey;
 use coreline_coordinators::share_state::progress::Stored;
 use coreline_coordinators::share_state::snapshot::Snapshot;
-use coreline_formats::ids::PartitionId;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -52,9 +52,13 @@ impl Limits {
         }
         match Key::decode(key).ok()?? {
             Key::OffsetCommit { topic, partition, .. } => {
-                let end = *self.by_name.get(&(topic, partition))?;
-                let commit = OffsetCommitValue::decode(value).ok().filter(|commit| commit.offset > end)?;
-                Some(OffsetCommitValue { offset: end, leader_epoch: -1, ..commit }.encode())
+                let commit = OffsetCommitValue::decode(value).ok()?;
+                // The topic may have gone into the trash since, where it has another name.
+                let end = *match commit.topic_id.0.is_nil() {
+                    true => self.by_name.get(&(topic, partition)),
+                    false => self.by_id.get(&PartitionId { topic: commit.topic_id, index: PartitionIndex(partition) }),
+                }?;
+                (commit.offset > end).then(|| OffsetCommitValue { offset: end, leader_epoch: -1, ..commit }.encode())
             }
             Key::Share { key: ShareKey::Progress(id), .. } => {
                 let (end, stored) = (*self.by_id.get(&id)?, Stored::decode(value).ok()?);

@@ -150,8 +150,8 @@ fn a_node_that_is_late_for_a_restore_does_not_begin_another_while_the_cluster_ru
 
 #[test]
 fn no_restored_offset_is_ahead_of_its_records() {
-    let commit = |topic: &str, offset| {
-        let (metadata, topic_id) = ("".into(), id(topic, 0).topic);
+    let commit_as = |topic: &str, topic_id, offset| {
+        let metadata = "".into();
         let value = OffsetCommitValue {
             offset,
             leader_epoch: -1,
@@ -170,9 +170,14 @@ fn no_restored_offset_is_ahead_of_its_records() {
         assert!(Stored::decode(&value).is_ok());
         (Key::Share { group: "s".into(), key: ShareKey::Progress(id("plain", 0)) }.encode(), value)
     };
-    let before =
-        [commit("plain", 130), commit("plain", 90), commit("table", 130), share(130, &[(95, 105), (120, 121)])];
-    let after = [commit("plain", 100), commit("plain", 90), commit("table", 130), share(100, &[(95, 99)])];
+    let commit = |topic, offset| commit_as(topic, id(topic, 0).topic, offset);
+    let records = |offset, shared| {
+        // A topic has another name if it went into the trash after the backup.
+        let (renamed, without_id) =
+            (commit_as("former", id("plain", 0).topic, offset), commit_as("plain", Default::default(), offset));
+        [commit("plain", offset), renamed, without_id, commit("plain", 90), commit("table", 130), shared]
+    };
+    let (before, after) = (records(130, share(130, &[(95, 105), (120, 121)])), records(100, share(100, &[(95, 99)])));
     let transactional =
         || BatchBuilder::default().attributes(TRANSACTIONAL).producer(ProducerId(3), ProducerEpoch(1), 0);
     for builder in [BatchBuilder::default, transactional] {
@@ -183,7 +188,7 @@ fn no_restored_offset_is_ahead_of_its_records() {
             }
             batch.build(Offset(0), LeaderEpoch(0))
         });
-        let (image, chain) = (first_image(), Chain { end: 4, ..Chain::default() });
+        let (image, chain) = (first_image(), Chain { end: 6, ..Chain::default() });
         let rebuild = Rebuild::new(&Plan::default(), &image, id(OFFSETS_TOPIC, 0), &chain);
         let files = rebuild.with_limits(Limits::new(&image, [(id("plain", 0), 100)])).add(&before).expect("valid");
         assert_eq!(files[0].1, after);
