@@ -104,6 +104,7 @@ impl Cluster {
             num_partitions: 1,
             replication_factor: 1,
             delete_topics: true,
+            now_ms: 0,
             policies: &Default::default(),
             elections: ElectionSettings { min_in_sync: 2, ..ElectionSettings::default() },
             random: &mut random,

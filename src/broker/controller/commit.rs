@@ -308,6 +308,7 @@ impl<R: Runtime> Committer<R> {
             replication_factor: i16::try_from(self.node.config.integer("default.replication.factor"))
                 .unwrap_or(i16::MAX),
             delete_topics: self.node.config.delete_topics,
+            now_ms: self.node.runtime.wall_ms(),
             elections,
             policies,
             random: &mut random,

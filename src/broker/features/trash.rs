@@ -15,7 +15,7 @@ use coreline_cluster::controller::{Command, CommandError, Outcome, TopicImage};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_jobs::{Job, Kind};
 use coreline_monitoring::metrics::{Family, Value};
 use coreline_shards::ShardId;
@@ -30,6 +30,8 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Files are removed in the background, so a disk needs some time to show what a purge has freed.
 const REMOVED_WITHIN: Duration = Duration::from_secs(30);
+/// A machine may boot with a wrong clock, which time synchronization corrects within this time.
+const CLOCK_SETTLES_MS: i64 = 15 * 60_000;
 /// A topic with fewer bytes on a disk is not purged for their sake.
 const WORTH_BYTES_MIN: u64 = 64 << 10;
 /// The most topics in one command.
@@ -91,14 +93,15 @@ impl<R: Runtime> Feature<R> for Trash<R> {
 impl<R: Runtime> Trash<R> {
     async fn run(&self) {
         let job = self.shard.jobs.track(Kind::Retention, "the trash");
-        let mut settled_at = self.shard.runtime.now();
+        let began = self.shard.runtime.now();
+        let mut settled_at = began;
         loop {
             while self.shard.image().trash_len() == 0 {
                 job.idle();
                 self.shard.controller.changed().await;
             }
             let round = async {
-                let expired = self.expire(&job).await;
+                let expired = self.expire(&job, began).await;
                 if self.shard.runtime.now() >= settled_at && self.make_room(&job).await? {
                     settled_at = self.shard.runtime.now().plus(REMOVED_WITHIN);
                 }
@@ -144,10 +147,15 @@ impl<R: Runtime> Trash<R> {
         }
     }
 
-    async fn expire(&self, job: &Job) -> Result<(), CommandError> {
+    /// Purges the topics that have expired. Until the clock has settled, only the time since this broker `began` proves that.
+    async fn expire(&self, job: &Job, began: Monotonic) -> Result<(), CommandError> {
         loop {
             let (image, now_ms) = (self.shard.image(), self.shard.runtime.wall_ms());
+            let uptime_ms = i64::try_from(self.shard.runtime.now().since(began).as_millis()).unwrap_or(i64::MAX);
             let due = image.trash().take_while(|(_, trashed)| trashed.until_ms <= now_ms);
+            let due = due.filter(|(_, trashed)| {
+                uptime_ms >= trashed.until_ms.saturating_sub(trashed.at_ms).min(CLOCK_SETTLES_MS)
+            });
             let due: Vec<TrashEntry> = due.take(BATCH_MAX).map(TrashEntry::of).collect();
             if due.is_empty() || runner(&image) != Some(self.shard.node_id()) {
                 return Ok(());

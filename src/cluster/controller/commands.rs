@@ -560,7 +560,7 @@ pub enum Outcome {
     Done,
 }
 
-/// Settings and randomness that commands need besides the image.
+/// Settings, time and randomness that commands need besides the image.
 pub struct Context<'a> {
     /// `num.partitions`.
     pub num_partitions: i32,
@@ -568,6 +568,8 @@ pub struct Context<'a> {
     pub replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
+    /// The wall clock of the active controller, in milliseconds since the Unix epoch.
+    pub now_ms: i64,
     /// Settings about leaders, for topics of which the metadata have none.
     pub elections: ElectionSettings,
     /// Checks changes of topics, and collects the violations.

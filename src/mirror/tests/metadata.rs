@@ -63,6 +63,7 @@ impl Bed {
             num_partitions: 1,
             replication_factor: 1,
             delete_topics: true,
+            now_ms: 0,
             policies: &Default::default(),
             elections: ElectionSettings::default(),
             random: &mut || {

@@ -184,7 +184,7 @@ fn submit(
         let mut image = (*shard.image()).clone();
         let mut random = || shard.runtime.next_u64();
         let policies = Default::default();
-        let mut context = context(&mut random, &policies);
+        let mut context = controller::Context { now_ms: shard.runtime.wall_ms(), ..context(&mut random, &policies) };
         let (records, outcome) = controller::evaluate(&image, &command, &mut context);
         records.iter().for_each(|record| image.apply(record));
         image.index += 1;
@@ -209,6 +209,7 @@ fn context<'a>(
         num_partitions: 1,
         replication_factor: 1,
         delete_topics: true,
+        now_ms: 0,
         elections: controller::elections::ElectionSettings::default(),
         policies,
         random,

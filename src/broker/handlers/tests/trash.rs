@@ -6,6 +6,7 @@ use super::harness::*;
 use super::producing::{produce, topic_data};
 use super::rights::allow;
 use super::transactions::{Kind, Producer, complete, load_coordinators, read, stable_offset};
+use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_config::deletion::{PROTECTION, TRASH_MS};
@@ -13,6 +14,7 @@ use coreline_formats::error_code::ErrorCode as E;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::manage_trash::{LIST, ManageTrashRequest, PURGE, UNDELETE};
 use coreline_formats::protocol::topic_name::hidden;
+use coreline_io::Clock;
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -20,6 +22,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     AlterConfigsRequest, DeleteRecordsRequest, DeleteTopicsRequest, GroupId, MetadataRequest, OffsetFetchRequest,
 };
+use std::time::Duration;
 
 const WITH_TRASH: &[(&str, &str)] = &[(TRASH_MS, "86400000"), ("coreline.topic.trash.min.free.percent", "0")];
 
@@ -171,6 +174,44 @@ fn a_transaction_ends_in_the_trash_with_its_own_outcome() {
             assert_eq!(stable_offset(&mut client, "g").await, (if commits { 7 } else { 5 }, 0));
         });
     }
+}
+
+#[test]
+fn a_transaction_ends_in_the_trash_if_it_began_while_the_deletion_waited() {
+    let node = Node::start(1, WITH_TRASH);
+    node.world.block_on(async {
+        let (mut client, mut deleter) = (ready(&node, &[]).await, node.connect().await);
+        load_coordinators(&node, &mut client).await;
+        let mut producer = Producer::init(&node, Kind::New, "x").await;
+        node.active_controller.is_away.set(true);
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]).with_timeout_ms(60_000);
+        deleter.send(5, &request).await;
+        node.runtime().sleep(Duration::from_secs(40)).await;
+        assert_eq!(producer.produce("x", 0, "v").await, 0);
+        node.active_controller.is_away.set(false);
+        let (_, deleted) = deleter.receive::<DeleteTopicsRequest>(5).await.expect("a response");
+        assert_eq!(deleted.responses[0].error_code, 0);
+        assert_eq!(producer.end("x", true).await, 0);
+        complete(&node, &mut client, "x", "CompleteCommit").await;
+        assert_eq!(undelete(&mut client, "").await, E::None);
+        assert_eq!(read(&mut client, 0).await, (2, 2, 0));
+    });
+}
+
+#[test]
+fn a_clock_that_is_ahead_after_startup_purges_nothing() {
+    let node = Node::start(1, WITH_TRASH);
+    node.world.block_on(async {
+        let mut client = ready(&node, &[]).await;
+        assert_eq!(delete(&mut client).await, E::None);
+        node.node.jump_clock_ms(2 * 86_400_000);
+        let shards = node.handlers.borrow().clone();
+        shards.iter().for_each(|handlers| handlers.begin_serving(&RequestMemory::new(1 << 20)));
+        node.runtime().sleep(Duration::from_secs(14 * 60)).await;
+        assert_eq!(node.image().trash_len(), 1);
+        node.runtime().sleep(Duration::from_secs(2 * 60)).await;
+        assert_eq!(node.image().trash_len(), 0, "by now the clock counts as right");
+    });
 }
 
 #[test]

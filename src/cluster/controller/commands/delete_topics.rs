@@ -20,7 +20,7 @@ const FORMER_NAMES_MAX: usize = 16;
 /// What decides whether deleted topics go into the trash, besides their own settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrashRule {
-    /// The time of the deletion, in milliseconds since the Unix epoch.
+    /// The time of the request, in milliseconds since the Unix epoch.
     pub now_ms: i64,
     /// `coreline.topic.trash.ms`, for topics without a value of their own.
     pub default_ms: i64,
@@ -52,6 +52,8 @@ pub(super) fn delete_topics(
     rule: Option<TrashRule>,
     context: &Context<'_>,
 ) -> Evaluated {
+    // The command may have waited for a controller, while transactions began to write to its topics.
+    let rule = rule.map(|rule| TrashRule { now_ms: rule.now_ms.max(context.now_ms), ..rule });
     let mut records = Vec::new();
     let mut outcomes = Vec::new();
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());

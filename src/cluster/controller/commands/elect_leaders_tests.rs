@@ -102,6 +102,7 @@ impl Cluster {
             num_partitions: 1,
             replication_factor: 1,
             delete_topics: true,
+            now_ms: 0,
             policies: &Default::default(),
             elections: self.settings,
             random: &mut random,
