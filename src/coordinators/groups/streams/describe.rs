@@ -14,7 +14,7 @@ use coreline_formats::protocol::streams_group::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint, EndpointToPartitions,
     TaskOffset, TopicInfo, TopicPartition,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl StreamsGroup {
@@ -158,7 +158,10 @@ impl Endpoints {
     fn inputs<'a, T: Copy + 'a>(&self, sets: impl Iterator<Item = &'a Tasks<T>>) -> Vec<TopicPartition> {
         let mut all: BTreeMap<&Arc<str>, Vec<i32>> = BTreeMap::new();
         for (id, tasks) in sets.flat_map(Tasks::parts) {
-            for topic in self.topology.subtopology(id).into_iter().flat_map(|each| each.inputs()) {
+            // Each only once: a client may repeat a name any number of times.
+            let topics: BTreeSet<_> =
+                self.topology.subtopology(id).into_iter().flat_map(|each| each.inputs()).collect();
+            for topic in topics {
                 // An input may have fewer partitions than its subtopology has tasks.
                 let count = self.configured.partitions.get(topic).copied().unwrap_or(0);
                 let partitions = tasks.iter().map(|(partition, _)| *partition);

@@ -172,6 +172,19 @@ fn endpoints_are_sent_when_they_have_changed_and_by_a_new_coordinator() {
 }
 
 #[test]
+fn an_endpoint_has_the_partitions_of_a_repeated_input_once() {
+    let mut bed = ready(2, 0);
+    let mut request =
+        HeartbeatRequest { user_endpoint: Some(Endpoint { host: "h".into(), port: 1 }), ..join("a", "p") };
+    request.topology.as_mut().expect("a join has one").subtopologies[0].source_topics = vec!["in".into(); 1000];
+    let a = bed.beat(request);
+    bed.reload(false);
+    let all =
+        bed.beat(heartbeat("a", a.member_epoch)).partitions_by_user_endpoint.expect("a new coordinator sends them");
+    assert_eq!(all[0].active_partitions.iter().map(|topic| topic.partitions.len()).sum::<usize>(), 4);
+}
+
+#[test]
 fn offsets_outlast_migrations_and_expire_with_the_empty_group() {
     let mut bed = ready(2, 0);
     let offsets =

@@ -94,7 +94,8 @@ pub trait Structure: Field {}
 
 impl<T: Structure> Field for Option<T> {
     fn get(r: &mut Reader<'_>, what: &'static str) -> Result<Self, DecodeError> {
-        (r.i8(what)? >= 0).then(|| Field::get(r, what)).transpose()
+        // The check of a request's size reads the byte in the same way. Otherwise it would not count what is decoded here.
+        (r.i8(what)? == 1).then(|| Field::get(r, what)).transpose()
     }
 
     fn put(&self, buf: &mut BytesMut) {

@@ -38,6 +38,17 @@ prop_compose! {
     }
 }
 
+#[test]
+fn a_structure_that_the_size_check_skips_is_not_decoded() {
+    for presence in 0..=u8::MAX {
+        let mut bytes = BytesMut::new();
+        Some(Endpoint { host: "h".into(), port: 1 }).put(&mut bytes);
+        bytes[0] = presence;
+        let found: Option<Endpoint> = Field::get(&mut Reader::new(&bytes), "endpoint").expect("valid");
+        assert_eq!(found.is_some(), presence == 1, "{presence}");
+    }
+}
+
 proptest! {
     #[test]
     fn heartbeats_are_decoded_or_refused(sent in heartbeat(), at: prop::sample::Index, byte: u8) {
