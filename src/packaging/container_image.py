@@ -23,6 +23,7 @@ COMMAND = ["start", "--config", "/etc/coreline/server.properties", "--kafka-vari
 PLACES_OF_KAFKA = {"var/lib/kafka/data": DATA, "mnt/shared/config": "/etc/coreline"}
 # The modules for Node and Python take the tag for a version of Confluent Platform, and refuse KRaft below 7.
 CONFLUENT_TAG = "8.0.0"
+AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
 
 
 def copy(source: Path, target: Path) -> None:
@@ -41,8 +42,9 @@ def add_with_libraries(tree: Path, machine: Machine, program: Path, name: str) -
 
 def add_version(tree: Path, machine: Machine, package: str) -> None:
     """Records a package as distroless images do. The record identifies its sources, and vulnerability scanners read it."""
-    wanted = {f"Package: {package}", f"Architecture: {machine.debian_name}"}
-    [record] = (one for one in (machine.root / "var/lib/dpkg/status").read_text().split("\n\n") if wanted <= set(one.splitlines()))
+    wanted = [{f"Package: {package}", f"Architecture: {name}"} for name in (machine.debian_name, "all")]
+    records = (machine.root / "var/lib/dpkg/status").read_text().split("\n\n")
+    [record] = (one for one in records if any(lines <= set(one.splitlines()) for lines in wanted))
     target = tree / "var/lib/dpkg/status.d" / package
     target.parent.mkdir(parents=True, exist_ok=True)
     target.write_text(record + "\n")
@@ -67,6 +69,17 @@ def add_notices(tree: Path, machine: Machine, files: list[Path]) -> None:
     shutil.copytree(machine.root / "usr/share/common-licenses", tree / "usr/share/common-licenses", dirs_exist_ok=True)
 
 
+def add_authorities(tree: Path, machine: Machine) -> None:
+    """Adds the public CAs, which object stores and identity providers need. The machine's own bundle may have private ones, too."""
+    files = sorted(machine.root.glob("usr/share/ca-certificates/mozilla/*.crt"))
+    if not files:
+        print("warning: this system lacks Debian's ca-certificates, so the image trusts no public CA: do not distribute it", file=sys.stderr)
+        return
+    (tree / AUTHORITIES).parent.mkdir(parents=True, exist_ok=True)
+    (tree / AUTHORITIES).write_text("".join(file.read_text().rstrip() + "\n" for file in files))
+    add_notices(tree, machine, [files[0].relative_to(machine.root)])
+
+
 def add_program(tree: Path, program: Path) -> None:
     """Copies the program and the files that it needs to run into a directory."""
     add_with_libraries(tree, Machine.of(program), program, "usr/bin/coreline")
@@ -80,6 +93,8 @@ def make_tree(tree: Path, build: Build) -> None:
     shutil.rmtree(tree, ignore_errors=True)
     add_program(tree, build.program)
     add_notices(tree, build.machine, build.machine.libraries(build.program))
+    # They are the same for all architectures.
+    add_authorities(tree, Machine.of(Path(sys.executable)))
     (tree / "var/lib").mkdir(parents=True, exist_ok=True)
     documents = tree / "usr/share/doc/coreline"
     shutil.copytree(manual.site(), documents / "manual")

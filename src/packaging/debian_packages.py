@@ -132,7 +132,7 @@ def packages(build: Build) -> list[Path]:
     add_manual(coreline, tools, build)
     add_tools(tools, build)
     return [
-        coreline.build(build.directory, build.machine.debian_name, f"{needed_libraries(build)}, adduser", CORELINE),
+        coreline.build(build.directory, build.machine.debian_name, f"{needed_libraries(build)}, adduser, ca-certificates", CORELINE),
         tools.build(build.directory, "all", f"coreline (>= {build.version})", TOOLS),
     ]
 

@@ -180,6 +180,14 @@ def test_image(directory: Path, home: Path) -> None:
     place.run("coreline", "topic", "create", "by-variables")
     node.terminate()
     check("SIGTERM stops it", node.wait(PATIENCE) == 0, node.returncode)
+    with socket.create_server(("127.0.0.1", 0)) as store:
+        store.settimeout(PATIENCE)
+        settings = {"URL": "s3://bucket", "ENDPOINT": f"https://127.0.0.1:{store.getsockname()[1]}", "ACCESS_KEY_ID": "a", "SECRET_ACCESS_KEY": "b"}
+        node = place.start(command, home / "https.log", **{f"KAFKA_CORELINE_REMOTE_STORAGE_{key}": value for key, value in settings.items()})
+        with store.accept()[0] as connection:
+            check("it has the CA certificates to begin TLS with an object store", connection.recv(1) == b"\x16")
+        node.kill()
+        node.wait(PATIENCE)
     for path, inside in (("var/lib/kafka/data", "var/lib/coreline"), ("mnt/shared/config", "etc/coreline")):
         leads_to = (place.root / path).readlink()
         check(f"/{path} is /{inside}", leads_to == Path("/", inside), leads_to)
