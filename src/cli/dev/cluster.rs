@@ -121,8 +121,8 @@ fn check(node: &Node, running: &[i32]) -> Result<(), String> {
             let is_settled = if running.contains(leader) {
                 replicas.iter().all(|id| in_sync.contains(id) || !running.contains(id))
             } else {
-                // The only electable replica may be one that is down.
-                replicas.iter().any(|id| !running.contains(id))
+                // The only electable replica may be one that is down. While that still counts as the leader, an election is due.
+                *leader < 0 && replicas.iter().any(|id| !running.contains(id))
             };
             if !is_settled {
                 return Err(format!("{name}-{index} has the leader {leader} and the ISR {in_sync:?} of {replicas:?}"));
