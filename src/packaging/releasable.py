@@ -18,6 +18,12 @@ def latest_changes(top: Path) -> tuple[str, str]:
     return heading, text.strip()
 
 
+def for_download(changes: str, repository: str | None, tag: str) -> str:
+    """Returns the text with links that work without a checkout, or without those links if the repository has no address."""
+    link = rf"[\1]({repository}/blob/{tag}/\2)" if repository else r"\1"
+    return re.sub(r"\[([^]]*)\]\((src/[^)]*)\)", link, changes)
+
+
 def app_version(top: Path) -> str:
     return "".join(re.findall(r'^appVersion: "(.*)"$', (top / CHART).read_text(), re.MULTILINE))
 
@@ -43,4 +49,4 @@ def problems(top: Path, tag: str) -> list[str]:
 if __name__ == "__main__":
     if reasons := problems(TOP, sys.argv[1]):
         sys.exit("\n".join(["cannot release:", *(f"- {reason}" for reason in reasons)]))
-    print(latest_changes(TOP)[1])
+    print(for_download(latest_changes(TOP)[1], workspace().get("repository"), sys.argv[1]))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import manual
 from build import TOP, Machine, workspace
-from releasable import CHART, app_version, problems
+from releasable import CHART, app_version, for_download, problems
 
 FILES = {
     "Cargo.toml": '[workspace.package]\nversion = "1.2.3"\n',
@@ -36,6 +36,11 @@ class Release(WithDirectory):
     def assert_refused(self, words, tag="v1.2.3"):
         found = problems(self.top, tag)
         self.assertEqual([words in problem for problem in found], [True], found)
+
+    def test_the_notes_have_no_link_that_needs_a_checkout(self):
+        text = "[Trash](src/docs/undo.md#a) and [it](#b)"
+        self.assertEqual(for_download(text, None, "v1"), "Trash and [it](#b)")
+        self.assertEqual(for_download(text, "https://example.org/r", "v1"), "[Trash](https://example.org/r/blob/v1/src/docs/undo.md#a) and [it](#b)")
 
     def test_only_the_clean_commit_with_the_tag_is_released(self):
         self.commit(FILES)

@@ -4,6 +4,7 @@ import json
 import shutil
 import tomllib
 from pathlib import Path
+from typing import Any
 
 from build import TOP, Build, output
 from cyclonedx.schema import SchemaVersion
@@ -11,6 +12,17 @@ from cyclonedx.validation.json import JsonStrictValidator
 from licences import compiled_packages
 
 FORMAT = "1.6"
+
+
+def add_root(bill: dict[str, Any], locked: list[dict[str, Any]]) -> None:
+    """Adds what the program itself depends on: the packages that the workspace names, and the standard library."""
+    # A package of the workspace has no source. A dependency has its version only if its name is ambiguous.
+    named = {name for package in locked if "source" not in package for name in package.get("dependencies", [])}
+    direct = [one["bom-ref"] for one in bill["components"] if named & {one["name"], f"{one['name']} {one['version']}"}]
+    version = output("rustc", "--version").split()[1]
+    standard = {"bom-ref": "rust-std", "type": "library", "name": "rust-std", "version": version, "licenses": [{"expression": "MIT OR Apache-2.0"}]}
+    bill["components"].append(standard)
+    bill["dependencies"].append({"ref": bill["metadata"]["component"]["bom-ref"], "dependsOn": [*direct, "rust-std"]})
 
 
 def sbom(build: Build) -> list[Path]:
@@ -32,6 +44,7 @@ def sbom(build: Build) -> list[Path]:
             component["licenses"] = [{"expression": " OR ".join(part.strip() for part in licence.split("/"))}]
     if licence_of:
         raise SystemExit(f"Syft has left out these packages: {sorted(licence_of)}")
+    add_root(bill, [tomllib.loads(entry) for entry in entries[1:]])
     text = json.dumps(bill, indent=1) + "\n"
     if problem := JsonStrictValidator(SchemaVersion.from_version(FORMAT)).validate_str(text):
         raise SystemExit(f"the bill of materials is not valid CycloneDX {FORMAT}: {problem}")

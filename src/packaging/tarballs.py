@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 
 import manual
-from build import TOP, WORK, Build, output, time_of_sources
+from build import HERE, TOP, WORK, Build, output, time_of_sources
 from licences import licences
 
 
@@ -25,6 +25,9 @@ def tarball(build: Build) -> list[Path]:
     (documents / "third-party-licences").write_text(licences(TOP, build.machine.name))
     for name in ("LICENSE", "CHANGELOG.md", "scripts/prometheus-alerts.yml", "scripts/grafana-dashboard.json"):
         shutil.copy(TOP / name, documents)
+    shutil.copytree(HERE / "fixtures/examples", documents / "examples/fixtures")
+    for name in ("compose.yaml", "debian/coreline.service"):
+        shutil.copy(HERE / name, documents / "examples")
     (tree / "bin").mkdir()
     shutil.copy(build.program, tree / "bin")
     # Not in bin, where they would hide those of a Kafka installation.
