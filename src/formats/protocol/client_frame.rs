@@ -48,7 +48,7 @@ pub fn next_answer(received: &mut BytesMut, bytes_max: usize) -> Option<Option<B
 /// # Errors
 /// The answer does not match the version's schema.
 pub fn decode_answer<A: Decodable + HeaderVersion>(answer: &mut Bytes, version: i16) -> Result<A, anyhow::Error> {
-    anyhow::ensure!(answer.len() >= 5 || A::header_version(version) == 0, "it has no header");
+    anyhow::ensure!(answer.len() >= 4 + usize::from(A::header_version(version) > 0), "it has no header");
     answer.advance(4);
     // No header of an answer has tagged fields.
     if A::header_version(version) > 0 {
