@@ -508,7 +508,14 @@ impl<H: MirrorHost> Mirrors<H> {
             changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
         }
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
-        let gone = self.gone_at_source(running, coordinator, &(&lowered | &doubtful), &lowered, &pass.ends).await?;
+        let mut gone = self.gone_at_source(running, coordinator, &lowered, true, &pass.ends).await?;
+        let doubtful = &doubtful - &lowered;
+        match self.gone_at_source(running, coordinator, &doubtful, false, &pass.ends).await {
+            Ok(more) => gone.extend(more),
+            // The fetchers report a partition that is offline at the source. It must not hold up the group's other topics.
+            Err(_) if !pass.is_final => gone.extend(doubtful),
+            Err(why) => return Err(why.into()),
+        }
         changes.retain(|(id, _)| !gone.contains(&id.topic));
         let only_renews = changes.iter().all(|(id, _)| renewed.contains(id));
         if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? && !only_renews {
@@ -585,14 +592,14 @@ impl<H: MirrorHost> Mirrors<H> {
         ))
     }
 
-    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror. Fails if that
-    /// cannot be told of one in which an offset is `lowered`.
+    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror. With `needs_proof`, it
+    /// fails if a topic without an id has not been compared yet.
     async fn gone_at_source(
         self: &Rc<Self>,
         running: &Running<H>,
         broker: i32,
         ids: &BTreeSet<TopicId>,
-        lowered: &BTreeSet<TopicId>,
+        needs_proof: bool,
         ends: &Offsets,
     ) -> Result<Vec<TopicId>, String> {
         if ids.is_empty() {
@@ -618,12 +625,10 @@ impl<H: MirrorHost> Mirrors<H> {
             Some(there.error_code == 0 && !there.replaces(image.mirrors.topic(id)?.source_id))
         };
         let gone: Vec<TopicId> = ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect();
-        if !source_ends.is_empty() && !lowered.is_empty() {
+        if needs_proof && !source_ends.is_empty() {
             // If its logs have grown already, only the comparison of a fetcher tells.
             for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
-                let topic = image
-                    .topic_by_id(TopicId(id))
-                    .filter(|topic| lowered.contains(&topic.id) && source_ends.contains_key(&topic.name));
+                let topic = image.topic_by_id(TopicId(id)).filter(|topic| source_ends.contains_key(&topic.name));
                 if let Some(topic) =
                     topic.filter(|topic| row.state != partition_state::FETCHING && !gone.contains(&topic.id))
                 {
