@@ -6,7 +6,7 @@ use crate::replication::Replication;
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec;
-use coreline_formats::protocol::replica_fetch::{ReplicaFetchRequest, STREAMING, encode};
+use coreline_formats::protocol::replica_fetch::{ReplicaFetchRequest, ReplicaNews, STREAMING, encode};
 use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
@@ -20,7 +20,7 @@ pub(super) fn handle<R: Runtime>(
     body: Bytes,
 ) -> Result<Handled, Close> {
     let RequestContext { request, session, mut timeline, rights, .. } = context;
-    let shard = Rc::clone(replication.shard());
+    let shard = replication.shard();
     let fetch: ReplicaFetchRequest = codec::decode(&request, body).map_err(Close::because)?;
     if let Err(error) = rights.check(Operation::ClusterAction, Resource::Cluster) {
         let frame = encode(&request, error, Vec::new());
@@ -42,10 +42,14 @@ pub(super) fn handle<R: Runtime>(
     }
     let peer = session.borrow().peer;
     let serving = replication.serve(fetch, request.header.api_version >= STREAMING, peer);
+    let replication = Rc::clone(replication);
     Ok(Handled::Pending(Box::pin(async move {
-        let served = serving.await;
+        let (served, shard) = (serving.await, replication.shard());
         timeline.mark_now(Stage::Wait, || shard.runtime.now().nanos);
-        let (error, news) = served.map_or_else(|error| (error, Vec::new()), |news| (ErrorCode::None, news));
+        let (error, mut news) = served.map_or_else(|error| (error, Vec::new()), |news| (ErrorCode::None, news));
+        if replication.has_lost_its_checks() {
+            news.push((ReplicaNews::stall_notice(), Vec::new()));
+        }
         let sent = news.iter().flat_map(|(_, records)| records).map(Bytes::len).sum();
         Meters::add(&shard.meters.replicated_bytes, sent);
         Ok(TimedResponse { frame: encode(&request, error, news), timeline })

@@ -78,6 +78,8 @@ struct Fetcher {
     waits_since: Cell<Option<Monotonic>>,
     /// When bytes last arrived on the current connection: a large response may take long on a slow link.
     heard: RefCell<Rc<Cell<Monotonic>>>,
+    /// When the leader's last response came, if that said that it is stalled.
+    told_of_stall: Cell<Option<Monotonic>>,
     /// Has work from a failed connection until the next response.
     connecting: Job,
 }
@@ -229,7 +231,9 @@ impl<R: Runtime> Follower<R> {
     pub(super) fn silent_leaders(&self, now: Monotonic) -> Vec<(BrokerId, u16)> {
         let fetchers = self.fetchers.borrow();
         let keeping_up = fetchers.values().filter(|fetcher| fetcher.purpose != Purpose::CatchUp && !fetcher.is_empty());
-        let silent = keeping_up.filter(|fetcher| fetcher.silence(now) > self.silence_max);
+        let is_stalled =
+            |fetcher: &Fetcher| fetcher.told_of_stall.get().is_some_and(|at| now.since(at) <= self.silence_max);
+        let silent = keeping_up.filter(|fetcher| fetcher.silence(now) > self.silence_max || is_stalled(fetcher));
         silent.map(|fetcher| (fetcher.leader.broker, fetcher.leader.core)).collect()
     }
 
@@ -346,8 +350,19 @@ impl<R: Runtime> Follower<R> {
         let (backlog, waits_since, heard) = (RefCell::default(), Cell::default(), RefCell::default());
         let connecting =
             self.shard.jobs.track(Kind::Replication, format!("the partitions of broker {}", leader.broker));
-        let new =
-            Rc::new(Fetcher { leader, purpose, following, behind, backlog, joined, waits_since, heard, connecting });
+        let told_of_stall = Cell::default();
+        let new = Rc::new(Fetcher {
+            leader,
+            purpose,
+            following,
+            behind,
+            backlog,
+            joined,
+            waits_since,
+            heard,
+            told_of_stall,
+            connecting,
+        });
         self.fetchers.borrow_mut().insert((leader, purpose), Rc::clone(&new));
         spawn(&self.shard, "fetch from a leader", Rc::clone(self).fetch(Rc::clone(&new)));
         new

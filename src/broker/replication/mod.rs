@@ -49,6 +49,7 @@ use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_cluster::replication::leading::lag_metrics::Lags;
 use coreline_cluster::settings::in_sync_settings;
+use coreline_cluster::stalls::missed_checks::MissedChecks;
 use coreline_cluster::stalls::self_check::CoreSample;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::ids::PartitionId;
@@ -87,6 +88,7 @@ pub struct Replication<R: Runtime> {
     seen: RefCell<Arc<ClusterImage>>,
     /// How often settings in the file of this node had changed then.
     seen_changes: Cell<usize>,
+    missed_checks: RefCell<MissedChecks>,
 }
 
 impl<R: Runtime> std::fmt::Debug for Replication<R> {
@@ -119,6 +121,7 @@ impl<R: Runtime> Replication<R> {
             leaderless: RefCell::default(),
             seen: RefCell::default(),
             seen_changes: Cell::default(),
+            missed_checks: RefCell::new(MissedChecks::new(thresholds)),
         });
         let (committed, moved) = (Rc::downgrade(&leader), Rc::downgrade(&leader));
         let hook: CommitHook = Rc::new(move |id, end| {
@@ -168,6 +171,7 @@ impl<R: Runtime> Replication<R> {
     /// `usual_write` is how long a slow write takes on the other nodes.
     pub fn check(&self, lease: Option<Monotonic>, usual_write: Duration) -> CoreSample {
         let (shard, now) = (&self.shard, self.shard.runtime.now());
+        self.missed_checks.borrow_mut().checked(now.since_start());
         lease.into_iter().for_each(|until| shard.lease.renew(until));
         if !shard.lease.holds(now) {
             self.leader.refuse_in_doubt();
@@ -177,6 +181,17 @@ impl<R: Runtime> Replication<R> {
         let writes_to_several =
             shard.store.several().map(|disks| disks.compare_writes(usual_write)).unwrap_or_default();
         CoreSample { writes, writes_to_several, silent_leaders: self.follower.silent_leaders(now) }
+    }
+
+    /// Returns true if the core that checks this one has stopped. That ends the lease, because no new metadata can arrive.
+    pub(crate) fn has_lost_its_checks(&self) -> bool {
+        let mut checks = self.missed_checks.borrow_mut();
+        let (was_known, has_stopped) = (checks.has_stopped(), checks.look(self.shard.runtime.now().since_start()));
+        if has_stopped && !was_known {
+            tracing::warn!("core 0 is not responding; check what it is busy with, and what else runs on its CPU");
+            self.shard.lease.renew(Monotonic::default());
+        }
+        has_stopped
     }
 
     /// Resumes the replication of a partition whose move to another core has failed.

@@ -15,6 +15,7 @@
 //! | `write_times` | measures the writes that clients wait for |
 //! | `followers` | a leader compares its followers |
 //! | `self_check` | a node turns the measurements of its cores into a report |
+//! | `missed_checks` | a core notices that the one which checks it has stopped |
 //! | `verdicts` | the active controller compares the reports |
 //! | `probation` | how long a follower stays out of the ISR after a stall |
 //! | `leadership_probation` | how long a demoted broker gets no leadership back |
@@ -24,6 +25,7 @@
 
 pub mod followers;
 mod leadership_probation;
+pub mod missed_checks;
 mod probation;
 mod recurring_delays;
 pub mod self_check;

@@ -29,6 +29,8 @@
 //!
 //! Records from a part of the log in which tombstones or transaction markers have expired come with the
 //! [end of that part](ReplicaNews::removed_end). It is a negative `diverged end`, which older followers ignore.
+//!
+//! A leader whose core 0 has stopped ends its responses with a [notice](ReplicaNews::stall_notice). Older followers ignore that, too.
 
 use super::frame::{Request, ResponseFrame, begin_response, finish_response, insert_records};
 use super::own_api_codec::{encoded_as_fields, own_api};
@@ -129,6 +131,18 @@ pub struct ReplicaNews {
 }
 
 impl ReplicaNews {
+    /// Returns the entry by which a leader asks to be reported as stalled. No partition has its id.
+    #[must_use]
+    pub fn stall_notice() -> Self {
+        Self { index: -1, ..Self::default() }
+    }
+
+    /// Returns true for a [`Self::stall_notice`].
+    #[must_use]
+    pub fn is_stall_notice(&self) -> bool {
+        self.index == -1 && self.topic.is_nil()
+    }
+
     /// Returns the offset before which the leader may lack tombstones and transaction markers, if `records` begin before it.
     #[must_use]
     pub fn removed_end(&self) -> Option<Offset> {

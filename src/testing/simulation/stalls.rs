@@ -16,6 +16,7 @@ use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
+use coreline::protocol::move_partition::MovePartitionRequest;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng, run_seeds};
 use coreline_shards::activity::Activity;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -35,6 +36,10 @@ const SETTLED_AFTER: Duration = Duration::from_secs(5);
 const SETTLED_MAX: Duration = Duration::from_millis(50);
 /// What the election of another active controller may add.
 const ELECTION: Duration = Duration::from_secs(2);
+/// For so long, the delays of one node raise the thresholds for the others.
+const REMEMBERED_FOR: Duration = Duration::from_secs(70);
+/// What that may add to a write. It covers one hang of a stuttering disk.
+const AFTER_ANOTHER_STALL: Duration = Duration::from_millis(500);
 /// The server that [`with_brokers`] adds to the brokers.
 const CONTROLLER: ServerNumber = 3;
 const GROUP: &str = "group";
@@ -129,6 +134,16 @@ async fn timed_write(cluster: &mut Cluster, informant: ServerNumber) -> Duration
 
 /// Writes for 8 s while a server is stalled. Checks the latency, and that the server returns with all records.
 async fn write_through(cluster: &mut Cluster, stall: Stall, server: ServerNumber, allowance: Duration) {
+    write_through_with(cluster, stall, server, (allowance, Duration::ZERO)).await;
+}
+
+/// The first allowance applies until the writes have settled, the second to all writes.
+async fn write_through_with(
+    cluster: &mut Cluster,
+    stall: Stall,
+    server: ServerNumber,
+    (allowance, always): (Duration, Duration),
+) {
     let informant = others(server)[0];
     let leads = partition_at(cluster, informant).await.leader == Some(server);
     let (end, begun) = (stall.begin(cluster, server), cluster.world.handle.now());
@@ -137,10 +152,15 @@ async fn write_through(cluster: &mut Cluster, stall: Stall, server: ServerNumber
     {
         let took = timed_write(cluster, informant).await;
         let bound = if at < SETTLED_AFTER { stall.bound(leads) + allowance } else { SETTLED_MAX };
-        assert!(took <= bound, "{stall:?} of server {server} (leads: {leads}): the write at {at:?} took {took:?}");
+        assert!(
+            took <= bound + always,
+            "{stall:?} of server {server} (leads: {leads}): the write at {at:?} took {took:?}"
+        );
         cluster.hosts.pass(ms(40)).await;
     }
     end();
+    // Requests that have timed out may be appended only now.
+    timed_write(cluster, informant).await;
     cluster.check_all().await;
 }
 
@@ -167,6 +187,47 @@ fn a_stalled_leader_is_replaced_within_seconds() {
     }
 }
 
+/// Core 0 reports the stalls of its node, and the followers of another core still get their responses.
+#[test]
+fn a_leader_whose_core_0_stops_is_replaced_whichever_core_has_the_partition() {
+    for to_core in 0..2 {
+        with_brokers(async |cluster| {
+            let leader = cluster.leader().await;
+            let place = async |world: &World| {
+                let connection = Connection::open_to(world, "mover", leader).await.map_err(lost)?;
+                let request = MovePartitionRequest { topic: Some(TOPIC.into()), partition: 0, to_core };
+                connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+                let request = MovePartitionRequest { to_core: -1, ..request };
+                let found = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+                (found.partitions[0].core == to_core).then_some(()).ok_or(format!("{found:?}"))
+            };
+            cluster.until("move the partition", place).await;
+            // Only a core that has been checked misses the checks.
+            cluster.hosts.pass(ms(1000)).await;
+            cluster.write(5).await;
+            write_through(cluster, Stall::StoppedCore(0), leader, Duration::ZERO).await;
+        });
+    }
+}
+
+#[test]
+fn a_brief_stop_of_core_0_on_all_nodes_moves_no_leader() {
+    for seed in 0..4 {
+        let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(seed)).with_default_timeouts();
+        with_seeded_cluster(seed, Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+            cluster.write(5).await;
+            let leader = cluster.leader().await;
+            cluster.hosts.pass(ms(1000 + seed * 130)).await;
+            (0..3).for_each(|server| cluster.machine(server).stop_processor(0));
+            cluster.hosts.pass(ms(900)).await;
+            (0..3).for_each(|server| cluster.machine(server).resume());
+            cluster.hosts.pass(ms(2000)).await;
+            let partition = partition_at(cluster, leader).await;
+            assert_eq!((partition.leader, partition.in_sync.len()), (Some(leader), 3));
+        });
+    }
+}
+
 /// One of the three servers is the active controller.
 #[test]
 fn a_stalled_active_controller_adds_only_its_election() {
@@ -177,7 +238,8 @@ fn a_stalled_active_controller_adds_only_its_election() {
     }
 }
 
-/// The seed chooses whether the brokers are also the controllers, and two stalls: their kind, server and moment.
+/// The seed chooses whether the brokers are also the controllers, and two stalls: their kind, server and moment. In half of the
+/// seeds, the second one comes while the first is remembered.
 #[test]
 fn writes_resume_in_time_after_random_stalls() {
     run_seeds(4, |seed| {
@@ -190,9 +252,11 @@ fn writes_resume_in_time_after_random_stalls() {
         let scenario = Scenario { cluster: Some(plan.with_default_timeouts()), ..scenario() };
         with_seeded_cluster(seed, scenario, &[], async |cluster| {
             cluster.write(5).await;
-            for _ in 0..2 {
-                cluster.hosts.pass(ms(rng.below(3000))).await;
-                write_through(cluster, STALLS[rng.index(STALLS.len())], rng.index(3), allowance).await;
+            let second =
+                if seed % 2 == 0 { (REMEMBERED_FOR, Duration::ZERO) } else { (Duration::ZERO, AFTER_ANOTHER_STALL) };
+            for (rest, always) in [(Duration::ZERO, Duration::ZERO), second] {
+                cluster.hosts.pass(rest + ms(rng.below(3000))).await;
+                write_through_with(cluster, STALLS[rng.index(STALLS.len())], rng.index(3), (allowance, always)).await;
             }
         });
     });

@@ -174,6 +174,7 @@ impl<R: Runtime> Follower<R> {
         let (store, now) = (&self.shard.store, self.shard.runtime.now());
         let is_light = |news: &ReplicaNews| news.lag_bytes == LIGHT;
         let (all, committing) = (&response.partitions, in_flight.progress().bytes);
+        fetcher.told_of_stall.set(all.last().is_some_and(ReplicaNews::is_stall_notice).then_some(now));
         let received = Response {
             bytes: record_bytes(all),
             has_light: all.iter().any(is_light),

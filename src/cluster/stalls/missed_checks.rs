@@ -1,0 +1,58 @@
+//! Core 0 checks the cores of its node, so it cannot report that it has stopped itself. The other cores notice that the checks
+//! stay away, and tell their followers, who report the leader.
+
+use super::Thresholds;
+use std::time::Duration;
+
+/// For how long a core has not been checked. Times are those of the node's monotonic clock.
+#[derive(Clone, Copy, Debug)]
+pub struct MissedChecks {
+    thresholds: Thresholds,
+    /// The time of the last check or look; `None` before the first check.
+    last: Option<Duration>,
+    missed: Duration,
+}
+
+impl MissedChecks {
+    /// Creates the state before the first check.
+    #[must_use]
+    pub const fn new(thresholds: Thresholds) -> Self {
+        Self { thresholds, last: None, missed: Duration::ZERO }
+    }
+
+    /// Notes a check.
+    pub fn checked(&mut self, now: Duration) {
+        (self.last, self.missed) = (Some(now), Duration::ZERO);
+    }
+
+    /// Returns true if the last look found that the checking core has stopped.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.missed >= self.thresholds.stopped() + self.thresholds.check_interval()
+    }
+
+    /// Returns true if the checking core has stopped. One long gap between 2 looks is no proof: the whole process may have paused.
+    pub fn look(&mut self, now: Duration) -> bool {
+        if let Some(last) = &mut self.last {
+            self.missed += now.saturating_sub(std::mem::replace(last, now)).min(self.thresholds.stopped() / 2);
+        }
+        self.has_stopped()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_checks_that_stay_away_while_this_core_runs_count() {
+        let (mut checks, ms) = (MissedChecks::new(Thresholds::from_millis(250)), Duration::from_millis);
+        assert!((0..10).all(|n| !checks.look(ms(n * 500))), "nobody checks yet");
+        checks.checked(ms(5000));
+        assert_eq!([5200, 60_000, 60_200].map(|at| checks.look(ms(at))), [false; 3], "a pause between 2 checks");
+        checks.checked(ms(60_200));
+        assert_eq!([60_700, 61_200, 61_399, 61_400].map(|at| checks.look(ms(at))), [false, false, false, true]);
+        checks.checked(ms(61_500));
+        assert!(!checks.look(ms(61_600)));
+    }
+}
