@@ -8,6 +8,7 @@ DIRECTORY has what scripts/package has made, HOME is an empty directory. To be r
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
