@@ -18,8 +18,6 @@ from engine import Engine
 from places import PATIENCE, Place, as_nobody, container, run, this_machine
 from service import UNIT, Service
 
-# Build time matters more than size. The limit notices symbols or debug information that were not stripped.
-PROGRAM_BYTES_MAX = 45_000_000
 # What systemd-analyze says of a service without any protection is 96.
 EXPOSURE_MAX = 25
 LOGIN = """\
@@ -240,8 +238,9 @@ def test_tarball(directory: Path, home: Path) -> None:
 
 def test_cargo(directory: Path, home: Path) -> None:
     program = directory / "cargo/bin/coreline"
-    size = program.stat().st_size
-    check(f"the program has {size / 1e6:.1f} MB, at most {PROGRAM_BYTES_MAX / 1e6:.0f}", size <= PROGRAM_BYTES_MAX)
+    sections = subprocess.check_output(["readelf", "--sections", "--wide", program], text=True)
+    is_stripped = ".text" in sections and ".symtab" not in sections and ".debug_info" not in sections
+    check(f"the program of {program.stat().st_size / 1e6:.1f} MB has neither symbols nor debug information", is_stripped, sections)
     machine = this_machine(home)
     shutil.copy(program, machine.root / "usr/local/bin")
     user = as_nobody(machine, "/srv/user")
