@@ -23,7 +23,7 @@ pub struct Change {
     pub status: Status,
 }
 
-/// See the [module](self).
+/// The changes that one request has made, or has failed to make.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     pub(crate) list: Vec<Change>,

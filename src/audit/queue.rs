@@ -136,7 +136,7 @@ struct Shared {
     has_ended: AtomicBool,
 }
 
-/// See the [module](self). Clones share it.
+/// The events of a node that are not written yet. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct AuditLog(Arc<Shared>);
 

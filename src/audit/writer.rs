@@ -71,7 +71,7 @@ impl Obstacle {
     }
 }
 
-/// See the [module](self). A node has one.
+/// Appends the events of a node to the audit log. A node has one.
 #[derive(Debug)]
 pub struct Writer<D> {
     log: AuditLog,

@@ -1,4 +1,4 @@
-//! Finds the existing topics that violate a [policy](coreline_config::policy), for `coreline status`. They do not make a cluster
+//! Finds the existing topics that violate a [policy], for `coreline status`. They do not make a cluster
 //! unhealthy: a policy refuses only what makes a topic worse.
 
 use super::error_reason;

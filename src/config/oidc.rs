@@ -12,7 +12,7 @@ pub(super) const PROXY_URL: &str = "coreline.oauthbearer.proxy.url";
 /// The path at which the console receives the provider's response.
 const CALLBACK: &str = "/console/login/callback";
 
-/// See the [module](self).
+/// The identity provider through which users log in to the console.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OidcSettings {
     /// The provider's name for itself, which is also the beginning of the address of its metadata.

@@ -1,5 +1,5 @@
 //! The pages of `src/docs`, as documentation of the crate: rustdoc fails on a link to a missing page or item.
-//! [`index`](crate::docs::index) is the table of contents.
+//! [`index`] is the table of contents.
 //!
 //! A page links to another page, or to one of its sections, by reference: `[steering][cores.md#connection-steering]`. It
 //! defines the reference at its end, `[cores.md#connection-steering]: cores.md#connection-steering`, so the link works

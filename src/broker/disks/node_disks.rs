@@ -35,7 +35,7 @@ pub struct Move {
 /// The name of a partition's directory.
 pub(super) type Name = (Arc<str>, i32);
 
-/// See the [module](self).
+/// All disks of a node, as its shards share them.
 pub struct Disks {
     /// The directories of `log.dirs` in their order, and then the absent ones.
     pub dirs: Vec<LogDir>,

@@ -60,7 +60,7 @@ pub enum Absence {
     Lost,
 }
 
-/// See the [module](self).
+/// The stores of a shard with several disks, and the route of each of its partitions.
 pub struct ShardDisks<R: Runtime> {
     pub(super) rt: R,
     /// The disks of the node.

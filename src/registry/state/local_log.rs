@@ -50,7 +50,7 @@ const _: () = assert!(RANGES.end.checked_mul(IDS).is_some() && RANGES.start * BL
 /// The topic that has a record. A lower one overrides a higher one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Log {
-    /// The [local log](self) of this cluster.
+    /// The local log of this cluster.
     Local,
     /// That of another cluster, with its rank among those.
     Foreign(usize),
@@ -222,7 +222,7 @@ impl LocalLogs {
 }
 
 impl Registry {
-    /// Returns the same registry with [local logs](self). All its changes must be written to that of this cluster, which has this
+    /// Returns the same registry with local logs. All its changes must be written to that of this cluster, which has this
     /// range. Call it before any record is applied, and apply the logs in their order.
     ///
     /// # Panics

@@ -24,7 +24,7 @@ use coreline_io::Runtime;
 use coreline_store::{LogStore, PartitionLog, Routed};
 use std::rc::Rc;
 
-/// See the [module](self). Owned by the shard, and lives as long as the shard.
+/// The stores of one shard. Owned by the shard, and lives as long as the shard.
 pub struct Stores<R: Runtime>(Layout<R>, Rc<whole_log::Tiering<R>>);
 
 enum Layout<R: Runtime> {
