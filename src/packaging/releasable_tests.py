@@ -38,9 +38,11 @@ class Release(WithDirectory):
         self.assertEqual([words in problem for problem in found], [True], found)
 
     def test_the_notes_have_no_link_that_needs_a_checkout(self):
-        text = "[Trash](src/docs/undo.md#a) and [it](#b)"
+        text = "[Trash](src/docs/undo.md#empty-the-trash) and [it](#b)"
         self.assertEqual(for_download(text, None, "v1"), "Trash and [it](#b)")
-        self.assertEqual(for_download(text, "https://example.org/r", "v1"), "[Trash](https://example.org/r/blob/v1/src/docs/undo.md#a) and [it](#b)")
+        self.assertEqual(
+            for_download(text, "https://example.org/r", "v1"), "[Trash](https://example.org/r/blob/v1/src/docs/undo.md#empty-the-trash) and [it](#b)"
+        )
 
     def test_only_the_clean_commit_with_the_tag_is_released(self):
         self.commit(FILES)

@@ -20,7 +20,6 @@
 //! A restart may also find a partition on another shard than before, without a hand-over: other brokers got the replica
 //! while the node was down, and gave it back. The first shard then [writes the same entry](crate::LogStore::disown).
 
-use crate::Offer;
 use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::segment_lists::SegmentLists;
@@ -40,7 +39,7 @@ use crate::partition::{Log, Partition, Phase};
 use crate::recovery::Loader;
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
-use crate::types::{Role, StoreError};
+use crate::types::{Offer, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_state::segment_list::SegmentList;
