@@ -83,9 +83,13 @@ impl TruncationGuard {
                 shard.runtime.sleep(ASK_AGAIN).await;
                 Ok(())
             }
-            Some(Verdict::Truncate | Verdict::Refuse) => {
-                store.log(id).truncate_to(leader_epoch, diverged).await.map(drop)
+            Some(Verdict::Refuse) => {
+                let (after, _) = store.log(id).truncate_to(leader_epoch, diverged).await?;
+                let (name, before) = (shard.image().partition_name(id), plan.high_watermark);
+                tracing::warn!(partition = %name, %before, %after, "committed records were lost: the leader does not have them");
+                Ok(())
             }
+            Some(Verdict::Truncate) => store.log(id).truncate_to(leader_epoch, diverged).await.map(drop),
             Some(Verdict::SetAside(from)) => {
                 let turn = self.setting_aside.acquire(1).await;
                 let truncated = store.log(id).set_aside_and_truncate(leader_epoch, diverged, from).await;

@@ -232,22 +232,11 @@ impl<R: Runtime> Replicas<R> {
     /// Records that a truncation has lowered the high watermark, if it has. Otherwise the next startup could take
     /// records for committed that were appended in their place.
     async fn high_watermark_was(&self, partition: &Partition, before: EndOffsets) {
-        let after = partition.with(|log| log.ends().high_watermark).filter(|after| *after < before.high_watermark);
-        let Some(after) = after else { return };
-        // The records of a mirrored log are at its source, or were set aside.
-        if has_lost_committed(before, after) && !partition.spec.borrow().config.is_mirrored {
-            let (name, before) = (partition.dir_name(), before.high_watermark);
-            tracing::warn!(partition = %name, %before, %after, "committed records were lost: the leader does not have them");
+        if partition.with(|log| log.ends().high_watermark < before.high_watermark) == Some(true) {
+            self.high_watermarks.note_change();
+            self.high_watermarks.write().await;
         }
-        self.high_watermarks.note_change();
-        self.high_watermarks.write().await;
     }
-}
-
-/// Returns true if a truncation down to this high watermark has removed committed records. What was before the log start
-/// had been deleted.
-fn has_lost_committed(before: EndOffsets, high_watermark: Offset) -> bool {
-    high_watermark.max(before.log_start) < before.high_watermark
 }
 
 /// Returns the newest leader epoch of a log up to `epoch`, and where it ends. If none is known, the epoch that was asked
@@ -272,6 +261,12 @@ fn end_of_epoch(log: &Log, epoch: LeaderEpoch) -> (LeaderEpoch, i64) {
 /// leader      epoch 4: 0..=199   epoch 6: 200..=349
 /// follower    [ 300 )            is reset at 0
 /// ```
+/// Records before this log's start cannot be compared. If they are wrong, so is the state of their producers, which would outlast
+/// them. Such a follower is cut before the start, so that it begins anew there, with the leader's producers.
+/// ```text
+/// leader      epoch 2: 116..=130
+/// follower    epoch 1: 0..=149     is cut at 115: epoch 2 may have begun at 100
+/// ```
 fn parting(log: &Log, end: i64, epoch: LeaderEpoch, may_lead: bool) -> Option<Diverged> {
     let (known, own_end) = match epoch.0 < 0 && may_lead {
         true => (epoch, log.ends().committed.0),
@@ -279,7 +274,12 @@ fn parting(log: &Log, end: i64, epoch: LeaderEpoch, may_lead: bool) -> Option<Di
     };
     // The file with the epochs may have some from before the log start.
     let own_end = own_end.max(log.start());
-    (known < epoch || own_end < end).then_some(Diverged { epoch: known, end: Offset(own_end) })
+    let parts = known < epoch || own_end < end;
+    let is_forgotten = || log.epochs().entries().first().is_none_or(|first| epoch < first.epoch);
+    if !may_lead && epoch.0 >= 0 && own_end > 0 && own_end == log.start() && (parts || is_forgotten()) {
+        return Some(Diverged { epoch: known, end: Offset(own_end - 1) });
+    }
+    parts.then_some(Diverged { epoch: known, end: Offset(own_end) })
 }
 
 /// Returns the leader epoch of the record before `end`; -1 if it is not known.
@@ -307,19 +307,4 @@ fn cut(log: &mut Log, diverged: Diverged) -> (Cut, usize) {
     let Some(end) = log.end_in_memory(to) else { return (Cut::Files(to), 0) };
     let journaled = log.cut_in_memory(end, ErrorCode::NotLeaderOrFollower, WHY);
     (Cut::Done(end), journaled)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deleted_records_are_not_reported_as_lost() {
-        // The log start, and the high watermark before and after.
-        for (log_start, before, after, expected) in [(0, 3, 2, true), (2, 3, 0, true), (3, 3, 0, false)] {
-            let (log_start, high_watermark) = (Offset(log_start), Offset(before));
-            let ends = EndOffsets { log_start, high_watermark, ..EndOffsets::default() };
-            assert_eq!(has_lost_committed(ends, Offset(after)), expected, "{ends:?}, then {after}");
-        }
-    }
 }

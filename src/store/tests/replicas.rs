@@ -341,8 +341,13 @@ fn logs_part_where_their_leader_epochs_do() {
         store.log(id(0)).delete_local_records(Offset(6)).await.expect("deleted");
         // Nothing is known any more of the epochs before the log start.
         assert_eq!(part(5, 1).await, Err(ErrorCode::OffsetOutOfRange));
-        for (end, epoch, expected) in [(6, 1, None), (7, 1, Some((1, 6))), (7, 4, None), (6, -1, None)] {
+        for (end, epoch, expected) in
+            [(6, 1, Some((1, 5))), (7, 1, Some((1, 5))), (6, 4, None), (7, 4, None), (6, -1, None)]
+        {
             assert_eq!(part(end, epoch).await, Ok(expected), "a log that ends at {end} in epoch {epoch}");
+        }
+        for (end, expected) in [(6, None), (7, Some((1, 6)))] {
+            assert_eq!(compare(end, 1, true).await, Ok(expected), "an in-sync replica has the right records before it");
         }
         let old = store.log(id(0)).find_divergence(LeaderEpoch(3), (Offset(7), LeaderEpoch(4)), false).await;
         assert_eq!(old.expect_err("an older leader").code, ErrorCode::FencedLeaderEpoch);

@@ -1,6 +1,7 @@
 //! Ways to lose acknowledged records that need several faults at just the right moments, which seeds hardly ever reach.
 //! Each test makes one of them happen, and fails if the rule against it is broken.
 
+mod deleted_divergence;
 mod removed_tombstones;
 mod replaced_leader;
 mod stuck_replicas;
