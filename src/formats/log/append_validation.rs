@@ -180,12 +180,14 @@ impl Intake<'_> {
     }
 
     /// True if the batch's records must be read. Records of a compressed batch are read only to find keys, to check
-    /// timestamps that the header does not tell, or because the topic asks for it.
+    /// timestamps that the header does not tell or an unlikely count, or because the topic asks for it.
     fn reads_records(&self, header: &RecordBatchHeader) -> bool {
         if self.own {
             return self.config.compacted;
         }
         !is_compressed(header)
+            // Share groups would try to deliver each of the records that it claims.
+            || header.record_count as usize > header.size_in_bytes()
             || self.config.validate_compressed
             || self.config.max_decompressed_message_bytes < MAX_DECOMPRESSED_DEFAULT
             || self.config.compacted
@@ -265,6 +267,11 @@ impl Intake<'_> {
             // In a topic of type `CreateTime`, the producer's timestamps count even if it set this attribute, as in
             // Kafka.
             batch::clear_log_append_time(batch);
+            header = batch::parse_header(batch)?;
+        }
+        if !self.own && header.delete_horizon_ms().is_some() {
+            // The first compaction would remove its tombstones.
+            batch::clear_delete_horizon(batch);
             header = batch::parse_header(batch)?;
         }
         let mut encoding = self.target_encoding(&header);
@@ -502,6 +509,25 @@ mod tests {
     }
 
     #[test]
+    fn an_unlikely_count_of_records_is_checked() {
+        let mut sent = built(Compression::Gzip, &[(None, b"a", 0)]);
+        sent[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
+        sent[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
+        batch::write_crc(&mut sent);
+        let refused = intake(&LogConfig::default()).accept(sent).expect_err("it has 1 record");
+        assert_eq!(refused.code, ErrorCode::InvalidRecord);
+    }
+
+    #[test]
+    fn a_producer_cannot_set_a_delete_horizon() {
+        let plain = built(Compression::Gzip, &[(None, b"a", 0)]);
+        let mut sent = plain.clone();
+        sent[22] |= 0x40;
+        batch::write_crc(&mut sent);
+        assert_eq!(intake(&LogConfig::default()).accept(sent).expect("taken").batch, plain);
+    }
+
+    #[test]
     fn very_many_records_are_heavy() {
         let mut sent = built(Compression::None, &[(None, b"a", 0)]);
         assert!(!intake(&LogConfig::default()).is_heavy(&sent));
@@ -549,7 +575,7 @@ mod tests {
             batch::check_crc(&header, &batch).expect("its CRC is right");
             assert_eq!((header.size_in_bytes(), header.compression()), (batch.len(), Ok(codec)));
             let (mut read, key) = (Vec::new(), Some(&b"k"[..]));
-            batch::for_each_record(&header, &batch, 1 << 20, |record| {
+            batch::for_each_as_stored(&header, &batch, 1 << 20, |record| {
                 assert_eq!((record.timestamp, record.key), (timestamp, key));
                 read.push((record.offset.0, String::from_utf8_lossy(record.value.expect("a value")).into_owned()));
             })
@@ -564,6 +590,10 @@ mod tests {
         let sent = without_numbers(Compression::Gzip, NOW, &values);
         let stored = intake(&LogConfig::default()).accept(sent.clone()).expect("taken").batch;
         assert_eq!(stored, sent, "compressed records are not read without need");
+        // Readers number them then, unless some are missing.
+        let header = batch::parse_header(&stored).expect("a header");
+        assert_eq!(batch::record_times(&header, &stored), Ok((0..100).map(|at| (Offset(at), NOW)).collect()));
+        assert!(batch::record_times(&RecordBatchHeader { last_offset_delta: 100, ..header }, &stored).is_err());
     }
 
     #[test]

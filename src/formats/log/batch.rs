@@ -19,10 +19,10 @@ use std::ops::Range;
 pub use builder::BatchBuilder;
 pub(super) use builder::put_varint;
 pub use header_checks::{validate, validate_own};
-pub(super) use header_timestamps::clear_log_append_time;
 pub use header_timestamps::set_max_timestamp;
+pub(super) use header_timestamps::{clear_delete_horizon, clear_log_append_time};
 pub use records::varint;
-pub use records::{Record, RecordHeader, for_each_record, record_times, records};
+pub use records::{Record, RecordHeader, for_each_as_stored, for_each_record, record_times, records};
 pub(super) use records::{field, for_each_plain, plain_body};
 
 /// Bytes of the header, up to the first record.

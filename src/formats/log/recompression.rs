@@ -63,7 +63,7 @@ mod tests {
     fn read(header: &RecordBatchHeader, batch: &[u8]) -> Vec<Stored> {
         let mut found = Vec::new();
         batch::check_crc(header, batch).expect("its CRC is right");
-        batch::for_each_record(header, batch, 1 << 20, |r| {
+        batch::for_each_as_stored(header, batch, 1 << 20, |r| {
             found.push((r.offset.0, r.timestamp, r.key.map(<[u8]>::to_vec), r.value.map(<[u8]>::to_vec)));
         })
         .expect("records");

@@ -103,10 +103,10 @@ fn split(bytes: &[u8], len: i32) -> Option<(&[u8], &[u8])> {
     bytes.split_at_checked(usize::try_from(len).ok()?)
 }
 
-/// Reads a varint of up to 32 bits; as in Kafka's clients, more than five bytes are an error.
+/// Reads a varint of up to 32 bits. Further bits are an error: some readers drop them, and others do not.
 #[inline]
 fn int(bytes: &mut &[u8]) -> Result<i32, &'static str> {
-    let value = zigzag::<5>(bytes)? as u32;
+    let value = u32::try_from(zigzag::<5>(bytes)?).map_err(|_| "a varint is too long")?;
     Ok((value >> 1) as i32 ^ -((value & 1) as i32))
 }
 
@@ -165,7 +165,7 @@ mod tests {
         let header: [Field<'_>; 11] =
             [Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(2), Ok(1), Err(b"a"), Ok(-1), Ok(0), Ok(1), Err(b"b")];
         assert_eq!(scanned(&header), one(100, true));
-        let table: [(&[Field<'_>], &str); 9] = [
+        let table: [(&[Field<'_>], &str); 10] = [
             (&[], "a varint is truncated"),
             (&[Ok(0), Ok(1), Ok(-1), Ok(-1), Ok(0)], "its offset delta is not consecutive"),
             (&[Ok(0), Ok(0), Ok(9), Err(b"k"), Ok(-1), Ok(0)], "a field is longer than the record"),
@@ -175,6 +175,7 @@ mod tests {
             (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(1), Ok(-1), Ok(-1)], "a header has no key"),
             (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(0), Err(b"more")], "it has more bytes after its last field"),
             (&[Ok(0), Ok(0), Ok(-1), Ok(1 << 40), Ok(0)], "a varint is too long"),
+            (&[Ok(0), Ok(1 << 31), Ok(-1), Ok(-1), Ok(0)], "a varint is too long"),
         ];
         for (fields, expected) in table {
             let error = scanned(fields).expect_err(expected);

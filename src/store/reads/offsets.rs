@@ -325,13 +325,13 @@ impl<R: Runtime> Reader<R> {
                 current_leader_epoch: None,
             };
             let (result, _) = self.read_next(partition.id, &request, CacheUse::Once).await?;
-            // A gigabyte of batches may be in memory: then no read waits.
-            self.rt.yield_if_due().await;
             let bytes = Bytes::from(result.records.concat());
             if bytes.is_empty() {
                 return Ok(None);
             }
             for found in batch::batches(&bytes.clone()) {
+                // A gigabyte of batches may be in memory, so that no read waits, and a small one may take long to decompress.
+                self.rt.yield_if_due().await;
                 let Ok((header, range)) = found else { return Ok(None) };
                 if let Some(found) = pick(&header, &bytes[range]) {
                     return Ok(Some(found));

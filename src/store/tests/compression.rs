@@ -7,9 +7,11 @@ use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
+use coreline_formats::log::compression::Compressor;
 use coreline_formats::log::log_config::{Encoding, LogConfig, TimestampType};
 use coreline_io::sim::SimRuntime;
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -73,6 +75,33 @@ fn whatever_takes_long_appends_keep_their_order() {
             assert_eq!(read_all(&store, id(0), 0, 10_000).await, acked, "seed {seed}: after a power loss");
         });
     }
+}
+
+/// Appends do not look into compressed batches.
+#[test]
+fn a_search_by_time_ends_at_a_record_whose_offset_is_not_in_its_batch() {
+    let ((world, node), fatals) = (world(1), Fatals::default());
+    world.block_on(async {
+        let mut builder = BatchBuilder::default();
+        let mut sent = builder.push(NOW, None, None).build(Offset(0), LeaderEpoch(-1));
+        let mut record = sent.split_off(batch::HEADER_LEN);
+        // After length, attributes and timestamp comes the offset delta.
+        record[3] = 100;
+        let mut gzip = Compressor::new(Compression::Gzip, sent).expect("gzip");
+        gzip.write_all(&record).expect("in memory");
+        let mut sent = gzip.finish().expect("in memory");
+        let length = sent.len() as i32 - 12;
+        sent[8..12].copy_from_slice(&length.to_be_bytes());
+        sent[22] = Compression::Gzip as u8;
+        batch::set_max_timestamp(&mut sent, NOW);
+
+        let store = open(&node, &fatals, 1, 0).await;
+        store.append(id(0), sent[..].into(), LOCAL).await.expect("acked");
+        for query in [OffsetQuery::MaxTimestamp, OffsetQuery::Timestamp(0)] {
+            let found = store.log(id(0)).list_local_offset(query, None).await.expect("loaded");
+            assert_eq!(found.map(|found| found.offset), Some(Offset(0)));
+        }
+    });
 }
 
 #[test]

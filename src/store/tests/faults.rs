@@ -238,7 +238,7 @@ async fn numbers(store: &Store, n: u32) -> Vec<(i64, u64)> {
         let bytes = store.log(id(n)).read_local(request(next, 50_000)).await.expect("readable").records.concat();
         for item in batch::batches(&bytes) {
             let (header, range) = item.expect("whole");
-            batch::for_each_record(&header, &bytes[range], 1 << 20, |r| {
+            batch::for_each_as_stored(&header, &bytes[range], 1 << 20, |r| {
                 let value = r.value.expect("a value");
                 found.push((r.offset.0, u64::from_be_bytes(value[..8].try_into().expect("8 bytes"))));
             })

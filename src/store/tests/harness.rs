@@ -282,7 +282,7 @@ pub(super) fn decode(result: &ReadResult) -> Vec<(i64, u64)> {
     for item in batch::batches(&bytes) {
         let (header, range) = item.expect("whole batches");
         batch::check_crc(&header, &bytes[range.clone()]).expect("a good batch");
-        batch::for_each_record(&header, &bytes[range], 1 << 20, |record| {
+        batch::for_each_as_stored(&header, &bytes[range], 1 << 20, |record| {
             let value = record.value.expect("a value");
             let number = u64::from_be_bytes(value[..8].try_into().expect("8 bytes"));
             assert!(is_filled(value, (number % 251) as u8), "value of record {number}");

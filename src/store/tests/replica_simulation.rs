@@ -191,7 +191,7 @@ fn records_of(log: &[u8]) -> BTreeMap<i64, u64> {
     let mut found = BTreeMap::new();
     for item in batch::batches(log) {
         let (header, range) = item.expect("whole batches");
-        batch::for_each_record(&header, &log[range], 1 << 20, |record| {
+        batch::for_each_as_stored(&header, &log[range], 1 << 20, |record| {
             let value = record.value.expect("a value");
             found.insert(record.offset.0, u64::from_be_bytes(value[..8].try_into().expect("8 bytes")));
         })

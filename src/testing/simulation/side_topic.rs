@@ -56,7 +56,7 @@ pub(crate) fn records(batches: &Batches) -> Records {
     let mut all = Records::new();
     for bytes in batches.values() {
         let header = batch::parse_header(bytes).unwrap_or_else(|error| fail(error));
-        let read = batch::for_each_record(&header, bytes, usize::MAX, |record| {
+        let read = batch::for_each_as_stored(&header, bytes, usize::MAX, |record| {
             let entry = (record.key.unwrap_or_default().to_vec(), record.value.map(<[u8]>::to_vec));
             all.extend((!header.is_control()).then_some((record.offset.0, entry)));
         });

@@ -111,7 +111,7 @@ fn of_batch(
     }
     if options.with_records() {
         let mut records = Vec::new();
-        let read = batch::for_each_record(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
+        let read = batch::for_each_as_stored(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
             records.push(of_record(header, record, options));
         });
         if let Err(e) = read {

@@ -88,7 +88,7 @@ pub(super) fn print_batch(
         return Ok(());
     }
     let mut written = Ok(());
-    let read = batch::for_each_record(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
+    let read = batch::for_each_as_stored(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
         if written.is_ok() {
             written = print_record(header, record, dump);
         }

@@ -6,6 +6,9 @@ use crate::log::compression;
 use std::borrow::Cow;
 use std::io;
 
+/// The most headers of a record that are listed. One of 2 bytes takes 32 in the list.
+const HEADERS_MAX: i64 = 1 << 20;
+
 /// One record of an uncompressed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
@@ -28,10 +31,13 @@ impl<'a> Record<'a> {
     /// Key and value of each of its headers.
     ///
     /// # Errors
-    /// Bytes that do not hold the stated number of keys and values.
+    /// Bytes that do not hold the stated number of keys and values, or more than 1,048,576 headers.
     pub fn header_fields(&self) -> Result<Vec<RecordHeader<'a>>, BatchError> {
         let mut rest = self.headers;
         let count = varint(&mut rest)?;
+        if count > HEADERS_MAX {
+            return Err(BatchError::Invalid(format!("a record has {count} headers, expected at most {HEADERS_MAX}")));
+        }
         let mut headers = Vec::new();
         for _ in 0..count {
             headers.push((field(&mut rest)?.unwrap_or_default(), field(&mut rest)?));
@@ -85,11 +91,40 @@ pub fn records<'a>(
     records_in(header, batch.get(HEADER_LEN..header.size_in_bytes()).unwrap_or_default())
 }
 
-/// Calls `f` with each record of a batch and decompresses them if needed.
+/// Calls `f` with each record of a batch and decompresses them if needed. Their offsets increase, and are within the batch.
+///
+/// Appends do not check the offsets in compressed batches, and a reader that believed wrong ones would skip records. So if the batch
+/// has a record for each of its offsets, they are numbered by their position.
 ///
 /// # Errors
 /// Records that contradict the header, or more than `max` bytes of them. `f` may have seen some records by then.
 pub fn for_each_record(
+    header: &RecordBatchHeader,
+    batch: &[u8],
+    max: usize,
+    mut f: impl FnMut(&Record<'_>),
+) -> Result<(), BatchError> {
+    let has_all = i64::from(header.record_count) == i64::from(header.last_offset_delta) + 1;
+    let mut next = header.base_offset;
+    for record in records_in(header, &plain_body(header, batch, max)?) {
+        let mut record = record?;
+        if has_all {
+            record.offset = next;
+        } else if !(next..=header.last_offset()).contains(&record.offset) {
+            let (base, offset) = (header.base_offset, record.offset);
+            return Err(BatchError::Invalid(format!("batch {base} has a record with the unexpected offset {offset}")));
+        }
+        next = Offset(record.offset.0.wrapping_add(1));
+        f(&record);
+    }
+    Ok(())
+}
+
+/// As [`for_each_record`], with the offsets that the records state.
+///
+/// # Errors
+/// Records that cannot be read, or more than `max` bytes of them.
+pub fn for_each_as_stored(
     header: &RecordBatchHeader,
     batch: &[u8],
     max: usize,
@@ -182,4 +217,21 @@ fn one_record<'a>(header: &RecordBatchHeader, rest: &mut &'a [u8]) -> Result<Rec
         header.base_timestamp.wrapping_add(timestamp_delta)
     };
     Ok(Record { offset: Offset(header.base_offset.0.wrapping_add(offset_delta)), timestamp, key, value, headers: body })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::batch::put_varint;
+
+    #[test]
+    fn very_many_headers_are_not_listed() {
+        for count in [HEADERS_MAX, HEADERS_MAX + 1] {
+            let mut headers = Vec::new();
+            put_varint(&mut headers, count);
+            headers.resize(headers.len() + 2 * count as usize, 0);
+            let record = Record { offset: Offset(0), timestamp: 0, key: None, value: None, headers: &headers };
+            assert_eq!(record.header_fields().is_ok(), count == HEADERS_MAX);
+        }
+    }
 }

@@ -183,7 +183,8 @@ impl<'a> BatchCleaner<'a> {
             out[27..35].copy_from_slice(&horizon.to_be_bytes());
         }
         if !self.header.is_log_append_time() {
-            out[35..43].copy_from_slice(&kept.max_timestamp.to_be_bytes());
+            // The append may have checked only the header's timestamp. A later one could keep the segment from expiring.
+            out[35..43].copy_from_slice(&kept.max_timestamp.min(self.header.max_timestamp).to_be_bytes());
         }
         seal(out, kept.count)
     }

@@ -313,6 +313,16 @@ fn uncompressed_records_may_be_larger_than_compressed_ones() {
 }
 
 #[test]
+fn the_largest_timestamp_of_a_batch_does_not_grow() {
+    let mut builder = BatchBuilder::default();
+    builder.push(NOW, Some(b"k"), Some(b"old")).push(i64::MAX, Some(b"k"), Some(b"new"));
+    let mut log = [builder.build(Offset(0), LeaderEpoch(0))];
+    batch::set_max_timestamp(&mut log[0], NOW);
+    let cleaned = header(&Cleaning::of(&log).run(&log).0[0]);
+    assert_eq!((cleaned.record_count, cleaned.max_timestamp), (1, NOW));
+}
+
+#[test]
 fn records_without_a_key_go() {
     let mut builder = BatchBuilder::default();
     builder.push(1, None, Some(b"v")).push(2, Some(b"k"), Some(b"v"));
