@@ -5,7 +5,7 @@ use crate::Shard;
 use crate::controller::settings::dynamic_values;
 use crate::disks::absolute;
 use crate::net::RequestContext;
-use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::is_same_path;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
@@ -27,28 +27,26 @@ pub(super) fn handle<R: Runtime>(
     let refusal = context.rights.check(Operation::Alter, Resource::Cluster).err();
     let image = shard.image();
     // If a request names a partition twice, the last directory counts, as in Kafka.
-    let mut wanted: BTreeMap<(&str, i32), Result<u16, ErrorCode>> = BTreeMap::new();
+    let mut wanted: BTreeMap<&TopicName, BTreeMap<i32, Result<u16, ErrorCode>>> = BTreeMap::new();
     for dir in &request.dirs {
         let disk = find_disk(shard, &image, Path::new(dir.path.as_str()));
-        for topic in &dir.topics {
-            wanted.extend(topic.partitions.iter().map(|index| ((topic.name.0.as_str(), *index), disk)));
+        for topic in dir.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+            wanted.entry(&topic.name).or_default().extend(topic.partitions.iter().map(|index| (*index, disk)));
         }
     }
-    let mut codes: BTreeMap<String, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
-    for ((topic, index), disk) in wanted {
-        let code = refusal
-            .unwrap_or_else(|| request_move(shard, &image, (topic, index), disk).err().unwrap_or(ErrorCode::None));
-        codes.entry(topic.to_owned()).or_default().insert(index, code);
-    }
-    let partition = |(index, code): (i32, ErrorCode)| {
-        AlterReplicaLogDirPartitionResult::default().with_partition_index(index).with_error_code(code.code())
-    };
-    let topic = |(name, partitions): (String, BTreeMap<i32, ErrorCode>)| {
+    let topic = |(name, partitions): (&TopicName, BTreeMap<_, _>)| {
+        let topic = image.topic_or_trashed(name).map(|topic| &**topic);
+        let partition = |(index, disk)| {
+            let error = refusal.or_else(|| request_move(shard, (topic, index), disk).err());
+            AlterReplicaLogDirPartitionResult::default()
+                .with_partition_index(index)
+                .with_error_code(error.unwrap_or(ErrorCode::None).code())
+        };
         AlterReplicaLogDirTopicResult::default()
-            .with_topic_name(TopicName(name.into()))
+            .with_topic_name(name.clone())
             .with_partitions(partitions.into_iter().map(partition).collect())
     };
-    AlterReplicaLogDirsResponse::default().with_results(codes.into_iter().map(topic).collect())
+    AlterReplicaLogDirsResponse::default().with_results(wanted.into_iter().map(topic).collect())
 }
 
 /// Returns the index of the log directory with this absolute path, if it can take replicas.
@@ -66,11 +64,10 @@ fn find_disk<R: Runtime>(shard: &Shard<R>, image: &ClusterImage, path: &Path) ->
 
 fn request_move<R: Runtime>(
     shard: &Shard<R>,
-    image: &ClusterImage,
-    (topic, index): (&str, i32),
+    (topic, index): (Option<&TopicImage>, i32),
     disk: Result<u16, ErrorCode>,
 ) -> Result<(), ErrorCode> {
-    let (disk, topic) = (disk?, image.topic_or_trashed(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?);
+    let (disk, topic) = (disk?, topic.ok_or(ErrorCode::UnknownTopicOrPartition)?);
     let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if let Some(own) = shard.store.several() {
         let id = PartitionId { topic: topic.id, index: PartitionIndex(index) };

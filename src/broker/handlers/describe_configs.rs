@@ -2,11 +2,13 @@
 //! levels of this node.
 
 use super::support::broker_loggers;
-use super::support::config_resources::{BROKER, BROKER_LOGGER, check_rights, describe, resource};
+use super::support::config_resources::{
+    BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, check_rights, describe, resource,
+};
 use super::support::metadata_access::MetadataAccess;
 use super::support::repeated_names::remove_repeated;
 use coreline_config::{Described, Kind, shared_defaults};
-use coreline_formats::error_code::CommandError;
+use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{Request, ResponseFrame};
 use coreline_io::Runtime;
@@ -20,6 +22,9 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeSet;
 
+/// The most groups and client metrics subscriptions of a request. They need not exist, and each takes kilobytes in the response.
+const ANY_NAMES_MAX: usize = 50_000;
+
 pub(super) async fn handle<R: Runtime>(
     node: &MetadataAccess<'_, R>,
     request: &Request,
@@ -27,6 +32,8 @@ pub(super) async fn handle<R: Runtime>(
 ) -> ResponseFrame {
     remove_repeated(&mut asked.resources, identity);
     let image = node.image();
+    let takes_any_name = |kind| matches!(kind, GROUP | CLIENT_METRICS);
+    let any_names = asked.resources.iter().filter(|wanted| takes_any_name(wanted.resource_type)).count();
     let one = |wanted: &DescribeConfigsResource| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(wanted.resource_type)
@@ -41,6 +48,10 @@ pub(super) async fn handle<R: Runtime>(
             && node.rights.sees(Operation::ClusterAction, Resource::Cluster);
         let allowed = if is_of_broker { Ok(()) } else { check_rights(node, Operation::DescribeConfigs, kind, name) };
         let found = allowed.and_then(|()| {
+            if any_names > ANY_NAMES_MAX && takes_any_name(kind) {
+                let message = format!("Expected at most {ANY_NAMES_MAX} groups and subscriptions, got {any_names}.");
+                return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+            }
             if kind == BROKER_LOGGER {
                 let loggers = broker_loggers::describe(node, name)?;
                 return Ok(loggers.into_iter().filter(|logger| is_wanted(&logger.name)).collect());

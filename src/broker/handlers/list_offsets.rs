@@ -14,7 +14,7 @@ use coreline_store::{Isolation, OffsetFound, OffsetQuery};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -121,9 +121,11 @@ pub(super) async fn handle<R: Runtime>(
 
 /// Returns for each partition of a request whether the request names it more than once.
 fn repeated(topics: &[ListOffsetsTopic]) -> Vec<bool> {
-    let mut seen = HashSet::new();
-    let names = topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p.partition_index)));
-    let repeated: HashSet<(&str, i32)> = names.clone().filter(|name| !seen.insert(*name)).collect();
+    let (mut seen, mut places) = (HashSet::new(), HashMap::new());
+    // A name can be long, so the place where it first appears stands for it.
+    let firsts = Vec::from_iter(topics.iter().enumerate().map(|(at, t)| *places.entry(&t.name).or_insert(at)));
+    let names = topics.iter().zip(&firsts).flat_map(|(t, at)| t.partitions.iter().map(|p| (*at, p.partition_index)));
+    let repeated: HashSet<(usize, i32)> = names.clone().filter(|name| !seen.insert(*name)).collect();
     names.map(|name| repeated.contains(&name)).collect()
 }
 

@@ -86,7 +86,7 @@ impl<'a> Context<'a> {
         if self.effects.fit() {
             return false;
         }
-        tracing::warn!(target: "coreline_pure::groups::coordinator", group, "failed to write group records: they exceed max.message.bytes of __consumer_offsets");
+        warn_too_large(group);
         self.effects.truncate(count);
         true
     }
@@ -114,6 +114,10 @@ impl<'a> Context<'a> {
     pub fn max_size(&self) -> usize {
         usize::try_from(self.config.max_size).unwrap_or(0)
     }
+}
+
+pub(super) fn warn_too_large(group: &str) {
+    tracing::warn!(target: "coreline_pure::groups::coordinator", group, "failed to write group records: they exceed max.message.bytes of __consumer_offsets");
 }
 
 /// A group of any type.

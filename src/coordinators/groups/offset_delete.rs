@@ -6,6 +6,7 @@ use super::records::offset_commit_key;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages as codec;
 use kafka_protocol::messages::offset_delete_response;
+use std::collections::BTreeMap;
 
 /// Handles OffsetDelete. Offsets of topics with a subscribed member are kept.
 pub(super) fn delete(
@@ -27,8 +28,11 @@ pub(super) fn delete(
         return refused(code);
     }
     let mut topics = Vec::with_capacity(request.topics.len());
+    // The question goes through all members, and a request may repeat a topic very often.
+    let mut known = BTreeMap::new();
     for topic in &request.topics {
-        let subscribed = slot.group.is_subscribed(&topic.name);
+        let subscribed = !topic.partitions.is_empty()
+            && *known.entry(&topic.name).or_insert_with(|| slot.group.is_subscribed(&topic.name));
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             if !subscribed && slot.offsets.remove(&topic.name, index) {

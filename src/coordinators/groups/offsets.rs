@@ -1,6 +1,7 @@
 //! The committed offsets of a group, and OffsetCommit.
 
 use super::classic::ClassicGroup;
+use super::coordinator::warn_too_large;
 use super::coordinator::{Context, Group, Groups, Slot};
 use super::records::{OffsetCommitValue, offset_commit_key};
 use super::renamed_topics::check_name;
@@ -175,6 +176,10 @@ pub(super) fn commit(
     if let Err(code) = validate_commit(groups, client, request) {
         return refused(code);
     }
+    let topics = request.topics.iter().map(|topic| (&**topic.name, topic.partitions.len()));
+    if let Err(code) = check_keys_fit(cx, &request.group_id, topics) {
+        return refused(code);
+    }
     let (mut response, mut values) = (codec::OffsetCommitResponse::default(), Vec::new());
     response.topics.reserve(request.topics.len());
     for topic in &request.topics {
@@ -212,6 +217,21 @@ fn validate_commit(groups: &Groups, client: &Client, request: &codec::OffsetComm
         None if client.api_version >= 9 => Err(ErrorCode::GroupIdNotFound),
         None => Err(ErrorCode::IllegalGeneration),
     }
+}
+
+/// Refuses a commit whose keys alone exceed a batch, before they are made: each repeats the group id, so a request of some megabytes
+/// could take gigabytes. `topics` are the names, each with its number of partitions.
+pub(super) fn check_keys_fit<'a>(
+    cx: &Context<'_>,
+    group: &str,
+    topics: impl Iterator<Item = (&'a str, usize)>,
+) -> Result<(), ErrorCode> {
+    let bytes: usize = topics.map(|(name, partitions)| (group.len() + name.len()) * partitions).sum();
+    if bytes > cx.effects.batch_bytes_max() {
+        warn_too_large(group);
+        return Err(ErrorCode::UnknownServerError);
+    }
+    Ok(())
 }
 
 pub(super) fn slot_for_commit<'a>(cx: &Context<'_>, groups: &'a mut Groups, id: &str) -> &'a mut Slot {

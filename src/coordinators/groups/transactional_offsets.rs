@@ -8,7 +8,7 @@
 //! committed.
 
 use super::coordinator::{Context, Coordinator, Group, Groups, slot_or_new};
-use super::offsets::{GroupOffsets, belongs_to, commit_value, slot_for_commit};
+use super::offsets::{GroupOffsets, belongs_to, check_keys_fit, commit_value, slot_for_commit};
 use super::records::{Key, OffsetCommitValue, ReplayError, offset_commit_key};
 use super::renamed_topics::check_name;
 use super::{Record, Token};
@@ -203,7 +203,8 @@ pub(super) fn commit(
 ) {
     assert_eq!(request.topics.len(), topic_ids.len(), "each topic has an id");
     assert!(cx.effects.records.is_empty(), "a step writes either transactional or other records");
-    let refused = validate(groups, request).err();
+    let topics = request.topics.iter().map(|topic| (&**topic.name, topic.partitions.len()));
+    let refused = validate(groups, request).and_then(|()| check_keys_fit(cx, &request.group_id, topics)).err();
     let (mut response, mut values) = (codec::TxnOffsetCommitResponse::default(), Vec::new());
     for (topic, &topic_id) in request.topics.iter().zip(topic_ids) {
         let name: Arc<str> = Arc::from(&**topic.name);

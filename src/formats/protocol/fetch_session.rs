@@ -32,6 +32,9 @@ const FINAL_EPOCH: i32 = -1;
 /// Requests with at least this many partitions are searched for duplicates. In a shorter list, they cost less than the search.
 const DEDUPLICATED_FROM: usize = 100;
 
+/// The most partitions in all sessions of a shard. Without a limit, each request could add as many as it can name.
+const CACHED_MAX: usize = 1 << 21;
+
 /// How a request names a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum TopicRef {
@@ -48,6 +51,16 @@ pub struct PartitionRef {
     pub topic: TopicRef,
     /// The partition's index.
     pub index: i32,
+}
+
+impl PartitionRef {
+    /// Returns as how many partitions this counts towards [`CACHED_MAX`]: 1, unless no topic can have so long a name.
+    fn weight(&self) -> usize {
+        match &self.topic {
+            TopicRef::Name(name) => 1 + name.len() / 256,
+            TopicRef::Id(_) => 1,
+        }
+    }
 }
 
 /// What a request wants from a partition.
@@ -175,6 +188,7 @@ pub struct FetchSessions {
     /// Time of the last use, and id, of each session.
     by_use: BTreeSet<(i64, i32)>,
     evictions: u64,
+    weight_max: usize,
 }
 
 /// A limited number of slots for sessions. Clones share them.
@@ -237,6 +251,8 @@ struct Session {
     order: BTreeMap<u64, Cached>,
     /// The place of each partition in `order`. A fetch looks up only the partitions that have changed.
     partitions: HashMap<PartitionRef, u64>,
+    /// The sum of their weights.
+    weight: usize,
     next_place: u64,
 }
 
@@ -274,6 +290,7 @@ impl Session {
             return;
         }
         self.next_place = self.next_place.max(place + 1);
+        self.weight += partition.weight();
         self.partitions.insert(partition.clone(), place);
         self.order.insert(place, Cached { partition, wanted, told: Told::NOTHING });
     }
@@ -281,6 +298,7 @@ impl Session {
     fn forget(&mut self, partition: &PartitionRef) {
         if let Some(place) = self.partitions.remove(partition) {
             self.order.remove(&place);
+            self.weight -= partition.weight();
         }
     }
 
@@ -328,7 +346,8 @@ impl FetchSessions {
     #[must_use]
     pub fn new(slots: usize, eviction_ms: i64) -> Self {
         let (own_slots, shared_slots) = (SessionSlots::new(slots), SessionSlots::default());
-        Self { own_slots, shared_slots, eviction_ms, sessions: HashMap::new(), by_use: BTreeSet::new(), evictions: 0 }
+        let (sessions, by_use) = (HashMap::new(), BTreeSet::new());
+        Self { own_slots, shared_slots, eviction_ms, sessions, by_use, evictions: 0, weight_max: CACHED_MAX }
     }
 
     /// Also uses these slots, once its own are taken.
@@ -399,7 +418,15 @@ impl FetchSessions {
             plan.add_unique();
             return Ok(());
         };
-        if self.session_at(session_id, next_epoch)?.plan(rest, &mut plan.partitions, &mut plan.told) {
+        let session = self.session_at(session_id, next_epoch)?;
+        let before = session.weight;
+        let is_complete = session.plan(rest, &mut plan.partitions, &mut plan.told);
+        if session.weight > before && self.weight() > self.weight_max {
+            // The client goes on with full fetches.
+            self.remove(session_id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        if is_complete {
             plan.rest = None;
             if plan.partitions.is_empty() {
                 self.remove(session_id);
@@ -430,6 +457,7 @@ impl FetchSessions {
         assert!(plan.is_complete(), "partitions are read once the plan is complete");
         let session_id = match plan.kind {
             Kind::Sessionless => 0,
+            Kind::NewSession { .. } if !self.make_room(now_ms, plan) => 0,
             Kind::NewSession { uses_topic_ids } => self.create(now_ms, random, uses_topic_ids, reads.len()),
             Kind::Incremental { session_id, .. } => session_id,
         };
@@ -511,6 +539,21 @@ impl FetchSessions {
         self.evict_for(now_ms, 0).is_some()
     }
 
+    fn weight(&self) -> usize {
+        self.sessions.values().map(|session| session.weight).sum()
+    }
+
+    /// Evicts unused sessions until the partitions of a plan fit. Returns false if they do not.
+    fn make_room(&mut self, now_ms: i64, plan: &FetchPlan) -> bool {
+        let needed: usize = plan.partitions.iter().map(|(partition, _)| partition.weight()).sum();
+        while self.weight() + needed > self.weight_max {
+            if !self.evict_unused(now_ms) {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Creates an empty session with places for so many partitions. Returns 0 if no slot is free.
     fn create(&mut self, now_ms: i64, mut random: impl FnMut() -> u64, uses_topic_ids: bool, partitions: usize) -> i32 {
         let free = self.own_slots.take().or_else(|| self.shared_slots.take());
@@ -529,6 +572,7 @@ impl FetchSessions {
             used_ms: now_ms,
             order: BTreeMap::new(),
             partitions: HashMap::with_capacity(partitions),
+            weight: 0,
             next_place: partitions as u64,
         };
         self.by_use.insert((now_ms, id));
@@ -632,6 +676,24 @@ mod tests {
         let (partitions, forgotten) = (full(COUNT..2 * COUNT).partitions, (1..COUNT).map(part).collect());
         let (plan, calls) = plan_in_steps(&mut sessions, SessionRequest { partitions, forgotten, ..incremental(5, 1) });
         assert_eq!((indexes(&plan), calls), ([0].into_iter().chain(COUNT..2 * COUNT).collect(), 8));
+    }
+
+    #[test]
+    fn all_sessions_together_have_a_limited_size() {
+        const FIT: i32 = 8;
+        let topic = TopicRef::Name("t".repeat(256).into());
+        let heavy = |indexes: std::ops::Range<i32>| {
+            Vec::from_iter(indexes.map(|index| (PartitionRef { topic: topic.clone(), index }, wanted(0))))
+        };
+        let mut sessions = FetchSessions { weight_max: 2 * FIT as usize, ..FetchSessions::new(10, 1000) };
+        assert_eq!(open(&mut sessions, 0, 5, 1), 5);
+        let (partitions, forgotten) = (heavy(0..1), vec![part(0)]);
+        sessions.begin(0, SessionRequest { partitions, forgotten, ..incremental(5, 1) }).unwrap();
+        sessions.begin(0, SessionRequest { partitions: heavy(1..FIT), ..incremental(5, 2) }).unwrap();
+        assert_eq!(open(&mut sessions, 1000, 6, 1), 0);
+        assert_eq!((open(&mut sessions, 1001, 6, 1), sessions.len()), (6, 1), "the first one is unused");
+        let grown = sessions.begin(1001, SessionRequest { partitions: heavy(0..FIT), ..incremental(6, 1) });
+        assert_eq!((grown.err(), sessions.len()), (Some(ErrorCode::FetchSessionIdNotFound), 0));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::groups::ready;
 use super::harness::*;
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -38,6 +39,18 @@ fn resources_and_partitions_are_described_once() {
         let response = client.ask(0, &DescribeProducersRequest::default().with_topics(topics)).await;
         let indexes = |topic: &TopicResponse| topic.partitions.iter().map(|p| p.partition_index).collect::<Vec<_>>();
         assert_eq!(response.topics.iter().map(indexes).collect::<Vec<_>>(), [vec![0, 1], vec![2]]);
+    });
+}
+
+#[test]
+fn the_settings_of_too_many_groups_are_refused() {
+    let node = Node::start(1, &[]);
+    node.world.block_on(async {
+        let group = DescribeConfigsResource::default().with_resource_type(GROUP);
+        let groups = (0..=50_000).map(|n| group.clone().with_resource_name(text(&n.to_string())));
+        let request = DescribeConfigsRequest::default().with_resources(groups.collect());
+        let results = node.connect().await.ask(4, &request).await.results;
+        assert_eq!(results.iter().filter(|found| found.error_code == ErrorCode::InvalidRequest.code()).count(), 50_001);
     });
 }
 

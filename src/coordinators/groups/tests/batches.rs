@@ -54,6 +54,25 @@ fn a_commit_in_a_transaction_that_is_too_large_changes_nothing() {
 }
 
 #[test]
+fn the_records_of_a_commit_that_is_far_too_large_are_not_made() {
+    let mut world = World::new();
+    world.batch_bytes_max = 400;
+    assert_eq!(world.commit(8, commit("", -1, &[("t", 0, 6); 1000])), [UNKNOWN_SERVER_ERROR; 1000]);
+    let topic = TxnOffsetCommitRequestTopic::default()
+        .with_name(TopicName(text("t")))
+        .with_partitions(vec![TxnOffsetCommitRequestPartition::default(); 1000]);
+    let request = TxnOffsetCommitRequest::default()
+        .with_group_id(group_id(GROUP))
+        .with_generation_id(-1)
+        .with_topics(vec![topic]);
+    let topic_ids = vec![SomeTopics.id_of("t").expect("a topic")];
+    let response = world.other(5, Request::TxnOffsetCommit { request, topic_ids, guard: None });
+    let Response::TxnOffsetCommit(response) = response else { panic!("{response:?}") };
+    assert!(response.topics[0].partitions.iter().all(|partition| partition.error_code == UNKNOWN_SERVER_ERROR));
+    assert_eq!(world.most_made, 0);
+}
+
+#[test]
 fn an_assignment_that_is_too_large_is_refused() {
     let mut world = World::new();
     let (ids, _) = world.stable(vec![join("")]);

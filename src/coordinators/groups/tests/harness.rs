@@ -66,6 +66,8 @@ pub(super) struct World {
     written_ms: Vec<i64>,
     /// The largest number of records that one step has written.
     pub(super) most_records: usize,
+    /// At least as many as one step has made, also if it has not written them.
+    pub(super) most_made: usize,
     /// The largest batch that the log takes. The test fails if one is larger.
     pub(super) batch_bytes_max: usize,
     pub(super) rebalances: Vec<Rebalance>,
@@ -176,6 +178,7 @@ impl World {
             log: Vec::new(),
             written_ms: Vec::new(),
             most_records: 0,
+            most_made: 0,
             batch_bytes_max: usize::MAX,
             rebalances: Vec::new(),
             answers: BTreeMap::new(),
@@ -190,6 +193,7 @@ impl World {
         let mut effects = Effects::within(self.batch_bytes_max);
         self.coordinator.step(self.now, &SomeTopics, event, &mut effects);
         assert!(effects.fit(), "the log would refuse the records");
+        self.most_made = self.most_made.max(effects.records.capacity());
         self.most_records = self.most_records.max(effects.records.len());
         self.log.extend(effects.records);
         self.written_ms.resize(self.log.len(), self.now.wall_ms);
