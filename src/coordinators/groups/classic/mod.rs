@@ -306,7 +306,8 @@ impl ClassicGroup {
     }
 
     fn count_supporters(&mut self, member: &Member, add: bool) {
-        for (protocol, _) in &member.protocols {
+        // A member may name a protocol twice.
+        for protocol in BTreeSet::from_iter(member.protocols.iter().map(|(name, _)| name)) {
             if add {
                 *self.supporters.entry(protocol.clone()).or_default() += 1;
             } else if let Some(count) = self.supporters.get_mut(protocol) {

@@ -128,6 +128,14 @@ fn protocols_must_have_one_in_common() {
 }
 
 #[test]
+fn a_protocol_that_is_named_twice_counts_once() {
+    let mut world = World::new();
+    let (_, token) = world.join_with_id(join("").protocols(&["range", "range"]));
+    world.pass(6000);
+    assert_eq!(world.joined(token).protocol_name.as_deref(), Some("range"));
+}
+
+#[test]
 fn sync_and_heartbeat_return_the_right_errors() {
     let mut world = World::new();
     let (ids, generation) = world.stable(vec![join(""), join("")]);
