@@ -7,6 +7,7 @@
 //! EndTxn already uses the id and epoch of its next transaction, and a client that did not get it still uses the old
 //! ones.
 
+use super::producer_epoch::LAST_EPOCH;
 use super::queries::{Described, Listed};
 use super::records::{self, ReplayError};
 use super::timeouts::{Deadlines, Due, set_timeout};
@@ -283,7 +284,8 @@ impl Coordinator {
         if producer.id != entry.txn.producer.id {
             return answer(Err(ErrorCode::InvalidProducerIdMapping));
         }
-        if producer != entry.txn.producer {
+        // The epoch after the last one only fences. The marker of a transaction with it could not have a higher one.
+        if producer != entry.txn.producer || producer.epoch > LAST_EPOCH {
             return answer(Err(ErrorCode::ProducerFenced));
         }
         if is_prepared {

@@ -388,6 +388,7 @@ fn a_new_producer_id_follows_the_last_epoch() {
         }
         bed.write_markers();
         assert_eq!(bed.end("t", me, true, true), Some(Err(ErrorCode::ProducerFenced)));
+        assert_eq!(bed.add("t", with_epoch(me, i16::MAX), tp("a", 0), true), Some(ErrorCode::ProducerFenced));
         let mut go_on = || if aborts { bed.end("t", me, false, true) } else { bed.init("t", Some(me)) };
         let next = go_on().expect("answered").expect("with another id");
         assert_eq!((next.epoch, next.id != me.id), (ProducerEpoch(0), true));
