@@ -10,7 +10,7 @@ use crate::commit::fair_share::Share;
 use crate::commit::queue::{Control, FLUSHED_PART};
 use crate::journal::ring::Live;
 use crate::lifecycle::{DISK_FULL_CODE, storage_full};
-use crate::partition::{Lane, Partition, Progress, Submitted, prefetch};
+use crate::partition::{Lane, Partition, Phase, Progress, Submitted, prefetch};
 use crate::types::{CommitTimes, FatalReason, Role};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
@@ -142,7 +142,7 @@ impl<R: Runtime> Committer<R> {
         self.queue.control.borrow_mut().push_back(Control { entry, done });
         self.hurry_commit();
         self.queue.wake.notify_all();
-        // The writer may wait for space that only this entry makes: see `truncates`.
+        // The writer may wait for space that only this entry makes: see `holds_up_flushes`.
         self.journal.changed().notify_all();
         receiver.await.unwrap_or(Err(ErrorCode::KafkaStorageError))
     }
@@ -207,14 +207,20 @@ impl<R: Runtime> Committer<R> {
         }
     }
 
+    fn lacks_flush_room(&self) -> bool {
+        self.journal.pending().unflushed() > self.options.unflushed_bytes_max
+    }
+
     /// Back-pressure: waits while too many acknowledged bytes are not in segments.
     async fn wait_for_flush_room(&self) {
-        let max = self.options.unflushed_bytes_max;
-        while self.journal.pending().unflushed() > max && self.lifecycle.is_running() && !self.lifecycle.disk_is_full()
+        while self.lacks_flush_room()
+            && self.lifecycle.is_running()
+            && !self.lifecycle.disk_is_full()
+            && !self.holds_up_flushes(&[])
         {
-            let progress = self.lifecycle.next_progress();
+            let (changed, progress) = (self.journal.changed().notified(), self.lifecycle.next_progress());
             self.flush_queue.start_pass(|last| self.journal.live_after(last));
-            progress.await;
+            select(pin!(changed), pin!(progress)).await;
         }
     }
 
@@ -224,8 +230,9 @@ impl<R: Runtime> Committer<R> {
         let frame = frame.after_unsynced(self.journal.unsynced_frames());
         let mut group = Group { frame, ..Group::default() };
         // On a full disk, entries that may free space get a frame of their own, because a small frame may still find
-        // space.
-        let alone = self.lifecycle.disk_is_full() && !self.queue.control.borrow().is_empty();
+        // space. And no records pass the back-pressure together with an entry.
+        let alone =
+            (self.lifecycle.disk_is_full() || self.lacks_flush_room()) && !self.queue.control.borrow().is_empty();
         if !alone {
             self.take_joined(&mut group);
             self.take_waiting(&mut group);
@@ -358,7 +365,7 @@ impl<R: Runtime> Committer<R> {
 
     /// Waits until the ring has space for a group. On a full disk, the ring grows for a group without records, because
     /// such a group may free space. Otherwise it grows while the flush of many partitions gets on, unless a restart
-    /// would take too long then. It always grows for a truncation.
+    /// would take too long then. It always grows for an entry that holds up flushes.
     async fn make_room(self: &Rc<Self>, group: &Group) -> Result<(), WriteSyncError> {
         loop {
             let changed = self.journal.changed().notified();
@@ -367,7 +374,7 @@ impl<R: Runtime> Committer<R> {
             } else {
                 self.journal.has_earned_file() && !self.journal.is_too_long()
             };
-            if self.journal.make_room(group.frame_len(), may_grow || self.truncates(group)).await? {
+            if self.journal.make_room(group.frame_len(), may_grow || self.holds_up_flushes(&group.control)).await? {
                 return Ok(());
             }
             if self.lifecycle.disk_is_full() {
@@ -384,11 +391,21 @@ impl<R: Runtime> Committer<R> {
         }
     }
 
-    /// Returns true if a truncation is in the group, or waits for the next one. Until it is journaled, the removed
-    /// batches keep their laps in use. No flush can free these, so the writer must not wait for them.
-    fn truncates(&self, group: &Group) -> bool {
-        let is_truncation = |control: &Control| matches!(control.entry, Entry::Truncate { .. });
-        group.control.iter().any(is_truncation) || self.queue.control.borrow().iter().any(is_truncation)
+    /// Returns true if flushes may wait for one of the entries that are `taken` or queued, so that the writer must not wait for them.
+    fn holds_up_flushes(&self, taken: &[Control]) -> bool {
+        let is_held = |partition: Rc<Partition>| {
+            partition.with(|log| log.is_held()) == Some(true)
+                || partition.with_phase(|phase| matches!(phase, Phase::Loading(_)))
+        };
+        taken.iter().chain(self.queue.control.borrow().iter()).any(|control| match control.entry {
+            // Until it is journaled, the removed batches keep their laps in use, and no flush can free these.
+            Entry::Truncate { .. } => true,
+            // A round of flushes may wait for a log that is being emptied, and no other round begins meanwhile.
+            Entry::LogStart { partition, .. } | Entry::Deleted { partition } => {
+                self.partitions.get(partition).is_some_and(is_held)
+            }
+            _ => false,
+        })
     }
 
     /// Refuses a group for which the disk has no space. Any other failure ends the process, and so does any failed

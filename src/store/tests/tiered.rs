@@ -66,6 +66,29 @@ fn an_append_during_the_skip_prevents_it_or_follows_it() {
     assert_eq!(outcomes.len(), 2);
 }
 
+/// A round of flushes may wait for the log that is emptied, so the skip must not wait for any. Here, the round hangs at a disk.
+#[test]
+fn a_skip_gets_into_a_journal_that_waits_for_flushes() {
+    // The journal's writer waits for memory, or for space in the ring.
+    for unflushed_bytes_max in [64 << 10, 16 << 20] {
+        let (world, node) = world(13);
+        world.block_on(async {
+            let (rt, options) = (node.runtime(), dying_options(0, &Fatals::default()));
+            let opening = LogStore::open(rt.clone(), StoreOptions { unflushed_bytes_max, ..options });
+            let store = opening.await.expect("the store opens");
+            store.assign(replica(Role::Alone, 1, LogConfig { tiering: Some(Tiering::default()), ..small_config() }));
+            store.assign(spec(1, 1, small_config()));
+            store.assignments_complete();
+            store.log(id(0)).committed_end().await.expect("loads");
+            node.disk_faults(|f| f.stuck(DiskOp::Write, "topic1-0"));
+            let append = || store.append(id(1), batch_of(&[0], 4_000), LOCAL);
+            while within(&rt, Duration::from_secs(1), append()).await.is_some() {}
+            let skipping = store.log(id(0)).skip_uploaded(LeaderEpoch(1), Offset(0)..Offset(300));
+            assert_eq!(within(&rt, Duration::from_secs(10), skipping).await, Some(Ok(true)), "{unflushed_bytes_max}");
+        });
+    }
+}
+
 /// The timeout for the object store ends such a call, and so does a mirror that gets new settings.
 #[test]
 fn a_deletion_that_is_given_up_does_not_hold_up_flushes() {
