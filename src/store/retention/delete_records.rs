@@ -5,20 +5,13 @@ use crate::reads::read::with_ends;
 use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::Runtime;
 use std::rc::Rc;
 
 impl<R: Runtime> Retention<R> {
     /// Moves the log start offset for DeleteRecords. As in Kafka, an offset before the log start offset is not an
     /// error.
     pub(crate) async fn delete_records(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
-        let this = Rc::clone(self);
-        // A caller may give up. If this ended halfway, the segments would stay locked, and no flush could take them.
-        let deleting = async move { this.delete_before(id, to).await };
-        self.rt.spawn(TaskGroup::Replication, "delete records", deleting).await
-    }
-
-    async fn delete_before(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
         let partition = self.loader.loaded(id).await?;
         let PartitionSpec { config, role, .. } = partition.spec.borrow().clone();
         if role == Role::Follower {

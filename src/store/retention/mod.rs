@@ -52,7 +52,7 @@ use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
 use coreline_jobs::Kind;
 use std::rc::Rc;
 use std::time::Duration;
@@ -224,6 +224,13 @@ impl<R: Runtime> Retention<R> {
 
     /// Moves the log start offset, durably, and deletes the segments before it, unless the cleaner is at work on them.
     pub(crate) async fn begin_at(self: &Rc<Self>, partition: &Rc<Partition>, start: i64) -> Result<(), StoreError> {
+        let (this, partition) = (Rc::clone(self), Rc::clone(partition));
+        // A caller may give up. If this ended halfway, the segments would stay locked, or the disk's reserve would be lost.
+        let moving = async move { this.move_start(&partition, start).await };
+        self.rt.spawn(TaskGroup::Replication, "advance a log start", moving).await
+    }
+
+    async fn move_start(self: &Rc<Self>, partition: &Rc<Partition>, start: i64) -> Result<(), StoreError> {
         if partition.with(|log| log.start() < start) == Some(true) {
             // The log may have been truncated since the caller chose the start.
             if partition.leaving.get() || partition.with(|log| log.ends().high_watermark.0 < start) == Some(true) {
@@ -240,7 +247,7 @@ impl<R: Runtime> Retention<R> {
         self.delete_dead_segments(partition).await
     }
 
-    /// Deletes the segments before the log start offset.
+    /// Deletes the segments before the log start offset. The future must not be dropped.
     pub(crate) async fn delete_dead_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
         // If the segments are stuck, they are deleted at the next check. Other partitions may have some to delete now.
         if !self.locks.lock_unless_stuck(partition).await.unwrap_or(false) {

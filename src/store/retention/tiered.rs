@@ -7,7 +7,7 @@ use crate::retention::{Retention, facts, is_rebuilding};
 use crate::types::{ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Plan, Policy, plan};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::Runtime;
 use std::rc::Rc;
 
 impl<R: Runtime> Retention<R> {
@@ -64,18 +64,13 @@ impl<R: Runtime> Retention<R> {
         epoch: LeaderEpoch,
         start: i64,
     ) -> Result<(), ReadError> {
-        let this = Rc::clone(self);
-        // It must not end halfway, as in `delete_records`.
-        let advancing = async move {
-            let partition = this.loader.loaded(id).await?;
+        let partition = self.loader.loaded(id).await?;
+        check_leads(&partition, epoch)?;
+        if partition.with(|log| log.end() == start && log.segments.active().size > 0) == Some(true) {
+            self.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
             check_leads(&partition, epoch)?;
-            if partition.with(|log| log.end() == start && log.segments.active().size > 0) == Some(true) {
-                this.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
-                check_leads(&partition, epoch)?;
-            }
-            this.begin_at(&partition, start).await.map_err(store_failed)
-        };
-        self.rt.spawn(TaskGroup::Replication, "advance a local start", advancing).await
+        }
+        self.begin_at(&partition, start).await.map_err(store_failed)
     }
 }
 

@@ -6,20 +6,25 @@ use crate::partition::Partition;
 use crate::segments::SegmentWriter;
 use bytes::Bytes;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{File, IoErrorKind, IoResult, Runtime};
+use coreline_io::{File, IoErrorKind, IoResult, Runtime, TaskGroup};
 use std::rc::Rc;
 
 impl<R: Runtime> SegmentWriter<R> {
     /// Rolls the active segment if the log ends at `end` and is synced up to there. Returns false if not.
     pub(crate) async fn roll_at(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<bool> {
-        self.write_out(partition, Limit::Committed, true).await?;
-        if !self.locks.lock(partition).await {
-            return Ok(false);
-        }
-        let rolled = partition.with(|log| log.roll_at(end));
-        let sealed = self.seal_closed(partition).await;
-        self.locks.unlock(partition);
-        sealed.map(|()| rolled == Some(true))
+        let (this, partition) = (Rc::clone(self), Rc::clone(partition));
+        // A caller may give up. If this ended halfway, the segments would stay locked.
+        let rolling = async move {
+            this.write_out(&partition, Limit::Committed, true).await?;
+            if !this.locks.lock(&partition).await {
+                return Ok(false);
+            }
+            let rolled = partition.with(|log| log.roll_at(end));
+            let sealed = this.seal_closed(&partition).await;
+            this.locks.unlock(&partition);
+            sealed.map(|()| rolled == Some(true))
+        };
+        self.rt.spawn(TaskGroup::Replication, "roll a segment", rolling).await
     }
 
     /// As [`Self::roll_at`], before all segments are deleted. The active one stays if a full disk has no space to close
