@@ -214,6 +214,23 @@ impl<R: Runtime> Tiers<R> {
         Ok(None)
     }
 
+    /// Finds the first uploaded record with the largest timestamp of the whole log. `local` is the largest one of the local part.
+    ///
+    /// # Errors
+    /// A download has failed, or is corrupt.
+    pub async fn first_with_max_timestamp(
+        &self,
+        id: PartitionId,
+        manifest: &Manifest,
+        local: Option<i64>,
+        local_start: i64,
+    ) -> Result<Option<(Offset, i64, LeaderEpoch)>, TierError> {
+        let time = self.max_timestamp(id, manifest).await?.max(local.unwrap_or(0));
+        // The local part may lack the record, even if it is after its start: another leader may have uploaded it.
+        let limit = if local == Some(time) { local_start } else { i64::MAX };
+        self.first_at_or_after(id, manifest, time, limit).await
+    }
+
     /// Returns the largest timestamp of the uploaded records; negative if there is none.
     ///
     /// # Errors

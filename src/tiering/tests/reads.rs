@@ -75,6 +75,9 @@ fn searches_by_time_find_what_a_scan_finds() {
             }
             let largest = single.tiers.max_timestamp(partition(0), &manifest).await;
             assert_eq!(largest.ok(), records().map(|(_, time)| time).max(), "from {start}");
+            // A leader that was replaced has an empty local part, which ends before the uploaded records do.
+            let first = single.tiers.first_with_max_timestamp(partition(0), &manifest, None, start).await;
+            assert_eq!(first.expect("read").map(|(_, time, _)| time), records().map(|(_, time)| time).max());
         }
     });
 }

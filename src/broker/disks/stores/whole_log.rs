@@ -347,26 +347,35 @@ impl<R: Runtime> WholeLog<'_, R> {
             let known = manifest.epochs.epoch_of(Offset(offset)).or(local.map(|found| found.leader_epoch));
             OffsetFound { offset: Offset(offset), timestamp: -1, leader_epoch: known.unwrap_or(spec.leader_epoch) }
         };
+        let mut searched_from = None;
         let search = async |tiers: &Rc<Tiers<R>>| {
             let manifest = tiers.manifest(id, local_start).await?;
-            let time = match query {
+            let remote = match query {
                 OffsetQuery::Earliest => return Ok(Some(at(&manifest, manifest.start))),
                 OffsetQuery::LatestTiered => {
                     return Ok(manifest.has_records().then(|| at(&manifest, manifest.end - 1)));
                 }
                 OffsetQuery::EarliestPendingUpload => return Ok(Some(at(&manifest, manifest.end))),
-                OffsetQuery::Timestamp(time) => time,
+                OffsetQuery::Timestamp(time) => tiers.first_at_or_after(id, &manifest, time, local_start).await?,
                 OffsetQuery::MaxTimestamp => {
-                    tiers.max_timestamp(id, &manifest).await?.max(local.map_or(0, |found| found.timestamp))
+                    let local = local.map(|found| found.timestamp);
+                    tiers.first_with_max_timestamp(id, &manifest, local, local_start).await?
                 }
                 OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal => return Ok(local),
             };
-            let remote = tiers.first_at_or_after(id, &manifest, time, local_start).await?;
+            searched_from = Some(Offset(manifest.start));
             Ok(remote
                 .map(|(offset, timestamp, leader_epoch)| OffsetFound { offset, timestamp, leader_epoch })
                 .or(local))
         };
-        self.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))
+        let found = self.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))?;
+        // The local part may still have deleted records, or lack those that a later leader has uploaded. A fetch would be out of range.
+        if let Some((start, OffsetFound { offset, .. })) = searched_from.zip(found)
+            && !(start..self.local.load_local_offsets().await?.high_watermark).contains(&offset)
+        {
+            return Err(ReadError::new(ErrorCode::OffsetNotAvailable, "the local log is behind the object store"));
+        }
+        Ok(found)
     }
 
     /// See [`PartitionLog::local_epoch_end`].
