@@ -47,7 +47,7 @@ pub(super) fn handle<R: Runtime>(
         let (served, shard) = (serving.await, replication.shard());
         timeline.mark_now(Stage::Wait, || shard.runtime.now().nanos);
         let (error, mut news) = served.map_or_else(|error| (error, Vec::new()), |news| (ErrorCode::None, news));
-        if replication.has_lost_its_checks() {
+        if replication.notice_missed_checks() {
             news.push((ReplicaNews::stall_notice(), Vec::new()));
         }
         let sent = news.iter().flat_map(|(_, records)| records).map(Bytes::len).sum();

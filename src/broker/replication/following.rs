@@ -237,6 +237,11 @@ impl<R: Runtime> Follower<R> {
         silent.map(|fetcher| (fetcher.leader.broker, fetcher.leader.core)).collect()
     }
 
+    /// Forgets which leaders have said that they are stalled. Those that still are say so again.
+    pub(super) fn forget_stall_notices(&self) {
+        self.fetchers.borrow().values().for_each(|fetcher| fetcher.told_of_stall.set(None));
+    }
+
     /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
     fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
         if self.followed.borrow().contains_key(&id) {

@@ -171,7 +171,10 @@ impl<R: Runtime> Replication<R> {
     /// `usual_write` is how long a slow write takes on the other nodes.
     pub fn check(&self, lease: Option<Monotonic>, usual_write: Duration) -> CoreSample {
         let (shard, now) = (&self.shard, self.shard.runtime.now());
-        self.missed_checks.borrow_mut().checked(now.since_start());
+        if self.missed_checks.borrow_mut().checked(now.since_start()) {
+            // Whatever has stopped core 0 here may have stopped it on the leaders, too, and may be over there.
+            self.follower.forget_stall_notices();
+        }
         lease.into_iter().for_each(|until| shard.lease.renew(until));
         if !shard.lease.holds(now) {
             self.leader.refuse_in_doubt();
@@ -183,8 +186,8 @@ impl<R: Runtime> Replication<R> {
         CoreSample { writes, writes_to_several, silent_leaders: self.follower.silent_leaders(now) }
     }
 
-    /// Returns true if the core that checks this one has stopped. That ends the lease, because no new metadata can arrive.
-    pub(crate) fn has_lost_its_checks(&self) -> bool {
+    /// Ends the lease and returns true if the core that checks this one has stopped: no new metadata can arrive.
+    pub(crate) fn notice_missed_checks(&self) -> bool {
         let mut checks = self.missed_checks.borrow_mut();
         let (was_known, has_stopped) = (checks.has_stopped(), checks.look(self.shard.runtime.now().since_start()));
         if has_stopped && !was_known {

@@ -8,6 +8,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub struct MissedChecks {
     thresholds: Thresholds,
+    /// The time of the last check.
+    checked: Option<Duration>,
     /// The time of the last check or look; `None` before the first check.
     last: Option<Duration>,
     missed: Duration,
@@ -17,12 +19,13 @@ impl MissedChecks {
     /// Creates the state before the first check.
     #[must_use]
     pub const fn new(thresholds: Thresholds) -> Self {
-        Self { thresholds, last: None, missed: Duration::ZERO }
+        Self { thresholds, checked: None, last: None, missed: Duration::ZERO }
     }
 
-    /// Notes a check.
-    pub fn checked(&mut self, now: Duration) {
+    /// Notes a check. Returns true if it ends a pause of the checking core.
+    pub fn checked(&mut self, now: Duration) -> bool {
         (self.last, self.missed) = (Some(now), Duration::ZERO);
+        self.checked.replace(now).is_some_and(|before| now.saturating_sub(before) > self.thresholds.silent())
     }
 
     /// Returns true if the last look found that the checking core has stopped.
@@ -48,11 +51,11 @@ mod tests {
     fn only_checks_that_stay_away_while_this_core_runs_count() {
         let (mut checks, ms) = (MissedChecks::new(Thresholds::from_millis(250)), Duration::from_millis);
         assert!((0..10).all(|n| !checks.look(ms(n * 500))), "nobody checks yet");
-        checks.checked(ms(5000));
+        assert!(!checks.checked(ms(5000)));
         assert_eq!([5200, 60_000, 60_200].map(|at| checks.look(ms(at))), [false; 3], "a pause between 2 checks");
         checks.checked(ms(60_200));
         assert_eq!([60_700, 61_200, 61_399, 61_400].map(|at| checks.look(ms(at))), [false, false, false, true]);
-        checks.checked(ms(61_500));
+        assert_eq!([61_500, 61_550].map(|at| checks.checked(ms(at))), [true, false]);
         assert!(!checks.look(ms(61_600)));
     }
 }

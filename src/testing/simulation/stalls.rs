@@ -187,21 +187,25 @@ fn a_stalled_leader_is_replaced_within_seconds() {
     }
 }
 
+async fn move_to_core(cluster: &mut Cluster, server: ServerNumber, to_core: i32) {
+    let place = async |world: &World| {
+        let connection = Connection::open_to(world, "mover", server).await.map_err(lost)?;
+        let request = MovePartitionRequest { topic: Some(TOPIC.into()), partition: 0, to_core };
+        connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        let request = MovePartitionRequest { to_core: -1, ..request };
+        let found = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        (found.partitions[0].core == to_core).then_some(()).ok_or(format!("{found:?}"))
+    };
+    cluster.until("move the partition", place).await;
+}
+
 /// Core 0 reports the stalls of its node, and the followers of another core still get their responses.
 #[test]
 fn a_leader_whose_core_0_stops_is_replaced_whichever_core_has_the_partition() {
     for to_core in 0..2 {
         with_brokers(async |cluster| {
             let leader = cluster.leader().await;
-            let place = async |world: &World| {
-                let connection = Connection::open_to(world, "mover", leader).await.map_err(lost)?;
-                let request = MovePartitionRequest { topic: Some(TOPIC.into()), partition: 0, to_core };
-                connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-                let request = MovePartitionRequest { to_core: -1, ..request };
-                let found = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-                (found.partitions[0].core == to_core).then_some(()).ok_or(format!("{found:?}"))
-            };
-            cluster.until("move the partition", place).await;
+            move_to_core(cluster, leader, to_core).await;
             // Only a core that has been checked misses the checks.
             cluster.hosts.pass(ms(1000)).await;
             cluster.write(5).await;
@@ -212,14 +216,18 @@ fn a_leader_whose_core_0_stops_is_replaced_whichever_core_has_the_partition() {
 
 #[test]
 fn a_brief_stop_of_core_0_on_all_nodes_moves_no_leader() {
-    for seed in 0..4 {
+    for seed in 0..8 {
         let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(seed)).with_default_timeouts();
         with_seeded_cluster(seed, Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
-            cluster.write(5).await;
             let leader = cluster.leader().await;
+            for server in 0..3 {
+                move_to_core(cluster, server, i32::from(seed > 0)).await;
+            }
+            cluster.write(5).await;
             cluster.hosts.pass(ms(1000 + seed * 130)).await;
             (0..3).for_each(|server| cluster.machine(server).stop_processor(0));
-            cluster.hosts.pass(ms(900)).await;
+            // The longer stops last until the leader has told its followers.
+            cluster.hosts.pass(ms(if seed < 2 { 900 } else { 1700 + seed * 70 })).await;
             (0..3).for_each(|server| cluster.machine(server).resume());
             cluster.hosts.pass(ms(2000)).await;
             let partition = partition_at(cluster, leader).await;
