@@ -508,10 +508,12 @@ impl<H: MirrorHost> Mirrors<H> {
             changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
         }
         // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
-        let mut gone = self.gone_at_source(running, coordinator, &lowered, true, &pass.ends).await?;
+        let (mut gone, without_id) = self.gone_at_source(running, coordinator, &lowered, &pass.ends).await?;
+        self.check_are_compared(running, &without_id).await?;
         let doubtful = &doubtful - &lowered;
-        match self.gone_at_source(running, coordinator, &doubtful, false, &pass.ends).await {
-            Ok(more) => gone.extend(more),
+        match self.gone_at_source(running, coordinator, &doubtful, &pass.ends).await {
+            // Those without an id do not wait for their comparison: in a slow mirror, one is nearly always pending.
+            Ok((more, _)) => gone.extend(more),
             // The fetchers report a partition that is offline at the source. It must not hold up the group's other topics.
             Err(_) if !pass.is_final => gone.extend(doubtful),
             Err(why) => return Err(why.into()),
@@ -529,7 +531,10 @@ impl<H: MirrorHost> Mirrors<H> {
             Some((_, true)) => Some(Remark::ActiveThere),
             _ => group.is_share.then_some(Remark::Repeats),
         };
-        seen.extend(before.into_iter().filter(|(id, _)| pass.only.is_some() && !pass.copies(&image, group, id.topic)));
+        // An offset that counts as copied, but is not, would pass for one that a client has committed here.
+        seen.retain(|id, _| !gone.contains(&id.topic));
+        let is_left_out = |topic| gone.contains(&topic) || pass.only.is_some() && !pass.copies(&image, group, topic);
+        seen.extend(before.into_iter().filter(|(id, _)| is_left_out(id.topic)));
         running.offsets.seen.borrow_mut().insert(group.clone(), seen);
         failure.map_or(Ok(remark), Err)
     }
@@ -592,18 +597,17 @@ impl<H: MirrorHost> Mirrors<H> {
         ))
     }
 
-    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror. With `needs_proof`, it
-    /// fails if a topic without an id has not been compared yet.
+    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror, and those
+    /// of the others that have no id there. Only the comparison of a fetcher tells whether these are still the same.
     async fn gone_at_source(
         self: &Rc<Self>,
         running: &Running<H>,
         broker: i32,
         ids: &BTreeSet<TopicId>,
-        needs_proof: bool,
         ends: &Offsets,
-    ) -> Result<Vec<TopicId>, String> {
+    ) -> Result<(Vec<TopicId>, Vec<TopicId>), String> {
         if ids.is_empty() {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), Vec::new()));
         }
         let image = self.host.image();
         let names: Vec<Arc<str>> =
@@ -624,21 +628,27 @@ impl<H: MirrorHost> Mirrors<H> {
             let there = cluster.topics.get(&*image.topic_by_id(id)?.name)?;
             Some(there.error_code == 0 && !there.replaces(image.mirrors.topic(id)?.source_id))
         };
-        let gone: Vec<TopicId> = ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect();
-        if needs_proof && !source_ends.is_empty() {
-            // If its logs have grown already, only the comparison of a fetcher tells.
-            for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
-                let topic = image.topic_by_id(TopicId(id)).filter(|topic| source_ends.contains_key(&topic.name));
-                if let Some(topic) =
-                    topic.filter(|topic| row.state != partition_state::FETCHING && !gone.contains(&topic.id))
-                {
-                    return Err(format!(
-                        "{}-{} is {}, so its offset cannot move back yet",
-                        topic.name, row.index, row.state
-                    ));
-                }
+        let (mut others, gone): (Vec<TopicId>, _) = ids.iter().partition(|id| exists(**id) == Some(true));
+        others.retain(|id| image.topic_by_id(*id).is_some_and(|topic| source_ends.contains_key(&topic.name)));
+        Ok((gone, others))
+    }
+
+    /// Fails unless fetchers have compared all partitions of these topics with the source.
+    async fn check_are_compared(self: &Rc<Self>, running: &Running<H>, ids: &[TopicId]) -> Result<(), String> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let image = self.host.image();
+        for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
+            if let Some(topic) = image.topic_by_id(TopicId(id)).filter(|topic| ids.contains(&topic.id))
+                && row.state != partition_state::FETCHING
+            {
+                return Err(format!(
+                    "{}-{} is {}, so its offset cannot move back yet",
+                    topic.name, row.index, row.state
+                ));
             }
         }
-        Ok(gone)
+        Ok(())
     }
 }
