@@ -34,6 +34,8 @@ pub(crate) struct Wanted {
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,
     pub(crate) max_wait: Duration,
+    /// True if the session has new partitions. All shards are asked then, so that those which begin at the log end do so now.
+    pub(crate) has_new: bool,
 }
 
 /// The results of partitions.
@@ -130,7 +132,7 @@ impl<H: ShareHost> Shares<H> {
         wanted: Wanted,
         client_gone: impl Future<Output = ()>,
     ) -> Results<Delivery> {
-        let Wanted { mut allowance, min_bytes, mut max_bytes, max_wait } = wanted;
+        let Wanted { mut allowance, min_bytes, mut max_bytes, max_wait, has_new } = wanted;
         let (runtime, waiter) = (self.host.runtime(), Rc::new(Waiter::default()));
         let mut line = InLine { shares: self, id: self.new_id(), group: &session.group, at: BTreeMap::new() };
         self.waiting.borrow_mut().insert(line.id, Rc::clone(&waiter));
@@ -152,7 +154,7 @@ impl<H: ShareHost> Shares<H> {
             let is_last = waiter.is_over.get() || runtime.now() >= deadline;
             let polls = min_bytes > 1;
             for (shard, partitions) in places.iter().filter(|(shard, _)| polls || due.contains(shard)) {
-                if allowance.records <= 0 || max_bytes == 0 && !allowance.is_empty {
+                if !has_new && (allowance.records <= 0 || max_bytes == 0 && !allowance.is_empty) {
                     break;
                 }
                 let waiter = Some(line.id).filter(|_| !polls && !is_last && allowance.is_empty);

@@ -31,7 +31,7 @@ pub async fn handle<H: ShareHost>(
     must_be_small: bool,
 ) -> ResponseFrame {
     let response = match begin(shares, consumer, &request).await {
-        Ok((key, partitions)) => serve(shares, consumer, (key, partitions), request, must_be_small).await,
+        Ok(begun) => serve(shares, consumer, begun, request, must_be_small).await,
         Err(error) => ShareResponse { error: Some(error), ..ShareResponse::default() },
     };
     let of_partitions = response.partitions.iter().flat_map(|(_, each)| [&each.fetch_error, &each.acknowledge_error]);
@@ -60,12 +60,13 @@ pub fn responded<'a, H: ShareHost>(
     }
 }
 
-/// Checks a request and counts it in its session. Returns the session, and its partitions in the order for this fetch.
+/// Checks a request and counts it in its session. Returns the session, its partitions in the order for this fetch, and whether
+/// some of them are new.
 async fn begin<H: ShareHost>(
     shares: &Rc<Shares<H>>,
     consumer: &impl Consumer,
     request: &ShareRequest,
-) -> Result<(SessionKey, Vec<PartitionId>), CommandError> {
+) -> Result<(SessionKey, Vec<PartitionId>, bool), CommandError> {
     let invalid = |message: &str| CommandError::new(ErrorCode::InvalidRequest, message);
     shares.check_enabled()?;
     let group = request.group.as_deref().ok_or_else(|| invalid("The group id must not be null."))?;
@@ -108,9 +109,10 @@ async fn begin<H: ShareHost>(
     let session = sessions.iter_mut().find(|session| is_own(session));
     let session = session.ok_or_else(|| refusal(ErrorCode::ShareSessionNotFound))?;
     if request.epoch == CLOSE {
-        return Ok((session.key.clone(), Vec::new()));
+        return Ok((session.key.clone(), Vec::new(), false));
     }
     let added = request.partitions.keys().copied().filter(|_| request.fetch.is_some());
+    let has_new = added.clone().any(|id| !session.partitions.contains(&id));
     session.advance(request.epoch, added, &request.forgotten)?;
     let mut partitions: Vec<PartitionId> = Vec::new();
     if request.fetch.is_some() && !request.renews {
@@ -119,7 +121,7 @@ async fn begin<H: ShareHost>(
         let first = shares.host.runtime().next_u64() as usize % partitions.len().max(1);
         partitions.rotate_left(first);
     }
-    Ok((session.key.clone(), partitions))
+    Ok((session.key.clone(), partitions, has_new))
 }
 
 fn max_wait<H: ShareHost>(shares: &Shares<H>, limits: FetchLimits) -> Duration {
@@ -131,7 +133,7 @@ fn max_wait<H: ShareHost>(shares: &Shares<H>, limits: FetchLimits) -> Duration {
 async fn serve<H: ShareHost>(
     shares: &Rc<Shares<H>>,
     consumer: &impl Consumer,
-    (key, mut partitions): (SessionKey, Vec<PartitionId>),
+    (key, mut partitions, has_new): (SessionKey, Vec<PartitionId>, bool),
     request: ShareRequest,
     must_be_small: bool,
 ) -> ShareResponse {
@@ -170,7 +172,7 @@ async fn serve<H: ShareHost>(
         let allowance =
             Allowance { records: i64::from(limits.max_records), is_exact: limits.acquire_mode == 1, is_empty: true };
         let (min_bytes, max_wait) = (size(limits.min_bytes).min(max_bytes), max_wait(shares, limits));
-        let wanted = Wanted { allowance, min_bytes, max_bytes, max_wait };
+        let wanted = Wanted { allowance, min_bytes, max_bytes, max_wait, has_new };
         Some(shares.fetch(&key, &partitions, wanted, consumer.gone()).await)
     };
     let (confirmations, fetched) = join(confirmations, fetch).await;

@@ -186,6 +186,29 @@ async fn limit_fetches(client: &mut Client, bytes_per_second: f64) {
     );
 }
 
+/// The worker has enough to do, so a fetch may end before it has reached all cores.
+#[test]
+fn partitions_that_a_session_adds_begin_with_that_fetch() {
+    let node = Node::start(4, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        let mut admin = start_queue(&node, 2, &[]).await;
+        node.create("new", 8, &[("retention.ms", "-1")]).await;
+        let mut worker = Worker::new(&node, 0).await;
+        worker.handle(1, AcknowledgeType::Accept).await;
+        let added = (0..8).map(|index| node.image().topic("new").expect("exists").partition_id(index));
+        worker.request.partitions.extend(added.map(|id| (id, Some(Vec::new()))));
+        worker.handle(1, AcknowledgeType::Accept).await;
+        observe(&node).await;
+        let batches = (0..8).map(|index| (index, Some(batch(&["job"])))).collect();
+        write(&mut admin, &produce(-1, vec![topic_data(12, "new", uuid::Uuid::nil(), batches)])).await;
+        let mut taken = 0;
+        for _ in 0..8 {
+            taken += worker.send((&[], AcknowledgeType::Accept), 8).await.0.len();
+        }
+        assert_eq!(taken, 8);
+    });
+}
+
 #[test]
 fn a_lock_does_not_run_out_while_its_holder_is_muted() {
     let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
