@@ -19,6 +19,7 @@
 //! So a writer uses its epoch for [`EPOCH_MAX`] only, and the first ones with a new id wait for [`HAND_OVER`].
 
 use super::progress::Writers;
+use coreline_client::Trouble;
 use coreline_pacing::backoff::Backoff;
 use coreline_registry::records::{is_noop, noop};
 use coreline_registry::rest::RestAnswer;
@@ -30,8 +31,8 @@ const EPOCH_MAX: Duration = Duration::from_secs(10);
 /// How long the first writers with a new producer id wait. By then, those with the old one have given up, and their last
 /// requests have arrived.
 const HAND_OVER: Duration = Duration::from_secs(15);
-/// How long others may win.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long others may win. It outlasts one request to a broker that does not respond.
+const PATIENCE: Duration = Duration::from_secs(15);
 /// The longest pause before something is tried again. For those who shut each other out, it doubles up to [`PAUSE_MAX`].
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_millis(1600);
@@ -72,7 +73,7 @@ pub(super) trait Topic {
     /// Waits for a random time.
     async fn pause(&self, longest: Duration);
     /// Gets a new epoch.
-    async fn begin(&self) -> Result<Epoch, String>;
+    async fn begin(&self) -> Result<Epoch, Trouble>;
     /// Appends records as one batch. `sequence` is the number of the first one within the epoch.
     async fn append(&self, records: &[TopicRecord], epoch: Epoch, sequence: i32) -> Appended;
     /// Waits until all records before the offset `next` are applied here. Returns false if that takes longer.
@@ -113,7 +114,7 @@ fn not_stored(why: impl std::fmt::Display) -> Failure {
 
 struct Change<'a, T> {
     topic: &'a T,
-    /// When to give up; `None` before the first epoch.
+    /// When to give up; `None` before the first attempt with a producer id.
     until: Option<Duration>,
     /// The producer id whose predecessors have given up by now.
     waited_for: Option<i64>,
@@ -147,13 +148,16 @@ impl<T: Topic> Change<'_, T> {
     async fn attempt(&mut self) -> Result<RestAnswer, Failure> {
         // Before the request, so that nobody has got a newer producer id earlier.
         let until = self.topic.now() + EPOCH_MAX;
-        let epoch = self.topic.begin().await.map_err(not_stored)?;
+        self.until.get_or_insert(self.topic.now() + PATIENCE);
+        let epoch = self.topic.begin().await.map_err(|trouble| match trouble {
+            Trouble::Passing(why) => Failure::Passing(why),
+            Trouble::Refused(_, why) | Trouble::Lasting(why) => not_stored(why),
+        })?;
         if self.has_predecessors(epoch) {
             self.topic.sleep(HAND_OVER).await;
             (self.waited_for, self.until) = (Some(epoch.producer), None);
             return Err(Failure::Passing("the producer id has changed".to_owned()));
         }
-        self.until.get_or_insert(self.topic.now() + PATIENCE);
 
         let at = self.append(&[noop()], (epoch, 0), until).await?;
         if !self.topic.is_applied(at + 1, self.left(until)).await {

@@ -402,10 +402,10 @@ impl Topic for Brokers {
         self.sleep(longest * u32::from(part[0]) / u32::from(u8::MAX)).await;
     }
 
-    async fn begin(&self) -> Result<Epoch, String> {
+    async fn begin(&self) -> Result<Epoch, Trouble> {
         let begun =
             self.with_clients(|clients| clients.coordinator.init_producer(TRANSACTIONAL_ID, NO_TRANSACTION)).await;
-        let (producer, number) = begun.map_err(|error| error.message)??;
+        let (producer, number) = begun.map_err(|error| Trouble::Lasting(error.message))??;
         Ok(Epoch { producer, number })
     }
 

@@ -46,6 +46,8 @@ struct World {
     late: Vec<(Duration, Batch)>,
     /// The records of each change before the one with its number.
     parts: usize,
+    /// Earlier requests for an epoch get no response.
+    coordinator_from: Duration,
 }
 
 impl World {
@@ -54,7 +56,7 @@ impl World {
         let given = Epoch { producer: 1, number: given };
         let (random, now) = (Random(seed), Duration::from_secs(1));
         let (log, producers, late) = (Vec::new(), BTreeMap::new(), Vec::new());
-        let mut world = Self { random, has_faults, now, log, given, producers, late, parts: 0 };
+        let mut world = Self { random, has_faults, now, log, given, producers, late, parts: 0, coordinator_from: now };
         world.store(&(vec![noop()], given, 0));
         Rc::new(RefCell::new(world))
     }
@@ -151,8 +153,12 @@ impl Topic for Node {
         self.sleep(Duration::from_millis(part)).await;
     }
 
-    async fn begin(&self) -> Result<Epoch, String> {
+    async fn begin(&self) -> Result<Epoch, Trouble> {
         pending!();
+        if self.now() < self.world.borrow().coordinator_from {
+            self.sleep(Duration::from_secs(10)).await;
+            return Err(Trouble::Passing("no response".to_owned()));
+        }
         let epoch = self.world.borrow_mut().give_epoch();
         let late = if self.fails(12) { self.below(12_000) } else { 0 };
         self.sleep(Duration::from_millis(late)).await;
@@ -273,6 +279,15 @@ fn a_change_on_its_own_takes_two_batches() {
     let epochs: Vec<_> = world.log.iter().map(|(record, epoch)| (epoch.number, record.value.is_some())).collect();
     assert_eq!(epochs, [(5, false), (6, false), (6, true), (7, false), (7, true)]);
     assert!(world.now < HAND_OVER, "there was nobody to wait for");
+}
+
+#[test]
+fn a_change_waits_for_another_coordinator_but_not_for_ever() {
+    for (from_s, expected) in [(5, None), (3600, Some(50002))] {
+        let world = World::new(1, false, 5);
+        world.borrow_mut().coordinator_from = Duration::from_secs(from_s);
+        assert_eq!(run(&world, 1, 1)[0].1.as_ref().err().map(|error| error.code), expected);
+    }
 }
 
 #[test]
