@@ -27,6 +27,8 @@ use std::collections::{BTreeSet, HashMap};
 
 /// A comparison of larger schemas ends: about a second.
 const STEPS_MAX: usize = 500_000;
+/// So does one that has kept or copied so many bytes of problems.
+const PROBLEM_BYTES_MAX: usize = 128 << 20;
 /// Schemas that lead deeper than this are not followed: the stack is limited.
 const DEPTH_MAX: usize = 150;
 
@@ -82,13 +84,14 @@ pub(super) struct Comparison<'a> {
     /// Regular expressions for names; `None` for those that the crate does not know.
     pub(super) patterns: HashMap<&'a str, Option<Regex>>,
     pub(super) steps: usize,
+    problem_bytes: usize,
     depth: usize,
 }
 
 /// Returns why `own` cannot read what `other` has written.
 pub(super) fn compare(own: &Model, other: &Model) -> Vec<Incompatibility> {
     let (known, fitting, patterns) = (HashMap::new(), Vec::new(), HashMap::new());
-    let mut comparison = Comparison { own, other, known, fitting, patterns, steps: 0, depth: 0 };
+    let mut comparison = Comparison { own, other, known, fitting, patterns, steps: 0, problem_bytes: 0, depth: 0 };
     let written = comparison.written(&[Place { is_other: true, position: 0 }]);
     let found = comparison.problems(&written, Place { is_other: false, position: 0 });
     if comparison.is_exhausted() {
@@ -105,9 +108,13 @@ pub(super) fn compare(own: &Model, other: &Model) -> Vec<Incompatibility> {
     found
 }
 
+fn bytes_of(problems: &[Incompatibility]) -> usize {
+    size_of_val(problems) + problems.iter().map(|problem| problem.path.len() + problem.message.len()).sum::<usize>()
+}
+
 impl<'a> Comparison<'a> {
     pub(super) const fn is_exhausted(&self) -> bool {
-        self.steps > STEPS_MAX
+        self.steps > STEPS_MAX || self.problem_bytes > PROBLEM_BYTES_MAX
     }
 
     pub(super) fn node(&self, place: Place) -> &'a Node {
@@ -122,7 +129,7 @@ impl<'a> Comparison<'a> {
     /// Returns what is known of values that fit all these schemas.
     pub(super) fn written(&mut self, schemas: &[Place]) -> Written {
         let (mut parts, mut waiting) = (BTreeSet::new(), schemas.to_vec());
-        while let Some(place) = waiting.pop() {
+        while let Some(place) = waiting.pop().filter(|_| !self.is_exhausted()) {
             if parts.insert(place) {
                 waiting.extend(self.node(place).all.iter().map(|(_, position)| place.at(*position)));
             }
@@ -138,7 +145,8 @@ impl<'a> Comparison<'a> {
 
     /// Returns what is known of the same values if they fit further schemas, too.
     pub(super) fn written_and(&mut self, written: &Written, schemas: &[Place]) -> Written {
-        let all = self.written(&[written.parts.as_slice(), schemas].concat());
+        let known = if self.is_exhausted() { &[] } else { written.parts.as_slice() };
+        let all = self.written(&[known, schemas].concat());
         let types = all.types.and(written.only);
         Written { types, only: written.only, chosen: written.chosen.clone(), ..all }
     }
@@ -151,7 +159,10 @@ impl<'a> Comparison<'a> {
         let pair = (written.clone(), own);
         match self.known.get(&pair) {
             Some(Outcome::Fits) => return Vec::new(),
-            Some(Outcome::Fails(found)) => return found.clone(),
+            Some(Outcome::Fails(found)) => {
+                self.problem_bytes += bytes_of(found);
+                return found.clone();
+            }
             None => {}
         }
         self.steps += if self.depth < DEPTH_MAX { 1 + written.parts.len() } else { STEPS_MAX + 1 };
@@ -169,6 +180,7 @@ impl<'a> Comparison<'a> {
             for pair in self.fitting.drain(relied_on..) {
                 self.known.remove(&pair);
             }
+            self.problem_bytes += bytes_of(&found);
             self.known.insert(pair, Outcome::Fails(found.clone()));
         }
         found

@@ -92,6 +92,9 @@ impl<'a> Comparison<'a> {
         let others = parts.iter().flat_map(|part| (container.members)(part).patterns.keys());
         let patterns: BTreeSet<&'a str> = node.patterns.keys().chain(others).map(String::as_str).collect();
         for pattern in patterns {
+            if self.is_exhausted() {
+                break;
+            }
             let by_pattern = node.patterns.get(pattern).map(|schema| (own.at(*schema), true));
             let by_rest = || Some((own.at(self.rest_of(own, container, None)?.schema), false));
             if let Some(schema) = by_pattern.or_else(by_rest) {

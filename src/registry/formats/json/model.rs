@@ -37,6 +37,10 @@ pub(super) struct Node {
     pub(super) fits_with: BTreeMap<String, Dependency<usize>>,
     pub(super) properties: Members,
     pub(super) items: Members,
+    /// Schemas that another keyword hides from comparisons, but a validator may apply to the value.
+    pub(super) hidden: Vec<usize>,
+    /// The same for each item.
+    pub(super) hidden_of_items: Vec<usize>,
 }
 
 impl Node {

@@ -89,7 +89,7 @@ impl<'a> Comparison<'a> {
             let others: Vec<_> = parts.iter().filter_map(|part| Some(&part.required_with.get(name)?.needed)).collect();
             let always = parts.iter().map(|part| &part.required);
             let known: BTreeSet<&'a String> = others.iter().copied().chain(always).flatten().collect();
-            self.steps += 1 + known.len() / LISTED_IN_STEP;
+            self.steps += 1 + (parts.len() + known.len()) / LISTED_IN_STEP;
             if self.is_exhausted() {
                 break;
             }
@@ -113,6 +113,9 @@ impl<'a> Comparison<'a> {
     fn fits_with(&mut self, written: &Written, own: Place) -> Vec<Incompatibility> {
         let mut found = Vec::new();
         for (name, dependency) in &self.node(own).fits_with {
+            if self.is_exhausted() {
+                break;
+            }
             let others = written.parts.iter().filter_map(|part| {
                 let other = self.node(*part).fits_with.get(name)?;
                 Some(part.at(other.needed))

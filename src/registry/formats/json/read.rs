@@ -253,6 +253,13 @@ impl<'r> Reader<'r> {
         self.dependencies(&mut node, keywords, at)?;
         node.properties = self.properties(keywords, at)?;
         node.items = self.items(keywords, at)?;
+        if at.draft < Draft::Draft202012 && node.items.keyword == "prefixItems" {
+            // A validator of this version does not know that keyword.
+            let single = ["items", "additionalItems"].into_iter().filter_map(|keyword| keywords.get(keyword));
+            for schema in single.filter(|schema| schema.is_object()).chain(list(keywords, "items")) {
+                node.hidden_of_items.push(self.part(schema, at)?);
+            }
+        }
         Ok(node)
     }
 
@@ -270,7 +277,8 @@ impl<'r> Reader<'r> {
                     node.required_with.insert(name.clone(), Dependency { path, needed });
                 } else {
                     let needed = self.part(needed, at)?;
-                    node.fits_with.insert(name.clone(), Dependency { path, needed });
+                    let replaced = node.fits_with.insert(name.clone(), Dependency { path, needed });
+                    node.hidden.extend(replaced.map(|dependency| dependency.needed));
                 }
             }
         }

@@ -466,6 +466,21 @@ fn a_long_list_of_values_is_not_compared_for_ever() {
     assert_eq!(found(&other, &own), ["SCHEMA_TOO_COMPLEX #/"]);
 }
 
+#[test]
+fn problems_are_not_copied_without_a_limit() {
+    let names = Vec::from_iter((0..50).map(|n| format!("{n:0100}")));
+    let own =
+        json!({"definitions": {"d": {"required": names}}, "anyOf": vec![json!({"$ref": "#/definitions/d"}); 5000]});
+    assert_eq!(found(&json!({"type": "object"}), &own), ["SCHEMA_TOO_COMPLEX #/"]);
+}
+
+#[test]
+fn many_dependencies_are_not_compared_for_ever() {
+    let other = json!({"type": "object", "allOf": vec![json!({}); 30_000]});
+    let own = json!({"dependencies": (0..30_000).map(|n| (n.to_string(), json!({}))).collect::<Value>()});
+    assert_eq!(found(&other, &own), ["SCHEMA_TOO_COMPLEX #/"]);
+}
+
 /// Each item that fails gets an error with a copy of the subschema.
 #[test]
 fn a_failure_is_not_explained_with_many_copies_of_a_negated_schema() {

@@ -131,7 +131,7 @@ fn applied_in_place(node: &Node, has_property: impl Fn(&str) -> bool) -> Vec<usi
     let choices = node.choices.iter().flat_map(|choice| &choice.members);
     let conditions = ["not", "if", "then", "else"].into_iter().filter_map(|keyword| node.single.get(keyword));
     let dependent = node.fits_with.iter().filter(|(name, _)| has_property(name)).map(|(_, with)| &with.needed);
-    all.chain(choices).chain(conditions).chain(dependent).copied().collect()
+    all.chain(choices).chain(conditions).chain(dependent).chain(&node.hidden).copied().collect()
 }
 
 /// Applies every subschema that may apply, and checks nothing.
@@ -163,6 +163,7 @@ impl Walk<'_> {
         for (index, item) in value.as_array().into_iter().flatten().enumerate() {
             let name = if node.items.named.is_empty() { String::new() } else { index.to_string() };
             self.member(&node.items, &name, node.single.get("contains"), item, depth)?;
+            node.hidden_of_items.iter().try_for_each(|schema| self.apply(*schema, item, depth + 1))?;
         }
         for (name, member) in value.as_object().into_iter().flatten() {
             self.member(&node.properties, name, None, member, depth)?;

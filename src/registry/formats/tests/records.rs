@@ -201,6 +201,12 @@ fn chains_of_references_in_json_schema_come_to_an_end() {
     assert!(chain(2_000, "allOf", 1).encode(&json!(7)).is_err_and(|why| why.contains("chain")));
     let cycle = parse(Json, r##"{"allOf": [{"$ref": "#"}]}"##, &[]);
     assert!(cycle.encode(&json!(7)).is_err_and(|why| why.contains("cycle")));
+    for hidden in [
+        r##"{"prefixItems": [], "items": [{"$ref": "#/items/0"}]}"##,
+        r##"{"dependencies": {"a": {"$ref": "#"}}, "dependentSchemas": {"a": {}}}"##,
+    ] {
+        assert!(parse(Json, hidden, &[]).encode(&json!(7)).is_err_and(|why| why.contains("cycle")), "{hidden}");
+    }
     // There are 2 to the power of 60 ways through these.
     assert!(chain(60, "anyOf", 2).encode(&json!("a")).is_err_and(|why| why.contains("100000 steps")));
     let twice = parse(Json, r##"{"allOf": [{"items": {"$ref": "#"}}, {"items": {"$ref": "#"}}]}"##, &[]);
