@@ -150,6 +150,9 @@ impl GroupReader {
         if self.options.commit_interval.is_none() {
             return Ok(Membership::Member);
         }
+        for (partition, offset) in self.reader.take_begun() {
+            self.processed.entry(partition).or_insert_with(|| Commit::at(offset));
+        }
         let membership = self.member.commit(&self.processed)?;
         // Positions that have not changed need no other commit.
         self.processed.clear();

@@ -162,12 +162,13 @@ fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, Tr
 }
 
 fn by_time(groups: &mut Groups, partitions: &[TopicPartition], ms: i64) -> Result<Plan, Trouble> {
+    // In this order, no record that is written in between is skipped.
+    let mut ends = groups.log_offsets(partitions, OffsetSpec::Latest)?;
     let mut offsets = groups.log_offsets(partitions, OffsetSpec::At(ms))?;
-    let late: Vec<TopicPartition> = offsets.iter().filter(|(_, o)| **o < 0).map(|(p, _)| p.clone()).collect();
-    let ends = groups.log_offsets(&late, OffsetSpec::Latest)?;
+    ends.retain(|partition, _| offsets.get(partition).is_some_and(|offset| *offset < 0));
     let limits = ends.keys().cloned().map(Limit::NoLaterRecord).collect();
     offsets.extend(ends);
-    // The end of a partition that has lost its leader meanwhile is unknown.
+    // The end of a partition that had no leader at first is unknown.
     offsets.retain(|_, offset| *offset >= 0);
     Ok(Plan { offsets, limits })
 }

@@ -65,6 +65,8 @@ pub struct Reader {
     waiting: BTreeSet<TopicPartition>,
     /// The offsets of a group, which have precedence over `begin`.
     committed: Offsets,
+    /// Where partitions without such an offset have begun, unless at their first record.
+    begun: Offsets,
     /// The topics whose new partitions are read, too, and the time of the next look for them.
     followed: Option<(Topics, Instant)>,
     /// An error that is returned after the records that came with it.
@@ -87,6 +89,7 @@ impl Reader {
             begin: None,
             waiting: BTreeSet::new(),
             committed: Offsets::new(),
+            begun: Offsets::new(),
             followed: None,
             failed: None,
             outage: Outage::default(),
@@ -103,6 +106,7 @@ impl Reader {
         self.positions = partitions.into_iter().map(|partition| (partition, 0)).collect();
         self.waiting = self.positions.keys().cloned().collect();
         self.committed.clear();
+        self.begun.clear();
         self.ends.clear();
         self.begin = Some(start);
         self.followed = None;
@@ -114,8 +118,8 @@ impl Reader {
         self.followed = Some((topics, Instant::now() + pause));
     }
 
-    /// Reads these partitions from now on: each from its offset in `committed`. Partitions without an offset there, or
-    /// whose log no longer has it, begin at `otherwise`.
+    /// Reads these partitions from now on: each from its offset in `committed`. Partitions without an offset there
+    /// begin at `otherwise`. So do those whose log no longer has it, unless the options reset to the earliest offset.
     pub fn resume(
         &mut self,
         partitions: Vec<TopicPartition>,
@@ -171,6 +175,9 @@ impl Reader {
                 Start::Spec(_) => found.unwrap_or(end),
                 Start::Last(count) => (end - count).max(found.unwrap_or(0)),
             };
+            if !committed.contains_key(partition) && !matches!(start, Start::Spec(OffsetSpec::Earliest)) {
+                self.begun.insert(partition.clone(), at);
+            }
             let at = committed.get(partition).copied().unwrap_or(at);
             self.positions.insert(partition.clone(), at);
             self.ends.insert(partition.clone(), end);
@@ -190,10 +197,20 @@ impl Reader {
         // A member that read all records may have committed an offset after the last stable one.
         let last = self.leaders.offsets(partitions, OffsetSpec::Latest, false).all()?;
         committed.retain(|partition, offset| {
-            let (offset, start) = (*offset, first.get(partition).copied().unwrap_or(0));
-            (start..=last.get(partition).copied().unwrap_or(0)).contains(&offset)
+            let start = first.get(partition).copied().unwrap_or(0);
+            if (start..=last.get(partition).copied().unwrap_or(0)).contains(offset) {
+                return true;
+            }
+            tracing::warn!("{}-{}: the committed offset {offset} is out of range", partition.0, partition.1);
+            *offset = start;
+            matches!(self.options.reset, Some(OffsetSpec::Earliest))
         });
         Ok(committed)
+    }
+
+    /// Returns, once, the positions that a group must commit even without records: its next lookup would find later ones.
+    pub(crate) fn take_begun(&mut self) -> Offsets {
+        std::mem::take(&mut self.begun)
     }
 
     /// True if all records that existed when reading began have been read.

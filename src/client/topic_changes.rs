@@ -86,21 +86,33 @@ pub fn delete_records(
         None => return Err(refusal(name, ErrorCode::UnknownTopicOrPartition.code(), None).into()),
     };
     let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+    let count = all.len();
     for index in all {
         let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(before);
         by_leader.entry(leaders.of(name, index)?).or_default().push(partition);
     }
-    let mut results = BTreeMap::new();
+    let (mut starts, mut failure) = (BTreeMap::new(), None);
     for (leader, partitions) in by_leader {
         let topic = DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions);
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let partitions = leaders.client(leader)?.call(&request)?.topics.into_iter().flat_map(|topic| topic.partitions);
-        results.extend(partitions.map(|partition| (partition.partition_index, partition)));
+        let mut ask = || {
+            let mut checked = Ok(());
+            for found in leaders.client(leader)?.call(&request)?.topics.into_iter().flat_map(|topic| topic.partitions) {
+                starts.extend((found.error_code == 0).then_some((found.partition_index, found.low_watermark)));
+                checked = checked.and(check(&format!("{name}-{}", found.partition_index), found.error_code, None));
+            }
+            checked
+        };
+        failure = failure.or(ask().err());
     }
-    let starts = results.into_iter().map(|(index, result)| {
-        check(&format!("{name}-{index}"), result.error_code, None).map(|()| (index, result.low_watermark))
-    });
-    starts.collect()
+    match failure {
+        None => Ok(starts),
+        Some(trouble) if starts.is_empty() => Err(trouble),
+        Some(trouble) => Err(trouble.about(format_args!(
+            "records were deleted in at least {} of {count} partitions, but one has failed",
+            starts.len()
+        ))),
+    }
 }
 
 /// Deletes topics. Returns the result of each.

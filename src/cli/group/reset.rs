@@ -41,7 +41,7 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Resul
         let group = coreline_client::in_words::printable(group);
         return Err(format!("{group}: offsets can only be reset while the group has no members; its state is {state}"));
     }
-    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new };
+    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new, is_native: true };
     let offsets = plan(groups, &args.target, scope, group, true)?;
     if is_done {
         apply(groups, group, &offsets)?;

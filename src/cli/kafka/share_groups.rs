@@ -212,7 +212,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     let plan = reset::plan(
         groups,
         &args.target,
-        Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false },
+        Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false, is_native: false },
         name,
         true,
     )?;

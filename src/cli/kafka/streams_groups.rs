@@ -178,7 +178,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
     if !args.execute && !args.dry_run {
         note("WARN: No action will be performed as the --execute option is missing.");
     }
-    let scope = Scope { topics: &args.input_topic, all_topics: args.all_input_topics, is_new: false };
+    let scope = Scope { topics: &args.input_topic, all_topics: args.all_input_topics, is_new: false, is_native: false };
     let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
     for name in names {
         let group = groups.describe_tasks(name)?;

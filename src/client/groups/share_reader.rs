@@ -4,6 +4,7 @@ use super::Groups;
 use crate::fetched_records::Fetched;
 use crate::in_words::printable;
 use crate::leaders::{Leaders, Topics, trouble};
+use crate::offset_reset::{Target, plan};
 use crate::{Outage, Trouble, error_message};
 use coreline_connection::{FetchedBatches, Member, Membership, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
@@ -65,8 +66,13 @@ impl ShareReader {
                 .iter()
                 .any(|((name, _), progress)| name == topic && progress.start.is_some())
         {
-            let mut offsets = groups.log_offsets(&partitions, OffsetSpec::Latest)?;
-            offsets.extend(groups.log_offsets(&partitions, start)?.into_iter().filter(|(_, offset)| *offset >= 0));
+            let target = match start {
+                OffsetSpec::Earliest => Target::Earliest,
+                OffsetSpec::Latest => Target::Latest,
+                OffsetSpec::At(ms) => Target::Time(ms),
+            };
+            // That fails without a leader. A partition that is left out would begin at its end later.
+            let offsets = plan(&mut groups, target, &partitions, &BTreeMap::new())?.offsets;
             // If another member has joined meanwhile, it has set the offsets.
             if let Err(why) = groups.alter_share_offsets(group, &offsets)
                 && groups.share_offsets(group)?.keys().all(|(name, _)| name != topic)

@@ -146,6 +146,38 @@ fn a_group_goes_on_where_it_was() {
 }
 
 #[test]
+fn a_group_that_begins_at_the_end_skips_nothing_later() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &["coreline.cores=1", "group.initial.rebalance.delay.ms=0"]);
+    let read = || node.ok(&["consume", "t", "--group", "g", "--offset", "end", "--exit"], "");
+    node.ok(&["produce", "t"], &lines(0..3));
+    assert_eq!(read(), "");
+    node.ok(&["produce", "t"], &lines(3..6));
+    assert_eq!(read(), lines(3..6));
+    node.ok(&["produce", "t"], &lines(6..12));
+    node.ok(&["topic", "delete-records", "t", "--before", "8"], "");
+    assert_eq!(read(), lines(8..12));
+    node.stop();
+}
+
+#[test]
+fn resets_and_deletions_say_what_they_do() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &["coreline.cores=1"]);
+    node.ok(&["topic", "create", "t", "--partitions", "2"], "");
+    node.ok(&["produce", "t", "--partition", "0"], &lines(0..3));
+    let reset = |more: &[&str]| node.json(&[&["group", "reset", "g", "--json"][..], more].concat());
+    assert_eq!(reset(&["--topic", "t", "--by-duration", "1h"]).as_array().map(Vec::len), Some(2));
+    let file = dir.path().join("offsets.csv");
+    std::fs::write(&file, "t,0,1\nt,1,0\n").expect("written");
+    let planned = reset(&["--topic", "t:0", "--from-file", file.to_str().expect("text")]);
+    assert_eq!(planned.as_array().map(Vec::len), Some(1), "{planned}");
+    let said = node.fails(&["topic", "delete-records", "t", "--before", "2"], "");
+    assert!(said.contains("records were deleted in at least 1 of 2 partitions, but one has failed: t-1"), "{said}");
+    node.stop();
+}
+
+#[test]
 fn a_command_ends_when_nobody_reads_its_output() {
     let dir = directory();
     let node = Node::start(dir.path(), &["coreline.cores=1"]);

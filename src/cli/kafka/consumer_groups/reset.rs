@@ -10,7 +10,7 @@ use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::in_words::{not_hosted, parse_date_time, printable};
 use coreline_client::now_ms;
 use coreline_client::offset_reset::{self, Limit, Offsets, state_with_members, within_logs};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// How the new offsets are chosen.
@@ -50,13 +50,15 @@ pub(crate) struct Scope<'a> {
     pub all_topics: bool,
     /// True if the group is known not to exist, so that its coordinator is not asked.
     pub is_new: bool,
+    /// False for Kafka's tools. They ignore the topics if a file has the offsets, and print one warning on standard output.
+    pub is_native: bool,
 }
 
 pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
     if !args.execute && !args.dry_run {
         note("WARN: No action will be performed as the --execute option is missing.");
     }
-    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false };
+    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false, is_native: false };
     let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
     for name in names {
         if let Some(state) = state_with_members(groups, name).map_err(failed)? {
@@ -138,25 +140,35 @@ pub(crate) fn plan(
     only: bool,
 ) -> Result<Offsets, String> {
     let plan = if let Some(path) = &target.from_file {
-        let wanted = parse_csv(&read_file(path)?, group, only).map_err(|e| format!("{}: {e}", path.display()))?;
+        let mut wanted = parse_csv(&read_file(path)?, group, only).map_err(|e| format!("{}: {e}", path.display()))?;
+        if scope.is_native && !scope.topics.is_empty() {
+            let named = BTreeSet::from_iter(partitions_to_reset(groups, scope, &Offsets::new())?);
+            wanted.retain(|partition, _| named.contains(partition));
+            if wanted.is_empty() {
+                return Err(format!("{}: no offset for --topic {}", path.display(), scope.topics.join(", ")));
+            }
+        }
         within_logs(groups, &wanted)?
     } else {
         let committed = if scope.is_new { Offsets::new() } else { offset_reset::committed(groups, group)? };
         let partitions = partitions_to_reset(groups, scope, &committed)?;
         offset_reset::plan(groups, target.parse()?, &partitions, &committed)?
     };
-    plan.limits.iter().for_each(warn);
+    plan.limits.iter().for_each(|limit| warn(limit, scope.is_native));
     Ok(plan.offsets)
 }
 
 /// Prints a warning like Kafka's tool.
-fn warn(limit: &Limit) {
+fn warn(limit: &Limit, is_native: bool) {
     match limit {
         Limit::OfLog { partition: (topic, index), wanted, given } => {
             let side = if given > wanted { "lower than earliest" } else { "higher than latest" };
             note(format_args!(
                 "WARN New offset ({wanted}) is {side} offset for topic partition {topic}-{index}. Value will be set to {given}"
             ));
+        }
+        Limit::NoLaterRecord((topic, index)) if is_native => {
+            note(format_args!("WARN {topic}-{index} has no record from that time on, so it is reset to its end"));
         }
         Limit::NoLaterRecord((topic, index)) => print(&format!(
             "\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset.\n"
@@ -212,7 +224,11 @@ fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
 
 /// Parses a duration to milliseconds. The error quotes it.
 pub(in crate::kafka) fn parse_duration(text: &str) -> Result<i64, String> {
-    crate::units::parse_duration(text).map_err(|why| format!("{text}: {why}"))
+    match crate::units::parse_duration(text) {
+        // It would lead into the future, and so to the end of the log.
+        Ok(..0) => Err(format!("{text}: expected a duration without a minus sign or `ago`, such as 2h")),
+        parsed => parsed.map_err(|why| format!("{text}: {why}")),
+    }
 }
 
 #[cfg(test)]
@@ -227,6 +243,7 @@ mod tests {
     fn durations_are_iso_8601() {
         assert_eq!(parse_duration("PT1H"), Ok(3_600_000));
         assert_eq!(parse_duration("P1DT1M"), Ok(86_460_000));
+        assert!(parse_duration("-2h").is_err() && parse_duration("2h ago").is_err());
         assert!(parse_duration("P1M").is_err() && parse_duration("soon").is_err());
     }
 
