@@ -4,7 +4,7 @@ use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::reads::read::CacheUse;
 use crate::types::{EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult};
-use coreline_formats::ids::LeaderEpoch;
+use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_io::Runtime;
 
 impl<R: Runtime> PartitionLog<'_, R> {
@@ -70,7 +70,21 @@ impl<R: Runtime> PartitionLog<'_, R> {
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        self.wait(Patience::UntilHung, |store, id| store.reader.list_offset(id, query, current_leader_epoch)).await
+        self.list_local_offset_from(query, current_leader_epoch, Offset(0)).await
+    }
+
+    /// As [`Self::list_local_offset`]. A search by timestamp leaves out the records before `start`.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn list_local_offset_from(
+        self,
+        query: OffsetQuery,
+        current_leader_epoch: Option<LeaderEpoch>,
+        start: Offset,
+    ) -> Result<Option<OffsetFound>, ReadError> {
+        self.wait(Patience::UntilHung, |store, id| store.reader.list_offset(id, query, current_leader_epoch, start))
+            .await
     }
 
     /// Answers OffsetForLeaderEpoch.

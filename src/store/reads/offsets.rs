@@ -32,6 +32,7 @@ impl<R: Runtime> Reader<R> {
         id: PartitionId,
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
+        search_from: Offset,
     ) -> Result<Option<OffsetFound>, ReadError> {
         let partition = self.loader.loaded(id).await?;
         let ends = self.partitions.with_log(&partition, |log, epoch| {
@@ -69,9 +70,10 @@ impl<R: Runtime> Reader<R> {
             let (before, readable, end_is_known) = self.partitions.with_log(&partition, |log, _| {
                 ((log.segments.generation(), log.start()), log.ends().high_watermark, check_end_is_known(log))
             })?;
+            let start = before.1.max(search_from.0);
             let found = match query {
-                OffsetQuery::MaxTimestamp => self.max_timestamp(&partition).await,
-                OffsetQuery::Timestamp(at) => self.first_at_or_after(&partition, at).await,
+                OffsetQuery::MaxTimestamp => self.max_timestamp(&partition, start).await,
+                OffsetQuery::Timestamp(at) => self.first_at_or_after(&partition, start, at).await,
                 _ => return Ok(ends),
             };
             // Retention or compaction may remove segments during the search, and a truncation loads the log again. Then
@@ -100,15 +102,16 @@ impl<R: Runtime> Reader<R> {
         }
     }
 
-    /// Finds the first record with a timestamp of at least `time`, also within compressed batches.
+    /// Finds the first record from `start` on with a timestamp of at least `time`, also within compressed batches.
     async fn first_at_or_after(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
+        start: i64,
         time: i64,
     ) -> Result<Option<OffsetFound>, ReadError> {
         for times in self.segment_times(partition)? {
             let Some(entry) = self.time_lookup(partition, &times, time).await? else { continue };
-            let found = self.first_in_segment(partition, &times, entry, time).await?;
+            let found = self.first_in_segment(partition, &times, entry, (start, time)).await?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -122,7 +125,7 @@ impl<R: Runtime> Reader<R> {
         partition: &Rc<Partition>,
         times: &Times,
         entry: Option<TimeEntry>,
-        time: i64,
+        (start, time): (i64, i64),
     ) -> Result<Option<OffsetFound>, ReadError> {
         let (generation, end) = self.partitions.with_log(partition, |log, _| {
             let next = log.segments.iter().map(|s| s.base).find(|base| *base > times.segment);
@@ -132,13 +135,13 @@ impl<R: Runtime> Reader<R> {
         let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp >= time;
         // No batch can contradict an entry beyond the segment's end, and a search from there would find nothing.
         let mut wrong = entry.is_some_and(|entry| entry.offset >= end);
-        let from = entry.map_or(times.segment, |entry| entry.offset);
+        let from = entry.map_or(times.segment, |entry| entry.offset).max(start);
         let found = self
             .search(partition, from, times.segment, last, |header, bytes| {
                 // If the batch that holds the entry's offset has another timestamp, the index is wrong.
                 let named = entry.filter(|e| (header.base_offset.0..=header.last_offset().0).contains(&e.offset));
                 wrong |= named.is_some_and(|e| e.timestamp != header.max_timestamp);
-                let found = wanted(header).then(|| self.record_at(partition, header, bytes, |t| t >= time));
+                let found = wanted(header).then(|| record_at(start, header, bytes, |t| t >= time));
                 found.flatten()
             })
             .await?;
@@ -146,14 +149,18 @@ impl<R: Runtime> Reader<R> {
             return Ok(found);
         }
         self.indexes.suspect_index(partition, times.segment, generation, "an entry does not match its batch");
-        self.search(partition, times.segment, times.segment, last, |header, bytes| {
-            wanted(header).then(|| self.record_at(partition, header, bytes, |t| t >= time)).flatten()
+        self.search(partition, times.segment.max(start), times.segment, last, |header, bytes| {
+            wanted(header).then(|| record_at(start, header, bytes, |t| t >= time)).flatten()
         })
         .await
     }
 
-    /// Finds the first record with the largest timestamp of the log.
-    async fn max_timestamp(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<OffsetFound>, ReadError> {
+    /// Finds the first record with the largest timestamp of the log from `start` on.
+    async fn max_timestamp(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        start: i64,
+    ) -> Result<Option<OffsetFound>, ReadError> {
         let best = loop {
             let changed = partition.changed.notified();
             let rebuilding =
@@ -172,14 +179,14 @@ impl<R: Runtime> Reader<R> {
         let Some(best) = best.filter(|b| b.timestamp >= 0) else { return Ok(None) };
         let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp == best.timestamp;
         let found = self
-            .search(partition, best.offset, i64::MIN, true, |header, bytes| {
-                if wanted(header) { self.record_at(partition, header, bytes, |t| t == best.timestamp) } else { None }
+            .search(partition, best.offset.max(start), i64::MIN, true, |header, bytes| {
+                if wanted(header) { record_at(start, header, bytes, |t| t == best.timestamp) } else { None }
             })
             .await?;
         match found {
             Some(found) => Ok(Some(found)),
             // The record is before the log start, in a segment that still contains it.
-            None => self.max_timestamp_of_all(partition).await,
+            None => self.max_timestamp_of_all(partition, start).await,
         }
     }
 
@@ -238,14 +245,15 @@ impl<R: Runtime> Reader<R> {
     async fn max_timestamp_of_all(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
+        start: i64,
     ) -> Result<Option<OffsetFound>, ReadError> {
         let mut best: Option<OffsetFound> = None;
         let none = self
-            .search(partition, 0, i64::MIN, true, |header, bytes| {
+            .search(partition, start, i64::MIN, true, |header, bytes| {
                 let than = best.as_ref().map_or(-1, |b| b.timestamp);
                 if header.record_count > 0 && header.max_timestamp > than {
-                    let largest = self.record_at(partition, header, bytes, |t| t == header.max_timestamp);
-                    best = largest.or_else(|| self.largest_in(partition, header, bytes, than)).or(best.take());
+                    let largest = record_at(start, header, bytes, |t| t == header.max_timestamp);
+                    best = largest.or_else(|| largest_in(start, header, bytes, than)).or(best.take());
                 }
                 None
             })
@@ -342,43 +350,6 @@ impl<R: Runtime> Reader<R> {
         Ok(None)
     }
 
-    /// Returns the first record of a batch that is not before the log start and has a `wanted` timestamp.
-    fn record_at(
-        &self,
-        partition: &Partition,
-        header: &RecordBatchHeader,
-        bytes: &[u8],
-        wanted: impl Fn(i64) -> bool,
-    ) -> Option<OffsetFound> {
-        let start = partition.with(|log| log.start()).unwrap_or(0);
-        let mut found = OffsetFound {
-            offset: Offset(header.base_offset.0.max(start)),
-            timestamp: header.max_timestamp,
-            leader_epoch: header.partition_leader_epoch,
-        };
-        // Compressed batches may hold unreadable records, because appends check them only if
-        // `coreline.validate.compressed` is set. The answer is then the first offset and the largest timestamp of the
-        // batch.
-        let Ok(times) = batch::record_times(header, bytes) else { return Some(found) };
-        (found.offset, found.timestamp) = times.into_iter().find(|(o, t)| o.0 >= start && wanted(*t))?;
-        Some(found)
-    }
-
-    /// Returns the first record with the largest timestamp among the records of a batch that are not before the log
-    /// start. Returns `None` if that timestamp is not larger than `than`.
-    fn largest_in(
-        &self,
-        partition: &Partition,
-        header: &RecordBatchHeader,
-        bytes: &[u8],
-        than: i64,
-    ) -> Option<OffsetFound> {
-        let start = partition.with(|log| log.start()).unwrap_or(0);
-        let times = batch::record_times(header, bytes).ok()?;
-        let largest = times.into_iter().filter(|(o, _)| o.0 >= start).map(|(_, t)| t).max().filter(|t| *t > than)?;
-        self.record_at(partition, header, bytes, |t| t == largest)
-    }
-
     pub(crate) async fn offset_for_leader_epoch(
         self: &Rc<Self>,
         id: PartitionId,
@@ -414,6 +385,34 @@ impl<R: Runtime> Reader<R> {
             found
         })
     }
+}
+
+/// Returns the first record of a batch that is not before `start` and has a `wanted` timestamp.
+fn record_at(
+    start: i64,
+    header: &RecordBatchHeader,
+    bytes: &[u8],
+    wanted: impl Fn(i64) -> bool,
+) -> Option<OffsetFound> {
+    let mut found = OffsetFound {
+        offset: Offset(header.base_offset.0.max(start)),
+        timestamp: header.max_timestamp,
+        leader_epoch: header.partition_leader_epoch,
+    };
+    // Compressed batches may hold unreadable records, because appends check them only if
+    // `coreline.validate.compressed` is set. The answer is then the first offset and the largest timestamp of the
+    // batch.
+    let Ok(times) = batch::record_times(header, bytes) else { return Some(found) };
+    (found.offset, found.timestamp) = times.into_iter().find(|(o, t)| o.0 >= start && wanted(*t))?;
+    Some(found)
+}
+
+/// Returns the first record with the largest timestamp among the records of a batch that are not before
+/// `start`. Returns `None` if that timestamp is not larger than `than`.
+fn largest_in(start: i64, header: &RecordBatchHeader, bytes: &[u8], than: i64) -> Option<OffsetFound> {
+    let times = batch::record_times(header, bytes).ok()?;
+    let largest = times.into_iter().filter(|(o, _)| o.0 >= start).map(|(_, t)| t).max().filter(|t| *t > than)?;
+    record_at(start, header, bytes, |t| t == largest)
 }
 
 /// Fails while a new leader does not know how far consumers could read before its epoch (KIP-207).

@@ -174,6 +174,12 @@ fn offsets_by_time_and_epoch() {
             assert!(found.timestamp >= NOW + time);
         }
         assert_eq!(ask(OffsetQuery::Timestamp(NOW + 601)).await, None);
+        for (query, start, expected) in
+            [(OffsetQuery::Timestamp(0), 77, Some(77)), (OffsetQuery::MaxTimestamp, 121, None)]
+        {
+            let found = store.log(id(0)).list_local_offset_from(query, None, Offset(start)).await.expect("loaded");
+            assert_eq!(found.map(|found| found.offset.0), expected);
+        }
         let max = ask(OffsetQuery::MaxTimestamp).await.expect("a record");
         assert_eq!((max.offset, max.timestamp), (Offset(120), NOW + 600));
         assert_eq!(ask(OffsetQuery::Earliest).await.map(|f| (f.offset.0, f.leader_epoch.0)), Some((0, 5)));

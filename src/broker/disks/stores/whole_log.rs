@@ -327,21 +327,31 @@ impl<R: Runtime> WholeLog<'_, R> {
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let (local, spec) = self.ask_local(|| self.local.list_local_offset(query, current_leader_epoch)).await;
-        let local = local?;
-        match spec.filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
-            None => Ok(local),
-            Some(spec) => Box::pin(self.list_tiered(spec, query, local)).await,
+        let mut from = Offset(0);
+        loop {
+            let (local, spec) =
+                self.ask_local(|| self.local.list_local_offset_from(query, current_leader_epoch, from)).await;
+            let local = local?;
+            let Some(spec) = spec.filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal))
+            else {
+                return Ok(local);
+            };
+            match Box::pin(self.list_tiered(spec, query, local)).await? {
+                // The local part still has records that the manifest has deleted.
+                (Some(found), Some(start)) if found.offset < start => from = start,
+                (found, _) => return Ok(found),
+            }
         }
     }
 
-    /// The local part was searched first. What it has deleted since is in the object store, so no record is missed.
+    /// The local part was searched first. What it has deleted since is in the object store, so no record is missed. After a
+    /// search by time, also returns the start of the whole log.
     async fn list_tiered(
         self,
         spec: PartitionSpec,
         query: OffsetQuery,
         local: Option<OffsetFound>,
-    ) -> Result<Option<OffsetFound>, ReadError> {
+    ) -> Result<(Option<OffsetFound>, Option<Offset>), ReadError> {
         let (id, local_start) = (spec.id, self.local.load_local_offsets().await?.log_start.0);
         let at = |manifest: &Manifest, offset: i64| {
             let known = manifest.epochs.epoch_of(Offset(offset)).or(local.map(|found| found.leader_epoch));
@@ -369,13 +379,12 @@ impl<R: Runtime> WholeLog<'_, R> {
                 .or(local))
         };
         let found = self.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))?;
-        // The local part may still have deleted records, or lack those that a later leader has uploaded. A fetch would be out of range.
-        if let Some((start, OffsetFound { offset, .. })) = searched_from.zip(found)
-            && !(start..self.local.load_local_offsets().await?.high_watermark).contains(&offset)
+        if let Some(found) = found.filter(|_| searched_from.is_some())
+            && found.offset >= self.local.load_local_offsets().await?.high_watermark
         {
-            return Err(ReadError::new(ErrorCode::OffsetNotAvailable, "the local log is behind the object store"));
+            return Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "another leader has uploaded later records"));
         }
-        Ok(found)
+        Ok((found, searched_from))
     }
 
     /// See [`PartitionLog::local_epoch_end`].
