@@ -273,10 +273,15 @@ fn parting(log: &Log, end: i64, epoch: LeaderEpoch, may_lead: bool) -> Option<Di
         false => end_of_epoch(log, epoch),
     };
     // The file with the epochs may have some from before the log start.
-    let own_end = own_end.max(log.start());
+    let (has_ended_before, own_end) = (own_end < log.start(), own_end.max(log.start()));
     let parts = known < epoch || own_end < end;
     let is_forgotten = || log.epochs().entries().first().is_none_or(|first| epoch < first.epoch);
-    if !may_lead && epoch.0 >= 0 && own_end > 0 && own_end == log.start() && (parts || is_forgotten()) {
+    if !may_lead
+        && epoch.0 >= 0
+        && own_end > 0
+        && own_end == log.start()
+        && (parts || has_ended_before || is_forgotten())
+    {
         return Some(Diverged { epoch: known, end: Offset(own_end - 1) });
     }
     parts.then_some(Diverged { epoch: known, end: Offset(own_end) })

@@ -5,7 +5,7 @@
 //! leader         [ 0 ‥ 120 )     → [ 300 )     elected uncleanly, and has taken no append since
 //! ```
 
-use crate::partition::{Partition, Phase};
+use crate::partition::{Log, Partition, Phase};
 use crate::recovery::journal_contents::Recovered;
 use crate::replicas::Replicas;
 use crate::retention::tiered::check_leads;
@@ -30,6 +30,11 @@ impl<R: Runtime> Replicas<R> {
         let skipping = async move {
             let _turn = this.turns.turn(id).await;
             this.loader.load(&partition).await?;
+            // That writes a snapshot of the producers. An older one could have a transaction open whose marker is deleted now.
+            let has_producers = partition.with(|log| !log.producers.states().is_empty()) == Some(true);
+            if has_producers && !this.segments.roll_at(&partition, skipped.start.0).await.map_err(read_failed)? {
+                return check_leads(&partition, epoch).map(|()| false);
+            }
             this.truncation.change_files(&partition, async || this.skip_held(&partition, epoch, skipped).await).await
         };
         self.rt.spawn(TaskGroup::Replication, "skip uploaded records", skipping).await
@@ -44,7 +49,8 @@ impl<R: Runtime> Replicas<R> {
         let _guard = self.files.invalidate(partition).await.map_err(read_failed)?;
         check_leads(partition, epoch)?;
         // The marker of an open transaction may be among the skipped records.
-        if partition.with(|log| log.end() == end.0 && log.ends().last_stable == end) != Some(true) {
+        let is_stable = |log: &Log| log.ends().last_stable == end && log.producers.states().first_unstable().is_none();
+        if partition.with(|log| log.end() == end.0 && is_stable(log)) != Some(true) {
             return Ok(false);
         }
         // From here on, appends wait for the load, and get offsets after the skipped ones.

@@ -2,6 +2,7 @@
 
 use super::harness::*;
 use super::replicas::{append, crash_all, ends, open_as, replica};
+use super::txn::{marker, produce_v, txn_batch};
 use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::log_config::{LogConfig, Tiering};
@@ -38,6 +39,26 @@ fn a_leader_continues_after_the_uploaded_records_also_after_a_crash() {
         });
         assert!(fatals.borrow().is_empty());
     }
+}
+
+#[test]
+fn a_transaction_that_has_ended_before_a_skip_stays_so_after_a_crash() {
+    let ((world, node), fatals) = (world(1), Fatals::default());
+    world.block_on(async {
+        let store = open_tiered(&node, &fatals, 1).await;
+        // A segment ends within the transaction.
+        for number in 0..4 {
+            produce_v(&store, id(0), txn_batch(&[number], 40_000, (8, 0, number as i32)), false).await.expect("acked");
+        }
+        assert!(store.write_txn_markers(vec![marker(0, (8, 0), 1, true)], NOW).await[0].is_ok());
+        assert_eq!(store.log(id(0)).skip_uploaded(LeaderEpoch(1), Offset(5)..Offset(300)).await, Ok(true));
+        append(&store, 0..1).await;
+    });
+    crash_all(&[&node]);
+    world.block_on(async {
+        let store = open_tiered(&node, &fatals, 2).await;
+        assert_eq!(store.log(id(0)).load_local_offsets().await.expect("loads").last_stable, Offset(301));
+    });
 }
 
 #[test]
