@@ -349,6 +349,7 @@ impl<R: Runtime> Driver<R> {
             });
             let has_deleted_topics = self.known.borrow().has_deletions(&cut.image);
             head.additions.reset();
+            point.into_iter().for_each(|point| head.additions.kept.discount_outage(point, head.interval_ms));
             head.additions.kept.advance(point, has_deleted_topics, self.rt.wall_ms());
             head = Head { latest: Some(latest), deleted: Vec::new(), restore: None, ..head };
         }

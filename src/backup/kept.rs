@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const AGE_PER_GAP: i64 = 16;
+/// A shorter time between two backups is no outage.
+const OUTAGE_MIN_MS: i64 = 5 * 60_000;
 /// So many of the points that precede the deletion of a topic are not thinned out, the newest first.
 const BEFORE_DELETIONS_MAX: usize = 16;
 
@@ -79,6 +81,15 @@ impl Kept {
         let at = self.points.partition_point(|point| point.index.attempt < attempt);
         let before = at.checked_sub(1).map_or(0, |before| self.points[before].index.attempt);
         self.points.get(at).map(|point| (before, point.index))
+    }
+
+    /// Keeps the points for longer if there has been no backup for long before `new`. The cluster may have been stopped to be
+    /// restored, and its first backup must not delete the points from which the operator still chooses.
+    pub(crate) fn discount_outage(&mut self, new: Point, interval_ms: i64) {
+        let Some((last, earlier)) = self.points.split_last_mut() else { return };
+        let counted_ms = interval_ms.saturating_mul(2).max(last.keep_ms / AGE_PER_GAP).max(OUTAGE_MIN_MS);
+        let outage_ms = new.time_ms.saturating_sub(last.time_ms).saturating_sub(counted_ms).max(0);
+        earlier.iter_mut().for_each(|point| point.keep_ms = point.keep_ms.saturating_add(outage_ms));
     }
 
     /// Notes a complete backup at `now_ms`, which may be a point, and drops the points that are no longer needed.

@@ -46,6 +46,22 @@ impl World {
 }
 
 #[test]
+fn the_first_backup_after_an_outage_deletes_no_point() {
+    simulate(async |world| {
+        world.keep.set(20 * MINUTE);
+        let driver = world.driver(0);
+        let oldest = async || world.head().await.additions.kept.points[0].index;
+        world.back_up_for(&driver, 5).await;
+        let first = oldest().await;
+        world.rt.sleep(60 * MINUTE).await;
+        world.back_up_for(&driver, 1).await;
+        assert_eq!(oldest().await, first);
+        world.back_up_for(&driver, 20).await;
+        assert!(oldest().await > first);
+    });
+}
+
+#[test]
 fn points_stay_whole_and_a_backup_makes_few_requests_however_many_are_kept() {
     simulate(async |world| {
         world.keep.set(120 * MINUTE);
