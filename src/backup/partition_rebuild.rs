@@ -10,7 +10,7 @@ use crate::format::Chain;
 use crate::restore_plan::Plan;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::settings::is_restoring;
-use coreline_coordinators::groups::records::GroupMetadataValue;
+use coreline_coordinators::groups::records::{GroupMetadataValue, OffsetCommitValue};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -21,9 +21,12 @@ use coreline_formats::log::synthetic_batches::{SPAN_MAX, end_markers, fillers};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
 const SEGMENT_BYTES: usize = 128 << 20;
-/// The key types of `__consumer_offsets` for a classic group, and for members of consumer, share and Streams groups.
+/// The key types of `__consumer_offsets` for a classic group, for members of consumer, share and Streams groups, and for offsets.
 const CLASSIC_GROUP: i16 = 2;
 const MEMBERS: [i16; 9] = [5, 7, 8, 10, 13, 14, 19, 21, 22];
+const OFFSET_COMMITS: [i16; 2] = [0, 1];
+/// Those for the epochs of consumer and Streams groups. The retention of an empty group's offsets begins at their timestamp.
+const GROUP_EPOCHS: [i16; 2] = [3, 17];
 
 /// Bytes to append to files of the partition's directory, in order.
 pub type Files = Vec<(String, Vec<u8>)>;
@@ -131,8 +134,15 @@ impl Rebuild {
                     .encode()
             });
             let changed = emptied.or_else(|| self.limits.lower(record.key?, record.value?));
+            // A consumer without a group's members has only this timestamp to keep its offset from expiring.
+            let commit = changed.as_deref().or(record.value).filter(|_| OFFSET_COMMITS.contains(&kind));
+            let commit = commit.and_then(|value| OffsetCommitValue::decode(value).ok());
+            let renewed =
+                commit.map(|commit| OffsetCommitValue { commit_timestamp_ms: self.time_ms, ..commit }.encode());
+            let changed = renewed.or(changed);
             if !MEMBERS.contains(&kind) {
-                kept.push(record.timestamp, record.key, changed.as_deref().or(record.value));
+                let time_ms = if GROUP_EPOCHS.contains(&kind) { self.time_ms } else { record.timestamp };
+                kept.push(time_ms, record.key, changed.as_deref().or(record.value));
                 count += 1;
             }
         });

@@ -99,17 +99,20 @@ fn groups_keep_their_offsets_and_lose_their_members() {
     };
     let chunk = [build(0, &[&dropped[0], &kept[0], &dropped[1], &kept[1]]), build(4, &[&dropped[2]])].concat();
     let chain = Chain { end: 5, ..Chain::default() };
-    let mut rebuild = Rebuild::new(&Plan::default(), &first_image(), id(OFFSETS_TOPIC, 0), &chain);
+    let mut plan = Plan::default();
+    plan.time_ms = 77;
+    let mut rebuild = Rebuild::new(&plan, &first_image(), id(OFFSETS_TOPIC, 0), &chain);
     let files = [rebuild.add(&chunk).expect("valid"), rebuild.finish()].concat();
     let log: Vec<u8> =
         files.into_iter().filter(|(name, _)| name.ends_with(".log")).flat_map(|(_, bytes)| bytes).collect();
     let (mut keys, mut end) = (Vec::new(), Offset(0));
     for (header, range) in batch::batches(&log).map(|found| found.expect("valid")) {
         let records = batch::records(&header, &log[range]).map(|record| record.expect("valid"));
-        keys.extend(records.filter_map(|record| Key::decode(record.key?).expect("valid")));
+        keys.extend(records.filter_map(|record| Some((Key::decode(record.key?).expect("valid")?, record.timestamp))));
         end = header.next_offset();
     }
-    assert_eq!((&keys[..], end), (&kept[..], Offset(5)));
+    let expected = Vec::from_iter(kept.into_iter().zip([77, 0]));
+    assert_eq!((keys, end), (expected, Offset(5)), "the group has been empty since the restore");
 }
 
 #[test]
@@ -149,14 +152,16 @@ fn a_node_that_is_late_for_a_restore_does_not_begin_another_while_the_cluster_ru
 }
 
 #[test]
-fn no_restored_offset_is_ahead_of_its_records() {
-    let commit_as = |topic: &str, topic_id, offset| {
+fn no_restored_offset_is_ahead_of_its_records_or_about_to_expire() {
+    let mut plan = Plan::default();
+    plan.time_ms = 77;
+    let commit_as = |topic: &str, topic_id, offset, commit_timestamp_ms| {
         let metadata = "".into();
         let value = OffsetCommitValue {
             offset,
             leader_epoch: -1,
             metadata,
-            commit_timestamp_ms: 0,
+            commit_timestamp_ms,
             expire_timestamp_ms: -1,
             topic_id,
             is_copy: false,
@@ -170,14 +175,17 @@ fn no_restored_offset_is_ahead_of_its_records() {
         assert!(Stored::decode(&value).is_ok());
         (Key::Share { group: "s".into(), key: ShareKey::Progress(id("plain", 0)) }.encode(), value)
     };
-    let commit = |topic, offset| commit_as(topic, id(topic, 0).topic, offset);
-    let records = |offset, shared| {
+    let records = |offset, shared, time_ms| {
+        let commit = |topic, offset| commit_as(topic, id(topic, 0).topic, offset, time_ms);
         // A topic has another name if it went into the trash after the backup.
-        let (renamed, without_id) =
-            (commit_as("former", id("plain", 0).topic, offset), commit_as("plain", Default::default(), offset));
+        let (renamed, without_id) = (
+            commit_as("former", id("plain", 0).topic, offset, time_ms),
+            commit_as("plain", Default::default(), offset, time_ms),
+        );
         [commit("plain", offset), renamed, without_id, commit("plain", 90), commit("table", 130), shared]
     };
-    let (before, after) = (records(130, share(130, &[(95, 105), (120, 121)])), records(100, share(100, &[(95, 99)])));
+    let (before, after) =
+        (records(130, share(130, &[(95, 105), (120, 121)]), 0), records(100, share(100, &[(95, 99)]), 77));
     let transactional =
         || BatchBuilder::default().attributes(TRANSACTIONAL).producer(ProducerId(3), ProducerEpoch(1), 0);
     for builder in [BatchBuilder::default, transactional] {
@@ -189,7 +197,7 @@ fn no_restored_offset_is_ahead_of_its_records() {
             batch.build(Offset(0), LeaderEpoch(0))
         });
         let (image, chain) = (first_image(), Chain { end: 6, ..Chain::default() });
-        let rebuild = Rebuild::new(&Plan::default(), &image, id(OFFSETS_TOPIC, 0), &chain);
+        let rebuild = Rebuild::new(&plan, &image, id(OFFSETS_TOPIC, 0), &chain);
         let files = rebuild.with_limits(Limits::new(&image, [(id("plain", 0), 100)])).add(&before).expect("valid");
         assert_eq!(files[0].1, after);
     }

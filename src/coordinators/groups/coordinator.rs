@@ -289,9 +289,9 @@ impl Coordinator {
             Event::Configured(configs) => self.set_group_configs(configs),
             Event::TransactionEnded { producer, ended } => {
                 self.end_transaction(producer, ended);
-                self.move_remaining_offsets(topics, effects);
+                self.move_remaining_offsets(now.wall_ms, topics, effects);
             }
-            Event::TopicsRenamed(former) => self.follow_renamed_topics(topics, effects, Some(&former)),
+            Event::TopicsRenamed(former) => self.follow_renamed_topics(now.wall_ms, topics, effects, Some(&former)),
             Event::TopicsDeleted(deleted) => self.topics_deleted(now, topics, effects, deleted),
         }
     }

@@ -10,6 +10,7 @@ use super::records::{OffsetCommitValue, offset_commit_key};
 use super::{DeletedTopics, Effects, Record, Topics};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::topic_name::id_of_hidden;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ impl Coordinator {
     /// topics have just lost, for offsets that were stored without a topic id.
     pub(super) fn follow_renamed_topics(
         &mut self,
+        now_ms: i64,
         topics: &dyn Topics,
         effects: &mut Effects,
         former: Option<&DeletedTopics>,
@@ -39,16 +41,18 @@ impl Coordinator {
             return;
         }
         for (id, slot) in &mut self.groups {
-            if !move_offsets(id, &mut slot.offsets, topics, effects, former) {
+            if !move_offsets(id, &mut slot.offsets, (topics, now_ms), effects, former) {
                 self.unmoved.insert(Arc::clone(id));
             }
         }
     }
 
     /// Moves the offsets that had to wait for the end of a transaction.
-    pub(super) fn move_remaining_offsets(&mut self, topics: &dyn Topics, effects: &mut Effects) {
+    pub(super) fn move_remaining_offsets(&mut self, now_ms: i64, topics: &dyn Topics, effects: &mut Effects) {
         self.unmoved.retain(|id| {
-            self.groups.get_mut(id).is_some_and(|slot| !move_offsets(id, &mut slot.offsets, topics, effects, None))
+            self.groups
+                .get_mut(id)
+                .is_some_and(|slot| !move_offsets(id, &mut slot.offsets, (topics, now_ms), effects, None))
         });
     }
 }
@@ -73,7 +77,7 @@ fn find_moves(offsets: &GroupOffsets, topics: &dyn Topics, former: Option<&Delet
 fn move_offsets(
     group: &str,
     offsets: &mut GroupOffsets,
-    topics: &dyn Topics,
+    (topics, now_ms): (&dyn Topics, i64),
     effects: &mut Effects,
     former: Option<&DeletedTopics>,
 ) -> bool {
@@ -94,11 +98,17 @@ fn move_offsets(
             effects.divide();
         }
         is_joined = replaces(&each);
-        let Move { to, partition, value, .. } = each;
+        let Move { from, to, partition, mut value } = each;
         let is_newer = |known: &OffsetCommitValue| {
             *known == value || known.topic_id == value.topic_id && known.commit_timestamp_ms > value.commit_timestamp_ms
         };
         if !offsets.get(&to, partition).is_some_and(is_newer) {
+            // Back from the trash, its retention begins anew: its consumers may not have subscribed again yet. But it must not seem
+            // newer than an offset in an open transaction.
+            let is_pending = offsets.pending.values(&from, partition).next().is_some();
+            if id_of_hidden(&to).is_none() && !is_pending {
+                value.commit_timestamp_ms = value.commit_timestamp_ms.max(now_ms);
+            }
             effects.records.push(Record { key: offset_commit_key(group, &to, partition), value: Some(value.encode()) });
             offsets.insert(&to, partition, value);
         }

@@ -123,7 +123,7 @@ impl Coordinator {
                 Group::Streams(group) => group.loaded(&mut cx),
             }
         }
-        self.follow_renamed_topics(topics, effects, None);
+        self.follow_renamed_topics(now.wall_ms, topics, effects, None);
         self.schedule_expiration(now);
     }
 }

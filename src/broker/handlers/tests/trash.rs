@@ -94,6 +94,29 @@ fn no_client_finds_a_topic_in_the_trash() {
 }
 
 #[test]
+fn committed_offsets_do_not_expire_right_after_the_trash() {
+    const SETTINGS: &[(&str, &str)] = &[
+        WITH_TRASH[0],
+        WITH_TRASH[1],
+        ("offsets.retention.minutes", "1"),
+        ("offsets.retention.check.interval.ms", "5000"),
+    ];
+    let node = Node::start(1, SETTINGS);
+    node.world.block_on(async {
+        let (mut client, runtime) = (ready(&node, &[]).await, node.runtime());
+        load_coordinators(&node, &mut client).await;
+        assert_eq!(commit_codes(&mut client, 8, &commit("g", &[("t", 0, 5, "")])).await, [0]);
+        assert_eq!(delete(&mut client).await, E::None);
+        runtime.sleep(Duration::from_secs(90)).await;
+        assert_eq!(undelete(&mut client, "").await, E::None);
+        for expected in [5, -1] {
+            runtime.sleep(Duration::from_secs(45)).await;
+            assert_eq!(fetch_one(&mut client, "g", "t", 0).await, (expected, 0));
+        }
+    });
+}
+
+#[test]
 fn records_and_committed_offsets_stay_apart_from_those_of_a_new_topic() {
     let node = Node::start(1, WITH_TRASH);
     node.world.block_on(async {
