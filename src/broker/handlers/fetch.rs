@@ -284,6 +284,10 @@ impl<R: Runtime> FetchHandler<R> {
         pauses.after(items.len()).await;
         self.read_until_enough(&mut items, image_index, limits, timeline).await;
         pauses.after(items.len()).await;
+        if rack.is_empty() || !self.shard.config.selects_nearest_replica() {
+            let out_of_range = items.iter_mut().filter(|item| matches!(item.result, Err(ErrorCode::OffsetOutOfRange)));
+            out_of_range.for_each(|item| self.refer_to_leader(item));
+        }
         if request.header.api_version <= STORAGE_ERROR_UNKNOWN {
             let unknown = items.iter_mut().filter(|item| matches!(item.result, Err(ErrorCode::KafkaStorageError)));
             unknown.for_each(|item| item.result = Err(ErrorCode::NotLeaderOrFollower));
@@ -313,6 +317,18 @@ impl<R: Runtime> FetchHandler<R> {
             encoder.end_topic();
         }
         Ok(encoder.finish(&leaders))
+    }
+
+    /// Keeps a consumer from resetting its position because of a follower's log, which may just have been emptied. It was not sent
+    /// here for its rack, so without a leader epoch it takes this broker for the leader.
+    fn refer_to_leader(&self, item: &mut Item) {
+        let Some((_, read)) = item.target.filter(|(_, read)| read.request.current_leader_epoch.is_none()) else {
+            return;
+        };
+        let leader = self.shard.controller.look(|image| image.partition(read.id).map(|partition| partition.leader));
+        if leader != Some(self.shard.node_id()) {
+            item.result = Err(ErrorCode::NotLeaderOrFollower);
+        }
     }
 
     /// Applies a request to its session, and returns the partitions to read.

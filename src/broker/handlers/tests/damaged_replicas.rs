@@ -86,6 +86,11 @@ fn a_leader_that_cannot_read_old_records_gets_them_from_another_replica() {
         }
         until_in_sync(&nodes).await;
         assert_eq!(current_leader(&nodes), BrokerId(2));
+        // While it was empty, each position was beyond its end.
+        let beyond = fetch(100, vec![wanted(0, 100)]);
+        for (client, code) in clients.iter_mut().zip([ErrorCode::NotLeaderOrFollower, ErrorCode::OffsetOutOfRange]) {
+            assert_eq!(partitions_of(&client.ask(12, &beyond).await)[0].1, code.code());
+        }
     });
 }
 
