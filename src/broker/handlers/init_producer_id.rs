@@ -96,6 +96,11 @@ impl ProducerIds {
 
     /// Returns an id that no producer has.
     async fn new_id<R: Runtime>(self: &Rc<Self>, shard: &Shard<R>) -> Result<ProducerId, ErrorCode> {
+        // A mirrored log may know a producer of its source under one of these ids, and take a new batch for a duplicate.
+        let early = shard.controller.look(|image| image.mirrors.early_producer_ids).unwrap_or(0);
+        for mut block in [self.current.borrow_mut(), self.next.borrow_mut()] {
+            block.start = early.clamp(block.start, block.end);
+        }
         if self.left() == 0 {
             let allocated = self.allocated.notified();
             self.allocate(shard);

@@ -24,7 +24,7 @@ use coreline::protocol::mirror::{
 use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::{TopicName, WriteTxnMarkersRequest};
+use kafka_protocol::messages::{InitProducerIdRequest, TopicName, WriteTxnMarkersRequest};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -254,6 +254,22 @@ fn neither_producers_nor_coordinators_write_before_the_promotion_and_ids_do_not_
         target.hosts.restart_all(Some(true)).await;
         let write = async |world: &World| produce(world, world.any_broker(), ALL, batch(2, 0)).await;
         assert_eq!(target.until("a producer with the same id writes", write).await, 5, "after the marker");
+    });
+}
+
+/// The brokers have allocated blocks of ids before the mirror was created. Those of Kafka begin at 0, too.
+#[test]
+fn new_producers_get_no_id_that_a_source_may_have_used() {
+    with_two(1, &[], async |_, target| {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        for server in 0..3 {
+            let init = async |world: &World| {
+                let connection = Connection::open_to(world, "producer", server).await.map_err(lost)?;
+                let answer = connection.call(4, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+                (answer.error_code == 0).then_some(answer.producer_id.0).ok_or(format!("{answer:?}"))
+            };
+            assert!(target.until("get a producer id", init).await > i64::from(u32::MAX));
+        }
     });
 }
 
