@@ -2,7 +2,7 @@
 
 use super::CommonArgs;
 use super::table::table;
-use super::units::parse_duration;
+use super::units::parse_age;
 use crate::terminal;
 use clap::builder::PossibleValuesParser;
 use coreline_client::audit::{Event, Filter, KINDS, search};
@@ -50,7 +50,7 @@ pub(crate) struct AuditArgs {
 
 fn moment(text: &str) -> Result<i64, String> {
     let expected = || "expected a duration such as 2h or 7d, or a time such as \"2026-01-31 12:00\"".to_owned();
-    parse_duration(text).ok().map(|ms| now_ms().saturating_sub(ms)).or_else(|| parse_time(text)).ok_or_else(expected)
+    parse_age(text).ok().map(|ms| now_ms().saturating_sub(ms)).or_else(|| parse_time(text)).ok_or_else(expected)
 }
 
 pub(crate) fn run(args: &AuditArgs) -> Result<String, String> {

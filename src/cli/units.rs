@@ -21,6 +21,14 @@ pub(crate) fn parse_duration(text: &str) -> Result<i64, String> {
     text.trim().parse().and_then(total).map(|ms| ms.round() as i64).map_err(|_| expected.to_owned())
 }
 
+/// As [`parse_duration`], for how long ago something was. A negative one would lead into the future.
+pub(crate) fn parse_age(text: &str) -> Result<i64, String> {
+    match parse_duration(text)? {
+        ..0 => Err("expected a duration such as 2h, without a minus sign or `ago`".to_owned()),
+        ms => Ok(ms),
+    }
+}
+
 /// Parses a duration to milliseconds. A number without a unit counts in units of `bare_ms`.
 pub(crate) fn milliseconds(text: &str, bare_ms: i64) -> Result<i64, String> {
     match text.trim().parse::<f64>() {

@@ -99,7 +99,9 @@ impl GroupReader {
             Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Err(why),
         }
         if self.joined && self.has_partitions {
-            return self.reader.poll(wait);
+            let parts = self.reader.poll(wait);
+            self.note_begun();
+            return parts;
         }
         if self.joined {
             std::thread::sleep(wait);
@@ -140,18 +142,20 @@ impl GroupReader {
         self.has_partitions = !partitions.is_empty();
         self.processed.clear();
         self.reader.resume(partitions, self.member.committed()?, self.options.otherwise)?;
+        self.note_begun();
         self.next_look = Instant::now() + LOOK_FOR_PARTITIONS;
         self.rebalancing += started.elapsed();
         self.joined = true;
         Ok(())
     }
 
+    fn note_begun(&mut self) {
+        self.processed.extend(self.reader.take_begun().into_iter().map(|(partition, at)| (partition, Commit::at(at))));
+    }
+
     fn commit(&mut self) -> Result<Membership, Trouble> {
         if self.options.commit_interval.is_none() {
             return Ok(Membership::Member);
-        }
-        for (partition, offset) in self.reader.take_begun() {
-            self.processed.entry(partition).or_insert_with(|| Commit::at(offset));
         }
         let membership = self.member.commit(&self.processed)?;
         // Positions that have not changed need no other commit.

@@ -260,7 +260,14 @@ impl Groups {
             commit_request(group, offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next))));
         let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), first)?;
-        check_code(first(&response), None)
+        let (failed, all) = (Vec::from_iter(commit_errors(&response)), offsets.len());
+        check_code(first(&response), None).map_err(|why| match failed[..] {
+            [(topic, index, _), ..] if failed.len() < all => why.about(format_args!(
+                "{} of {all} offsets were committed, but not that of {topic}-{index}",
+                all - failed.len()
+            )),
+            _ => why,
+        })
     }
 
     /// Deletes a group and its offsets. The inner error is Kafka's error code.

@@ -65,7 +65,7 @@ pub struct Reader {
     waiting: BTreeSet<TopicPartition>,
     /// The offsets of a group, which have precedence over `begin`.
     committed: Offsets,
-    /// Where partitions without such an offset have begun, unless at their first record.
+    /// Where partitions without such an offset have begun, unless at their first record, and where others were reset to.
     begun: Offsets,
     /// The topics whose new partitions are read, too, and the time of the next look for them.
     followed: Option<(Topics, Instant)>,
@@ -361,13 +361,12 @@ impl Reader {
                 let reset = self.options.reset.ok_or_else(error)?;
                 let mut look_up =
                     |spec| self.list_offsets(std::slice::from_ref(&key), spec).map(|o| o.get(&key).copied());
-                let next = match look_up(reset)? {
-                    // No record is as young as the wanted one.
-                    Some(-1) => look_up(OffsetSpec::Latest)?,
-                    found => found,
-                };
+                // The end counts if no record is as young as the wanted one. In this order, none is skipped.
+                let end = look_up(OffsetSpec::Latest)?;
+                let next = look_up(reset)?.and_then(|found| if found < 0 { end } else { Some(found) });
                 let next = next.ok_or_else(error)?;
                 tracing::warn!("{name}: offset {at} is out of range; resuming at offset {next}");
+                self.begun.insert(key.clone(), next);
                 self.positions.insert(key, next);
                 Ok(None)
             }

@@ -39,7 +39,7 @@ pub(super) struct RedriveArgs {
 }
 
 fn parse_moment(text: &str) -> Result<i64, String> {
-    let ago = || units::parse_duration(text).ok().map(|ms| now_ms().saturating_sub(ms));
+    let ago = || units::parse_age(text).ok().map(|ms| now_ms().saturating_sub(ms));
     parse_date_time(text)
         .or_else(ago)
         .ok_or_else(|| "expected a time such as 2026-01-31 12:00, or a duration such as 2h".to_owned())

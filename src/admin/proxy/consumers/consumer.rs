@@ -259,12 +259,17 @@ impl Consumer {
             }
         }
         let is_read_committed = self.settings.is_read_committed;
+        // The ends come first, so that no record is skipped that is written in between.
+        let by_time = lookups.iter().filter(|(spec, _)| matches!(spec, OffsetSpec::At(_)));
+        let by_time = Vec::from_iter(by_time.flat_map(|(_, partitions)| partitions.iter().cloned()));
+        let ends = list_offsets(&self.caller, &by_time, OffsetSpec::Latest, is_read_committed).await?;
         for (spec, partitions) in lookups {
             offsets.extend(list_offsets(&self.caller, &partitions, spec, is_read_committed).await?);
         }
-        // These have no record at or after their timestamp.
-        let ended: Vec<_> = offsets.iter().filter(|(_, offset)| **offset < 0).map(|(at, _)| at.clone()).collect();
-        offsets.extend(list_offsets(&self.caller, &ended, OffsetSpec::Latest, is_read_committed).await?);
+        for (at, end) in ends {
+            // -1 says that there is no record at or after the timestamp.
+            offsets.entry(at).and_modify(|offset| *offset = if *offset < 0 { end } else { *offset });
+        }
         offsets.iter().for_each(|(at, offset)| self.positions.seek(at, *offset));
         Ok(())
     }

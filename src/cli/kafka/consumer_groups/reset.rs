@@ -224,11 +224,7 @@ fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
 
 /// Parses a duration to milliseconds. The error quotes it.
 pub(in crate::kafka) fn parse_duration(text: &str) -> Result<i64, String> {
-    match crate::units::parse_duration(text) {
-        // It would lead into the future, and so to the end of the log.
-        Ok(..0) => Err(format!("{text}: expected a duration without a minus sign or `ago`, such as 2h")),
-        parsed => parsed.map_err(|why| format!("{text}: {why}")),
-    }
+    crate::units::parse_age(text).map_err(|why| format!("{text}: {why}"))
 }
 
 #[cfg(test)]
