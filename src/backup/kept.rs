@@ -88,8 +88,12 @@ impl Kept {
     pub(crate) fn discount_outage(&mut self, new: Point, interval_ms: i64) {
         let Some((last, earlier)) = self.points.split_last_mut() else { return };
         let counted_ms = interval_ms.saturating_mul(2).max(last.keep_ms / AGE_PER_GAP).max(OUTAGE_MIN_MS);
-        let outage_ms = new.time_ms.saturating_sub(last.time_ms).saturating_sub(counted_ms).max(0);
-        earlier.iter_mut().for_each(|point| point.keep_ms = point.keep_ms.saturating_add(outage_ms));
+        let gap_ms = new.time_ms.saturating_sub(last.time_ms);
+        if gap_ms > counted_ms {
+            earlier.iter_mut().for_each(|point| point.keep_ms = point.keep_ms.saturating_add(gap_ms - counted_ms));
+            // It stands for the whole gap.
+            last.keep_ms = last.keep_ms.saturating_add(gap_ms);
+        }
     }
 
     /// Notes a complete backup at `now_ms`, which may be a point, and drops the points that are no longer needed.
@@ -100,6 +104,7 @@ impl Kept {
         }
         let all: Vec<Point> = std::mem::take(&mut self.points).into_iter().chain(new).collect();
         let pinned = all.iter().rev().filter(|point| point.precedes_deletion).take(BEFORE_DELETIONS_MAX).last();
+        let usual_keep_ms = all.last().map_or(0, |newest| newest.keep_ms);
         for (at, point) in all.iter().enumerate() {
             let next = all.get(at + 1);
             // A point stands for the time up to the next one, unless that expires sooner: the time would then never end.
@@ -109,6 +114,8 @@ impl Kept {
             let is_surplus = self.points.last().zip(next).is_some_and(|(before, next)| {
                 let is_alike = before.keep_ms == point.keep_ms && before.is_of(point.metadata_index);
                 let gap_ms = next.time_ms.saturating_sub(before.time_ms);
+                // The time for which a point is kept longer because of an outage does not count here, either.
+                let age_ms = age_ms.saturating_sub(point.keep_ms.saturating_sub(usual_keep_ms).max(0));
                 is_alike && next.is_of(point.metadata_index) && (0..=age_ms / AGE_PER_GAP).contains(&gap_ms)
             });
             if Some(*point) == new || age_ms <= point.keep_ms && (is_pinned || !is_surplus) {
@@ -146,6 +153,19 @@ mod tests {
             }
         }
         assert!(kept.contains(Name::of_index(3000, 0)), "the last backup of a deleted topic was thinned out");
+    }
+
+    #[test]
+    fn outages_neither_expire_points_nor_thin_them_out() {
+        let mut kept = Kept::default();
+        (1..=10).for_each(|minute| back_up(&mut kept, minute, 30 * MINUTE_MS, false));
+        for minute in [4000, 8000] {
+            kept.discount_outage(Point { time_ms: minute * MINUTE_MS, ..Point::default() }, MINUTE_MS);
+            back_up(&mut kept, minute, 30 * MINUTE_MS, false);
+        }
+        assert_eq!(kept.points.len(), 12, "{kept:?}");
+        (8001..8040).for_each(|minute| back_up(&mut kept, minute, 30 * MINUTE_MS, false));
+        assert!(kept.points[0].index.attempt > 8000, "{kept:?}");
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl Rebuild {
             if next.is_none() || self.segment.is_some() && base < self.end {
                 return Err(format!("a batch begins at offset {base}, expected {}..{}", self.end, self.cut));
             }
-            if !self.has_groups || header.is_control() || header.is_transactional() && self.limits.is_empty() {
+            if !self.has_groups || header.is_control() {
                 self.write(&header, bytes);
             } else if let Some(bytes) = self.without_members(&header, bytes)? {
                 self.write(&batch::parse_header(&bytes).map_err(|error| error.to_string())?, &bytes);

@@ -200,6 +200,13 @@ fn no_restored_offset_is_ahead_of_its_records_or_about_to_expire() {
         let rebuild = Rebuild::new(&plan, &image, id(OFFSETS_TOPIC, 0), &chain);
         let files = rebuild.with_limits(Limits::new(&image, [(id("plain", 0), 100)])).add(&before).expect("valid");
         assert_eq!(files[0].1, after);
+        // A complete backup needs no limits.
+        let files = Rebuild::new(&plan, &image, id(OFFSETS_TOPIC, 0), &chain).add(&before).expect("valid");
+        let first = batch::records(&batch::parse_header(&files[0].1).expect("valid"), &files[0].1).next();
+        assert_eq!(
+            first.and_then(|record| record.ok()?.value),
+            Some(&commit_as("plain", id("plain", 0).topic, 130, 77).1[..])
+        );
     }
 }
 
