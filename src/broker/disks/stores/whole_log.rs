@@ -279,6 +279,9 @@ impl<R: Runtime> WholeLog<'_, R> {
                 Ok(ReadResult {
                     log_start_offset: Offset(start),
                     end: Offset(batches.end),
+                    // Only stable records are uploaded. After a crash, the local log may not know that of all of them yet.
+                    high_watermark: empty.high_watermark.max(Offset(batches.end)),
+                    last_stable_offset: empty.last_stable_offset.max(Offset(batches.end)),
                     aborted: aborted
                         .map(|(producer_id, first_offset)| AbortedTransaction { producer_id, first_offset })
                         .collect(),
