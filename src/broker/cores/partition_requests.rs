@@ -326,6 +326,12 @@ pub(crate) async fn read_here<R: Runtime>(
         let limited = ReadRequest { max_bytes: request.max_bytes.min(left), at_least_one: all_empty, ..request };
         let mut result =
             store.log(id).read_until(limited, Some(if all_empty { downloaded_by } else { Monotonic::default() })).await;
+        if result.as_ref().is_err_and(|error| error.code == ErrorCode::OffsetOutOfRange)
+            && shard.lease.is_in_doubt(id, shard.runtime.now())
+        {
+            // Another leader may have that offset. The consumer would reset its position, and skip records.
+            result = Err(ReadError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
+        }
         if let Ok(found) = &mut result {
             let len: usize = found.records.iter().map(bytes::Bytes::len).sum();
             // The next batch has found no room. Other partitions get none either: to find out whether one of their

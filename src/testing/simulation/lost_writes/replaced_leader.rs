@@ -1,11 +1,28 @@
 //! A leader that is alone in sync loses contact with the controller. It must refuse writes, because it can be replaced.
 
 use super::{CONTROLLER, Order, leave};
+use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
+use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
-use crate::small_cluster::{scenario, with_cluster_of};
+use crate::small_cluster::{Cluster, TOPIC, scenario, with_cluster_of};
+use crate::topics::ServerNumber;
+use coreline::error_code::ErrorCode;
+use coreline::protocol::codec::text;
 use coreline_io::sim::SimRng;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{FetchRequest, TopicName};
+
+/// A consumer may have got that far at another leader.
+async fn fetch_beyond_the_end(cluster: &Cluster, server: ServerNumber) -> ErrorCode {
+    let wanted = FetchPartition::default().with_fetch_offset(100).with_current_leader_epoch(-1);
+    let topic = FetchTopic::default().with_topic(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
+    let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![topic]);
+    let connection = Connection::open_to(&cluster.world, "consumer", server).await.expect("it runs");
+    let answer = connection.call(12, &request, REQUEST_TIMEOUT).await.expect("it responds");
+    answer.responses[0].partitions[0].error_code.into()
+}
 
 /// Returns whether the leader has been replaced, and whether it still acknowledges a write with `acks=1`.
 fn after_a_cut(topic_settings: &[(&str, &str)]) -> (bool, bool) {
@@ -17,9 +34,11 @@ fn after_a_cut(topic_settings: &[(&str, &str)]) -> (bool, bool) {
         leave(cluster, last).await;
         leave(cluster, next).await;
         assert!(cluster.try_write(leader, 1).await);
+        assert_eq!(fetch_beyond_the_end(cluster, leader).await, ErrorCode::OffsetOutOfRange);
         [next, last, CONTROLLER].into_iter().for_each(|other| cluster.cut(leader, other));
         cluster.start(&[next]);
         cluster.hosts.pass(ms(10_000)).await;
+        assert_eq!(fetch_beyond_the_end(cluster, leader).await, ErrorCode::NotLeaderOrFollower);
         found = Some((cluster.try_write(next, 1).await, cluster.try_write(leader, 1).await));
     });
     found.expect("the test has run")
