@@ -274,14 +274,15 @@ impl<R: Runtime> WholeLog<'_, R> {
             None if until.is_some() => Ok(empty),
             None => Err(too_slow(ErrorCode::KafkaStorageError)),
             Some((start, _)) if offset.0 < start => deleted(Offset(start)),
+            // After a crash, it can be behind what was uploaded, until the followers have fetched.
+            Some((_, Some(batches))) if batches.end > ends.high_watermark.0 => {
+                Err(ReadError::new(ErrorCode::OffsetNotAvailable, "the high watermark is behind the object store"))
+            }
             Some((start, Some(batches))) => {
                 let aborted = batches.aborted.into_iter().filter(|_| request.isolation == Isolation::ReadCommitted);
                 Ok(ReadResult {
                     log_start_offset: Offset(start),
                     end: Offset(batches.end),
-                    // Only stable records are uploaded. After a crash, the local log may not know that of all of them yet.
-                    high_watermark: empty.high_watermark.max(Offset(batches.end)),
-                    last_stable_offset: empty.last_stable_offset.max(Offset(batches.end)),
                     aborted: aborted
                         .map(|(producer_id, first_offset)| AbortedTransaction { producer_id, first_offset })
                         .collect(),
