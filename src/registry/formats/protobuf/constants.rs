@@ -9,16 +9,16 @@ use super::record::Datum;
 pub(super) fn read(lexer: &mut Lexer<'_>, pool: &Pool, kind: Kind) -> Result<Datum<'static>, Problem> {
     if let Kind::Enum(id) = kind {
         let values = &pool[id];
-        let expected = format!("a value of the enum {}", values.header.full_name);
+        let expected = || format!("a value of the enum {}", values.header.full_name);
         if let Some(value) = values.value_named(lexer.token) {
             return lexer.advance().map(|_| Datum::Signed(value.number.into()));
         }
         if !lexer.is_in_text_format || lexer.kind == TokenKind::Identifier {
-            return lexer.unexpected(&expected);
+            return lexer.unexpected(&expected());
         }
         let number = lexer.integer(i32::MIN.into(), i32::MAX.into())? as i64;
         if values.value(number).is_none() && !values.header.features.has(OPEN_ENUM) {
-            return problem(lexer.at(), format!("expected {expected}, got {number}"));
+            return problem(lexer.at(), format!("expected {}, got {number}", expected()));
         }
         return Ok(Datum::Signed(number));
     }

@@ -30,13 +30,15 @@ pub(super) fn link(pool: &mut Pool, file: FileId) -> Result<(), Problem> {
     }
     let mut linker = Linker { visible: Visible::new(pool, file, false), pool, file };
     linker.declare_names()?;
-    linker.resolve_types()?;
+    let resolved = linker.resolve_types();
+    linker.pool.charge(linker.visible.cost())?;
+    resolved?;
     // Features are standard options, and decide how the values of custom options are encoded.
     let for_options = Visible::new(linker.pool, file, true);
     options::interpret(linker.pool, file, &for_options, false);
     linker.derive_encodings();
     options::interpret(linker.pool, file, &for_options, true);
-    Ok(())
+    linker.pool.charge(for_options.cost())
 }
 
 struct Linker<'a> {
@@ -294,7 +296,9 @@ fn derive_encoding(pool: &mut Pool, scope: Scope, inherited: Features, field: &m
     let Kind::Message(id) = field.kind else { return };
     let header = &pool[id].header;
     if header.scope == scope && field.is_group {
-        field.declares_type = header.name.to_ascii_lowercase() == *field.name;
+        // Extensions may have the same name. If each declared the type, the text would double with each level of nesting.
+        field.declares_type = header.name.to_ascii_lowercase() == *field.name && !pool[id].is_group;
+        pool[id].is_group |= field.declares_type;
     } else if header.scope == scope && !pool[id].is_map_entry && is_entry_of(pool, id, field) {
         (field.declares_type, pool[id].is_map_entry) = (true, true);
     }

@@ -9,7 +9,7 @@ use std::ops::{Index, IndexMut, Range};
 /// The most messages, fields, enums, values, ranges, imports and options in a schema and its imports.
 pub(super) const DECLARATIONS_MAX: usize = 200_000;
 /// The most text for a schema and its imports: their sources, their options, and each fully qualified name where it is
-/// declared or used.
+/// declared or used. Names that are only looked up count in part.
 pub(super) const TEXT_BYTES_MAX: usize = 16 << 20;
 /// The deepest nesting of message declarations. It equals that of `protoc`.
 pub(super) const NESTING_MAX: usize = 31;
@@ -230,6 +230,8 @@ pub(super) struct Message {
     // The rest is set when the file is linked.
     /// True for the type of a map. It then has the fields `[key, value]`.
     pub(super) is_map_entry: bool,
+    /// True if the field of a group declares it.
+    pub(super) is_group: bool,
     pub(super) is_message_set: bool,
     pub(super) required_fields: u32,
     pub(super) by_number: SortedIndex,
@@ -557,6 +559,7 @@ impl Pool {
             members: Members::default(),
             extension_ranges: Vec::new(),
             is_map_entry: false,
+            is_group: false,
             is_message_set: false,
             required_fields: 0,
             by_number: SortedIndex::default(),

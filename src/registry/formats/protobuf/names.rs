@@ -1,7 +1,11 @@
 //! Finds what a name refers to, by the scoping rules of `protoc`.
 
-use super::model::{FileId, ImportKind, Message, Pool, Symbol};
+use super::model::{FileId, ImportKind, Message, Pool, Symbol, TEXT_BYTES_MAX};
+use std::cell::Cell;
 use std::collections::HashSet;
+
+/// So many bytes of names that are looked up count as 1 byte of text. They take time, but no memory.
+const LOOKUP_BYTES_PER_TEXT: usize = 16;
 
 /// Returns the fully qualified name of something in a scope.
 pub(super) fn qualified(prefix: &str, name: &str) -> String {
@@ -32,6 +36,8 @@ pub(super) fn synthetic_oneofs(message: &Message) -> Vec<String> {
 pub(super) struct Visible {
     files: HashSet<FileId>,
     packages: HashSet<String>,
+    /// The bytes of all names that were looked up.
+    looked_up: Cell<usize>,
 }
 
 impl Visible {
@@ -58,7 +64,13 @@ impl Visible {
         visible
     }
 
+    /// Returns what the lookups so far count against [`TEXT_BYTES_MAX`]. Beyond that limit, nothing is found.
+    pub(super) fn cost(&self) -> usize {
+        self.looked_up.get() / LOOKUP_BYTES_PER_TEXT
+    }
+
     fn get(&self, pool: &Pool, full_name: &str) -> Option<Symbol> {
+        self.looked_up.update(|bytes| bytes + full_name.len());
         let (file, symbol) = pool.symbols.get(full_name)?;
         let is_visible =
             if *symbol == Symbol::Package { self.packages.contains(full_name) } else { self.files.contains(file) };
@@ -68,6 +80,9 @@ impl Visible {
     /// Looks for a name in the scope `prefix`, and then in those around it. The first scope that has the first part of the
     /// name decides. With `only_types`, a name of one part skips whatever is no message or enum.
     pub(super) fn find(&self, pool: &Pool, prefix: &str, name: &str, only_types: bool) -> Option<Symbol> {
+        if self.cost() > TEXT_BYTES_MAX {
+            return None;
+        }
         if let Some(full_name) = name.strip_prefix('.') {
             return self.get(pool, full_name);
         }

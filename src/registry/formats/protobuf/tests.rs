@@ -10,7 +10,9 @@ use proptest::prelude::*;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::value::Kind as AnyKind;
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, FileOptions, Struct, Value as AnyValue};
+use prost_reflect::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileOptions, Struct, Value as AnyValue,
+};
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Value as Decoded};
 use serde_json::{Value, json};
 
@@ -254,6 +256,34 @@ fn imports_count_against_the_limits() {
     let why =
         ProtobufSchema::parse(&format!("message {} {{ {fields} }}", "M".repeat(100_000)), &[]).expect_err("too long");
     assert!(why.0.contains("16 MiB"), "{why}");
+}
+
+#[test]
+fn names_that_are_looked_up_in_long_scopes_count_against_the_limits() {
+    let field = format!("optional int32 f = 1 [{}];", ["(x) = 1"; 300].join(", "));
+    let text = format!("message {} {{ {} {field} {}", "M".repeat(100_000), "message N {".repeat(9), "}".repeat(10));
+    let why = ProtobufSchema::parse(&text, &[]).expect_err("too long");
+    assert!(why.0.contains("16 MiB"), "{why}");
+}
+
+#[test]
+fn a_group_is_printed_once_although_2_extensions_have_its_name() {
+    let extension = FieldDescriptorProto {
+        name: Some("g".to_owned()),
+        number: Some(1),
+        r#type: Some(Type::Group.into()),
+        type_name: Some("G".to_owned()),
+        extendee: Some("X".to_owned()),
+        ..FieldDescriptorProto::default()
+    };
+    let empty = || DescriptorProto { name: Some("G".to_owned()), ..DescriptorProto::default() };
+    let around =
+        |inner, _| DescriptorProto { nested_type: vec![inner], extension: vec![extension.clone(); 2], ..empty() };
+    let file =
+        FileDescriptorProto { message_type: vec![(0..8).fold(empty(), around)], ..FileDescriptorProto::default() };
+    let schema = ProtobufSchema::parse(&BASE64_STANDARD.encode(file.encode_to_vec()), &[]).expect("it can be used");
+    assert_eq!(schema.text_of_descriptor().expect("a descriptor").matches("group G").count(), 8);
+    assert!(schema.check_new().is_err());
 }
 
 #[test]
