@@ -188,10 +188,14 @@ impl SharedRegistry {
         let position = self.replica.progress.position();
         let mut decided = self.decide(&request).await?;
         if may_be_newer(&decided) {
-            self.replica.refresh().await;
+            let is_current = self.replica.refresh().await;
             // A comparison of large schemas takes seconds.
             if self.replica.progress.position() != position {
                 decided = self.decide(&request).await?;
+            }
+            // A consumer gives up on a record whose schema is missing, but retries while the registry is unavailable.
+            if !is_current && matches!(decided, Ok(Decision::Answer(RestAnswer { status: 404, .. }))) {
+                return Err(RestError::unavailable("this node cannot read the newest schemas: try again shortly"));
             }
         }
         match decided.map_err(|denied| refuse(&request.user, &denied))? {
@@ -523,7 +527,7 @@ mod tests {
         };
         let runtime = Builder::new_current_thread().enable_time().max_blocking_threads(1).build().expect("a runtime");
         let (answer, ()) = runtime.block_on(join(registry.ask(&admin, schema("7")), others));
-        assert_eq!(answer.status, 404);
+        assert_eq!(answer.status, 503, "another node may have registered it");
     }
 
     #[test]

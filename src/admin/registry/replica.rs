@@ -227,9 +227,9 @@ impl Replica {
     }
 
     /// Waits until everything is applied that is in the topic now, or until that has taken too long. One thread looks for all who
-    /// wait: if each had one, none would be left for others while no broker answers.
-    pub(super) async fn refresh(&self) {
-        let _ = timeout(REFRESHED_WITHIN, self.known.refreshed()).await;
+    /// wait: if each had one, none would be left for others while no broker answers. Returns false if it has failed.
+    pub(super) async fn refresh(&self) -> bool {
+        timeout(REFRESHED_WITHIN, self.known.refreshed()).await == Ok(true)
     }
 
     /// Tells cores and requests when the newest schemas are known.
