@@ -110,13 +110,27 @@ impl<R: Runtime> Tiers<R> {
         self: &Rc<Self>,
         id: PartitionId,
         manifest: &Manifest,
-        mut offset: i64,
+        offset: i64,
+        size: (usize, bool),
+    ) -> Result<Option<Batches>, TierError> {
+        self.read_within(id, manifest, (offset, i64::MAX), size).await
+    }
+
+    /// As [`Self::read`], but no batch ends after `limit`.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn read_within(
+        self: &Rc<Self>,
+        id: PartitionId,
+        manifest: &Manifest,
+        (mut offset, limit): (i64, i64),
         (max_bytes, at_least_one): (usize, bool),
     ) -> Result<Option<Batches>, TierError> {
         while let Some((part, end)) = self.locate(id, manifest, offset).await.inspect_err(|e| self.suspect(id, e))? {
             let block = self.blocks.get(part).await.inspect_err(|error| self.suspect(id, error))?;
             let corrupt = |why| self.bucket.corrupt(id, part.name, why);
-            let batches = select(&block, (offset, end), max_bytes, at_least_one).map_err(corrupt)?;
+            let batches = select(&block, (offset, end.min(limit)), max_bytes, at_least_one).map_err(corrupt)?;
             if batches.records.is_empty() && select(&block, (offset, end), 0, true).map_err(corrupt)?.records.is_empty()
             {
                 // The block was cut short within a batch.

@@ -24,6 +24,17 @@ fn consumers_of_one_range_share_its_download() {
 }
 
 #[test]
+fn a_read_ends_at_its_limit_within_a_block() {
+    let single = Single::new(1, 0..16, Options { block_bytes: 2000, object_bytes: 8000, ..small_options() });
+    let read = single.world.block_on(async {
+        let manifest = single.tiers.manifest(partition(0), 32).await.expect("claimed");
+        single.tiers.read_within(partition(0), &manifest, (0, 2), (usize::MAX, true)).await
+    });
+    let read = read.expect("downloaded").expect("records");
+    assert_eq!((read.end, read.records.to_vec()), (2, single.broker.between(0, 2)));
+}
+
+#[test]
 fn many_partitions_advance_in_little_memory_with_a_slow_store() {
     let single = Single::new(100, 0..16, Options { cache_bytes: 128 << 10, ..small_options() });
     single.store.faults.set(ObjectFaults { delay: 2 * SECOND, ..ObjectFaults::default() });

@@ -259,7 +259,12 @@ impl<R: Runtime> WholeLog<'_, R> {
             if offset.0 < manifest.start {
                 return Ok((manifest.start, None));
             }
-            Ok((manifest.start, tiers.read(id, &manifest, offset.0, (request.max_bytes, request.at_least_one)).await?))
+            // After a crash, the high watermark can be behind what was uploaded, until the followers have fetched.
+            let range = (offset.0, ends.readable(request.isolation).0);
+            Ok((
+                manifest.start,
+                tiers.read_within(id, &manifest, range, (request.max_bytes, request.at_least_one)).await?,
+            ))
         };
         let empty = ReadResult {
             high_watermark: ends.high_watermark,
@@ -274,10 +279,6 @@ impl<R: Runtime> WholeLog<'_, R> {
             None if until.is_some() => Ok(empty),
             None => Err(too_slow(ErrorCode::KafkaStorageError)),
             Some((start, _)) if offset.0 < start => deleted(Offset(start)),
-            // After a crash, it can be behind what was uploaded, until the followers have fetched.
-            Some((_, Some(batches))) if batches.end > ends.high_watermark.0 => {
-                Err(ReadError::new(ErrorCode::OffsetNotAvailable, "the high watermark is behind the object store"))
-            }
             Some((start, Some(batches))) => {
                 let aborted = batches.aborted.into_iter().filter(|_| request.isolation == Isolation::ReadCommitted);
                 Ok(ReadResult {
