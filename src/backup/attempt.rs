@@ -350,7 +350,10 @@ impl<R: Runtime> Driver<R> {
             let has_deleted_topics = self.known.borrow().has_deletions(&cut.image);
             head.additions.reset();
             point.into_iter().for_each(|point| head.additions.kept.discount_outage(point, head.interval_ms));
-            head.additions.kept.advance(point, has_deleted_topics, self.rt.wall_ms());
+            // Only the next point shows whether there was an outage. While one is due, the others do not age.
+            let awaited = head.additions.kept.points.last().filter(|_| point.is_none() && self.keeps(&cut.image));
+            let now_ms = awaited.map_or_else(|| self.rt.wall_ms(), |last| last.time_ms);
+            head.additions.kept.advance(point, has_deleted_topics, now_ms);
             head = Head { latest: Some(latest), deleted: Vec::new(), restore: None, ..head };
         }
         let (image, topics) = (self.cluster.image(), backup.chains.keys().map(|id| id.topic));

@@ -104,7 +104,6 @@ impl Kept {
         }
         let all: Vec<Point> = std::mem::take(&mut self.points).into_iter().chain(new).collect();
         let pinned = all.iter().rev().filter(|point| point.precedes_deletion).take(BEFORE_DELETIONS_MAX).last();
-        let usual_keep_ms = all.last().map_or(0, |newest| newest.keep_ms);
         for (at, point) in all.iter().enumerate() {
             let next = all.get(at + 1);
             // A point stands for the time up to the next one, unless that expires sooner: the time would then never end.
@@ -114,8 +113,7 @@ impl Kept {
             let is_surplus = self.points.last().zip(next).is_some_and(|(before, next)| {
                 let is_alike = before.keep_ms == point.keep_ms && before.is_of(point.metadata_index);
                 let gap_ms = next.time_ms.saturating_sub(before.time_ms);
-                // The time for which a point is kept longer because of an outage does not count here, either.
-                let age_ms = age_ms.saturating_sub(point.keep_ms.saturating_sub(usual_keep_ms).max(0));
+                let age_ms = age_ms.saturating_sub(outages_ms(&all[at + 1..], now_ms));
                 is_alike && next.is_of(point.metadata_index) && (0..=age_ms / AGE_PER_GAP).contains(&gap_ms)
             });
             if Some(*point) == new || age_ms <= point.keep_ms && (is_pinned || !is_surplus) {
@@ -125,6 +123,15 @@ impl Kept {
         let oldest = self.points.first().map_or(u64::MAX, |point| point.index.attempt);
         self.purged.retain(|_, through| *through >= oldest);
     }
+}
+
+/// Returns the sum of the gaps between these points that thinning cannot have made.
+fn outages_ms(points: &[Point], now_ms: i64) -> i64 {
+    let outages = points.windows(2).filter_map(|pair| {
+        let usual_ms = (now_ms.saturating_sub(pair[1].time_ms) / AGE_PER_GAP).max(OUTAGE_MIN_MS);
+        Some(pair[1].time_ms.saturating_sub(pair[0].time_ms)).filter(|gap_ms| *gap_ms > usual_ms)
+    });
+    outages.fold(0, i64::saturating_add)
 }
 
 #[cfg(test)]
@@ -166,6 +173,17 @@ mod tests {
         assert_eq!(kept.points.len(), 12, "{kept:?}");
         (8001..8040).for_each(|minute| back_up(&mut kept, minute, 30 * MINUTE_MS, false));
         assert!(kept.points[0].index.attempt > 8000, "{kept:?}");
+    }
+
+    #[test]
+    fn a_long_keep_time_does_not_make_an_outage_thin_points_out() {
+        for keep_after_ms in [DAY_MS, 7 * DAY_MS] {
+            let mut kept = Kept::default();
+            (1..=10).for_each(|minute| back_up(&mut kept, minute, DAY_MS, false));
+            kept.discount_outage(Point { time_ms: 4000 * MINUTE_MS, ..Point::default() }, MINUTE_MS);
+            back_up(&mut kept, 4000, keep_after_ms, false);
+            assert_eq!(kept.points.len(), 11, "{kept:?}");
+        }
     }
 
     #[test]
