@@ -25,8 +25,6 @@ const SEGMENT_BYTES: usize = 128 << 20;
 const CLASSIC_GROUP: i16 = 2;
 const MEMBERS: [i16; 9] = [5, 7, 8, 10, 13, 14, 19, 21, 22];
 const OFFSET_COMMITS: [i16; 2] = [0, 1];
-/// Those for the epochs of consumer and Streams groups. The retention of an empty group's offsets begins at their timestamp.
-const GROUP_EPOCHS: [i16; 2] = [3, 17];
 
 /// Bytes to append to files of the partition's directory, in order.
 pub type Files = Vec<(String, Vec<u8>)>;
@@ -134,15 +132,12 @@ impl Rebuild {
                     .encode()
             });
             let changed = emptied.or_else(|| self.limits.lower(record.key?, record.value?));
-            // A consumer without a group's members has only this timestamp to keep its offset from expiring.
+            // No offset expires before its own timestamp is a whole retention time old.
             let commit = changed.as_deref().or(record.value).filter(|_| OFFSET_COMMITS.contains(&kind));
             let commit = commit.and_then(|value| OffsetCommitValue::decode(value).ok());
-            let renewed =
-                commit.map(|commit| OffsetCommitValue { commit_timestamp_ms: self.time_ms, ..commit }.encode());
-            let changed = renewed.or(changed);
+            let changed = commit.map(|commit| commit.renewed(self.time_ms).encode()).or(changed);
             if !MEMBERS.contains(&kind) {
-                let time_ms = if GROUP_EPOCHS.contains(&kind) { self.time_ms } else { record.timestamp };
-                kept.push(time_ms, record.key, changed.as_deref().or(record.value));
+                kept.push(record.timestamp, record.key, changed.as_deref().or(record.value));
                 count += 1;
             }
         });

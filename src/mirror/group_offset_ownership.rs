@@ -4,7 +4,8 @@
 //! topics have the mark, the source owns the group, and they follow it in both directions. One offset without it makes this
 //! cluster the owner, until the group is deleted here.
 //!
-//! Each copy is committed again after 10 % of `offsets.retention.minutes`, so that it does not expire here.
+//! Each copy is committed again after 10 % of `offsets.retention.minutes`, so that it does not expire here. While the
+//! mirror cannot do that, the group's coordinator does.
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};

@@ -99,20 +99,17 @@ fn groups_keep_their_offsets_and_lose_their_members() {
     };
     let chunk = [build(0, &[&dropped[0], &kept[0], &dropped[1], &kept[1]]), build(4, &[&dropped[2]])].concat();
     let chain = Chain { end: 5, ..Chain::default() };
-    let mut plan = Plan::default();
-    plan.time_ms = 77;
-    let mut rebuild = Rebuild::new(&plan, &first_image(), id(OFFSETS_TOPIC, 0), &chain);
+    let mut rebuild = Rebuild::new(&Plan::default(), &first_image(), id(OFFSETS_TOPIC, 0), &chain);
     let files = [rebuild.add(&chunk).expect("valid"), rebuild.finish()].concat();
     let log: Vec<u8> =
         files.into_iter().filter(|(name, _)| name.ends_with(".log")).flat_map(|(_, bytes)| bytes).collect();
     let (mut keys, mut end) = (Vec::new(), Offset(0));
     for (header, range) in batch::batches(&log).map(|found| found.expect("valid")) {
         let records = batch::records(&header, &log[range]).map(|record| record.expect("valid"));
-        keys.extend(records.filter_map(|record| Some((Key::decode(record.key?).expect("valid")?, record.timestamp))));
+        keys.extend(records.filter_map(|record| Key::decode(record.key?).expect("valid")));
         end = header.next_offset();
     }
-    let expected = Vec::from_iter(kept.into_iter().zip([77, 0]));
-    assert_eq!((keys, end), (expected, Offset(5)), "the group has been empty since the restore");
+    assert_eq!((keys, end), (Vec::from(kept), Offset(5)));
 }
 
 #[test]
@@ -224,4 +221,20 @@ fn a_restored_topic_keeps_its_limit_on_cores() {
     let new = Head::default().begin_restore(&old, nodes(0..3), 0, 0).image(&old).expect("brokers");
     let restored = &new.topic_by_id(topic.id).expect("restored").partitions;
     assert_eq!(std::collections::BTreeSet::from_iter(restored.iter().map(|partition| partition.shard)).len(), 2);
+}
+
+#[test]
+fn the_retention_time_of_an_old_client_begins_anew() {
+    let mut plan = Plan::default();
+    plan.time_ms = 77;
+    let key = Key::OffsetCommit { group: "g".into(), topic: "plain".into(), partition: 0 }.encode();
+    let stored = |commit_timestamp_ms, expire_timestamp_ms| {
+        let value = OffsetCommitValue { commit_timestamp_ms, expire_timestamp_ms, ..Default::default() }.encode();
+        BatchBuilder::default().push(0, Some(&key[..]), Some(&value[..])).build(Offset(0), LeaderEpoch(0))
+    };
+    for (before, after) in [(30, 97), (i64::MAX, i64::MAX), (-1, -1)] {
+        let chain = Chain { end: 1, ..Chain::default() };
+        let mut rebuild = Rebuild::new(&plan, &first_image(), id(OFFSETS_TOPIC, 0), &chain);
+        assert_eq!(rebuild.add(&stored(10, before)).expect("valid")[0].1, stored(77, after));
+    }
 }

@@ -3,7 +3,7 @@
 
 use super::Record;
 use super::coordinator::{Context, Group, Groups};
-use super::offsets::{commit_value, slot_for_commit};
+use super::offsets::{GroupOffsets, commit_value, slot_for_commit};
 use super::records::{OffsetCommitValue, offset_commit_key};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
@@ -43,8 +43,7 @@ pub struct CopyOffsets {
 }
 
 fn held(cx: &Context<'_>, groups: &Groups, group: &str) -> Held {
-    let (mut held, due_ms) =
-        (Held::default(), cx.now.wall_ms.saturating_sub(cx.config.offsets_retention_ms / RENEWALS));
+    let (mut held, due_ms) = (Held::default(), due_ms(cx));
     for (name, partitions) in groups.get(group).into_iter().flat_map(|slot| slot.offsets.iter()) {
         let Some(topic) = cx.topics.id_of(name) else { continue };
         let current = partitions.iter().filter(|(_, value)| super::offsets::belongs_to(value, topic));
@@ -105,4 +104,42 @@ pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffs
         }
     }
     Ok(held)
+}
+
+/// Copies from this time or before are due to be committed again.
+fn due_ms(cx: &Context<'_>) -> i64 {
+    cx.now.wall_ms.saturating_sub(cx.config.offsets_retention_ms / RENEWALS)
+}
+
+/// The retention of a copy. It includes the age that a copy may have at the promotion, because the time of that is forgotten
+/// when the mirror is deleted.
+pub(super) fn retention_ms(cx: &Context<'_>) -> i64 {
+    let age_ms =
+        (cx.config.offsets_retention_ms / RENEWALS).saturating_add(cx.config.offsets_retention_check_interval_ms);
+    cx.config.offsets_retention_ms.saturating_add(age_ms)
+}
+
+/// Commits the copies again that their mirror has not renewed, for example because it is paused, up to the time of the
+/// promotion. Writes at most `budget` records. Returns true if none are left.
+pub(super) fn renew(cx: &mut Context<'_>, group: &str, offsets: &mut GroupOffsets, budget: &mut usize) -> bool {
+    let due_ms = due_ms(cx);
+    for (topic, partitions) in &mut offsets.topics {
+        let aging = partitions.iter_mut().filter(|(_, value)| value.is_copy && value.commit_timestamp_ms <= due_ms);
+        for (index, value) in aging {
+            let Some(until_ms) = cx.topics.mirrored_until(value.topic_id) else { continue };
+            // The record would supersede a pending offset. Nothing expires while there is one.
+            if value.commit_timestamp_ms >= until_ms || offsets.pending.has(topic, *index) {
+                continue;
+            }
+            if *budget == 0 {
+                return false;
+            }
+            *budget -= 1;
+            value.commit_timestamp_ms = cx.now.wall_ms.min(until_ms);
+            let key = offset_commit_key(group, topic, *index);
+            cx.effects.divide();
+            cx.effects.records.push(Record { key, value: Some(value.encode()) });
+        }
+    }
+    true
 }

@@ -247,6 +247,10 @@ pub trait Topics {
     fn has_renamed(&self) -> bool {
         false
     }
+    /// When a mirror's topic was promoted, in wall-clock milliseconds; `i64::MAX` before that. `None` if it belongs to no mirror.
+    fn mirrored_until(&self, _id: TopicId) -> Option<i64> {
+        None
+    }
     /// All topic names, for regular expressions.
     fn names(&self) -> Vec<Arc<str>>;
     /// The number of partitions of all topics. It only tells which steps may take long, and is asked before most of them.

@@ -273,6 +273,16 @@ impl OffsetCommitValue {
         })
     }
 
+    /// Returns the offset as if it was committed at this time. A retention time that the client has set begins anew, too.
+    #[must_use]
+    pub fn renewed(self, now_ms: i64) -> Self {
+        let expire_timestamp_ms = match self.expire_timestamp_ms {
+            -1 => -1,
+            end_ms => now_ms.saturating_add(end_ms.saturating_sub(self.commit_timestamp_ms).max(0)),
+        };
+        Self { commit_timestamp_ms: now_ms, expire_timestamp_ms, ..self }
+    }
+
     /// Encodes version 1 if the client set a retention time, else version 4, like Kafka 4.2.
     #[must_use]
     pub fn encode(&self) -> Bytes {

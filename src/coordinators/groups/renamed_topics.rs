@@ -61,7 +61,9 @@ fn find_moves(offsets: &GroupOffsets, topics: &dyn Topics, former: Option<&Delet
     let mut moves = Vec::new();
     for (from, partitions) in offsets.iter() {
         for (partition, value) in partitions {
-            let id = if value.topic_id.0.is_nil() { former.and_then(|f| f.id_of(from)) } else { Some(value.topic_id) };
+            // An offset with a retention time of its own is stored without its topic's id, but a hidden name has that.
+            let by_name = || id_of_hidden(from).or_else(|| former?.id_of(from));
+            let id = if value.topic_id.0.is_nil() { by_name() } else { Some(value.topic_id) };
             let Some(topic_id) = id else { continue };
             if let Some(to) = topics.renamed(topic_id).filter(|to| to != from) {
                 let value = OffsetCommitValue { topic_id, ..value.clone() };
@@ -107,7 +109,8 @@ fn move_offsets(
             // newer than an offset in an open transaction.
             let is_pending = offsets.pending.values(&from, partition).next().is_some();
             if id_of_hidden(&to).is_none() && !is_pending {
-                value.commit_timestamp_ms = value.commit_timestamp_ms.max(now_ms);
+                let from_ms = value.commit_timestamp_ms.max(now_ms);
+                value = value.renewed(from_ms);
             }
             effects.records.push(Record { key: offset_commit_key(group, &to, partition), value: Some(value.encode()) });
             offsets.insert(&to, partition, value);

@@ -37,6 +37,10 @@ impl Topics for SeenTopics<'_> {
         self.topics.has_renamed()
     }
 
+    fn mirrored_until(&self, id: TopicId) -> Option<i64> {
+        self.topics.mirrored_until(id)
+    }
+
     fn names(&self) -> Vec<Arc<str>> {
         self.topics.names()
     }

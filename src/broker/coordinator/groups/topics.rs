@@ -1,6 +1,7 @@
 //! The topics of the cluster as the state machine of groups sees them.
 
 use coreline_cluster::controller::image::TopicChange;
+use coreline_cluster::controller::mirrors::TopicState;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_coordinators::groups::{Topic, Topics};
 use coreline_formats::ids::{BrokerId, TopicId};
@@ -122,6 +123,11 @@ impl Topics for TopicsView {
 
     fn has_renamed(&self) -> bool {
         self.image.has_former_names()
+    }
+
+    fn mirrored_until(&self, id: TopicId) -> Option<i64> {
+        let topic = self.image.mirrors.topic(id)?;
+        Some(if topic.state == TopicState::Promoted { topic.promoted_ms } else { i64::MAX })
     }
 
     fn names(&self) -> Vec<Arc<str>> {

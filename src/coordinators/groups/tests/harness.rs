@@ -60,6 +60,7 @@ pub(super) fn subscription(topics: &[&str]) -> Bytes {
 
 pub(super) struct World {
     pub(super) coordinator: Coordinator,
+    pub(super) topics: Box<dyn Topics>,
     pub(super) now: Now,
     pub(super) log: Vec<Record>,
     /// When each record of the log was written, in wall-clock milliseconds.
@@ -174,6 +175,7 @@ impl World {
         let now = Now { monotonic_ms: 1_000, wall_ms: 1_700_000_000_000 };
         let mut world = Self {
             coordinator: Coordinator::new(config.clone(), 1),
+            topics: Box::new(SomeTopics),
             now,
             log: Vec::new(),
             written_ms: Vec::new(),
@@ -189,9 +191,9 @@ impl World {
         world
     }
 
-    fn event(&mut self, event: Event) {
+    pub(super) fn event(&mut self, event: Event) {
         let mut effects = Effects::within(self.batch_bytes_max);
-        self.coordinator.step(self.now, &SomeTopics, event, &mut effects);
+        self.coordinator.step(self.now, &*self.topics, event, &mut effects);
         assert!(effects.fit(), "the log would refuse the records");
         self.most_made = self.most_made.max(effects.records.capacity());
         self.most_records = self.most_records.max(effects.records.len());
@@ -260,7 +262,7 @@ impl World {
         for (record, written_ms) in self.log.iter().zip(&self.written_ms) {
             self.coordinator.replay(&record.key, record.value.as_deref(), *written_ms).expect("our own record");
         }
-        self.coordinator.loaded(self.now, &SomeTopics, &mut Effects::default());
+        self.coordinator.loaded(self.now, &*self.topics, &mut Effects::default());
     }
 
     fn coordinator_seed(&self) -> u64 {

@@ -3,10 +3,12 @@
 use super::harness::*;
 use crate::groups::config::GroupsConfig;
 use crate::groups::copied_offsets::{CopyOffsets, HeldOffsets};
-use crate::groups::{Request, Response, Topics};
-use coreline_formats::ids::{PartitionId, PartitionIndex};
+use crate::groups::{Event, Request, Response, Topic, Topics};
+use coreline_formats::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
+use coreline_formats::protocol::topic_name::hidden;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetDeleteRequest, TopicName};
+use std::sync::Arc;
 
 const OFFSET_METADATA_TOO_LARGE: i16 = 12;
 const ILLEGAL_GENERATION: i16 = 22;
@@ -301,7 +303,7 @@ fn offsets_of_deleted_topics_are_deleted_in_batches() {
     let mut world = many();
     let written = world.log.len();
     // An offset belongs to a topic by its id, because the name changes in the trash.
-    world.deleted("t", coreline_formats::ids::TopicId(uuid::Uuid::max()));
+    world.deleted("t", TopicId(uuid::Uuid::max()));
     assert_eq!(world.log.len(), written);
     world.deleted("t", SomeTopics.id_of("t").expect("a topic"));
     world.deleted("x", SomeTopics.id_of("t").expect("a topic"));
@@ -371,4 +373,104 @@ fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit
     assert_eq!(world.offsets(), []);
     world.stable(vec![join("")]);
     assert_eq!(copy(&mut world, HeldOffsets::new(), Some(Some(5))), Err(NON_EMPTY_GROUP));
+}
+
+/// [`SomeTopics`], after something has happened to `t`.
+enum Changed {
+    MirroredUntil(i64),
+    Renamed(Arc<str>),
+}
+
+impl Topics for Changed {
+    fn by_name(&self, name: &str) -> Option<Topic> {
+        SomeTopics.by_name(name)
+    }
+
+    fn by_id(&self, id: TopicId) -> Option<Topic> {
+        SomeTopics.by_id(id)
+    }
+
+    fn renamed(&self, _: TopicId) -> Option<Arc<str>> {
+        if let Self::Renamed(name) = self { Some(Arc::clone(name)) } else { None }
+    }
+
+    fn has_renamed(&self) -> bool {
+        matches!(self, Self::Renamed(_))
+    }
+
+    fn mirrored_until(&self, _: TopicId) -> Option<i64> {
+        if let Self::MirroredUntil(until_ms) = self { Some(*until_ms) } else { None }
+    }
+
+    fn names(&self) -> Vec<Arc<str>> {
+        SomeTopics.names()
+    }
+
+    fn epoch(&self) -> u64 {
+        SomeTopics.epoch()
+    }
+}
+
+/// A mirror has copied offset 5 of partition 0, and was then paused.
+fn paused_mirror() -> World {
+    let mut world = World::new();
+    world.topics = Box::new(Changed::MirroredUntil(i64::MAX));
+    let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
+    let changes = vec![(id, Some((5, None)))];
+    let request = CopyOffsets { group: GROUP.into(), expected: HeldOffsets::new(), changes, marks: true };
+    assert!(matches!(world.other(0, Request::CopyOffsets(request)), Response::CopyOffsets(Ok(_))));
+    world
+}
+
+#[test]
+fn a_copy_outlasts_a_paused_mirror_and_is_kept_for_a_week_after_the_promotion() {
+    for (down_ms, is_deleted) in [(0, false), (0, true), (2 * WEEK, false)] {
+        let mut world = paused_mirror();
+        world.commit(8, commit("", -1, &[("t", 1, 6)]));
+        world.pass(4 * WEEK);
+        assert_eq!(world.offsets(), [offset("t", 0, 5)], "a client's offset expires");
+        assert!(world.log.len() < 50, "10 renewals a week: {}", world.log.len());
+        world.now.wall_ms += down_ms;
+        world.crash();
+        world.topics =
+            if is_deleted { Box::new(SomeTopics) } else { Box::new(Changed::MirroredUntil(world.now.wall_ms)) };
+        world.pass(WEEK / 2);
+        world.crash();
+        world.pass(WEEK / 2 - MINUTE);
+        assert_eq!(world.offsets(), [offset("t", 0, 5)], "{down_ms} {is_deleted}");
+        world.pass(WEEK / 10 + 2 * CHECK + MINUTE);
+        assert!(world.list(&[], &[]).is_empty(), "{down_ms} {is_deleted}");
+    }
+}
+
+#[test]
+fn no_renewal_of_a_copy_supersedes_a_pending_offset() {
+    let mut world = paused_mirror();
+    let record = &world.log[0];
+    let replayed = world.coordinator.replay_in_transaction(ProducerId(1), &record.key, record.value.as_deref());
+    replayed.expect("our own record");
+    world.pass(2 * WEEK);
+    assert_eq!(world.log.len(), 1);
+}
+
+#[test]
+fn the_retention_time_of_an_old_client_begins_anew_after_the_trash() {
+    for is_missed in [false, true] {
+        let (mut world, id) = (World::new(), SomeTopics.id_of("t").expect("it exists"));
+        let in_trash: Arc<str> = hidden("t", id).into();
+        world.commit(2, commit("", -1, &[("t", 0, 1)]).with_retention_time_ms(30 * MINUTE));
+        world.topics = Box::new(Changed::Renamed(Arc::clone(&in_trash)));
+        world.event(Event::TopicsRenamed(vec![(Arc::from("t"), id)].into()));
+        world.pass(WEEK);
+        world.topics = Box::new(Changed::Renamed("t".into()));
+        if is_missed {
+            world.crash();
+        } else {
+            world.event(Event::TopicsRenamed(vec![(in_trash, id)].into()));
+        }
+        world.pass(29 * MINUTE);
+        assert_eq!(world.offsets(), [offset("t", 0, 1)], "{is_missed}");
+        world.pass(MINUTE + CHECK);
+        assert!(world.offsets().is_empty(), "{is_missed}");
+    }
 }
