@@ -25,8 +25,9 @@ use coreline_cluster::disks::recognition::Presence;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{STRAY_SUFFIX, parse_directory};
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirEntry, IoError, IoErrorKind, IoResult, Runtime};
 use coreline_store::{LogStore, PartitionSpec, StoreOptions};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -220,7 +221,9 @@ impl<R: Runtime> Locator<'_, R> {
             match self.disks.placements.get(id) {
                 Some(recorded) if recorded == (Placement { disk, number }) => {
                     future.put_in_place(self.rt, &root.join(&name)).await?;
-                    for (other, dir) in self.disks.online().filter(|(other, _)| *other != disk) {
+                    // Otherwise, the operator has moved the directory on, and that one is the only copy.
+                    let has_arrived = self.holds(disk, id).await;
+                    for (other, dir) in self.disks.online().filter(|(other, _)| has_arrived && *other != disk) {
                         if self.holds(other, id).await {
                             self.on_disk(other, remove_directory(self.rt, &dir.path, &name)).await;
                         }
@@ -236,9 +239,21 @@ impl<R: Runtime> Locator<'_, R> {
 
     /// Returns true if a disk has the directory of a partition, and not that of an earlier topic with the same name.
     async fn try_holds(&self, disk: u16, id: PartitionId) -> IoResult<bool> {
-        let path = self.disks.dir(disk).path.join(self.image.partition_name(id)).join("partition.metadata");
-        let file = unless_missing(self.rt.read_file(&path).await)?;
-        Ok(file.is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic)))
+        let dir = self.disks.dir(disk).path.join(self.image.partition_name(id));
+        let path = dir.join("partition.metadata");
+        let Some(file) = unless_missing(self.rt.read_file(&path).await)? else { return Ok(false) };
+        let topic = partition_metadata::decode(&String::from_utf8_lossy(&file));
+        // A crash can leave the file empty, but only before the first segment.
+        let is_segment = |entry: &DirEntry| matches!(parse_file_name(&entry.name), Some((_, FileKind::Log)));
+        if topic.is_none() && self.rt.list_dir(&dir).await?.iter().any(is_segment) {
+            let cause = std::io::Error::other(format!(
+                "the file is corrupt. If the directory belongs to the present topic, write `version: 0` and `topic_id: {}` \
+                 into it, on 2 lines; otherwise move the directory away",
+                partition_metadata::encode_id(id.topic)
+            ));
+            return Err(IoError::new("read", cause).on(&path));
+        }
+        Ok(topic == Some(id.topic))
     }
 
     /// As [`Self::try_holds`], for directories that may be left as they are after an error.

@@ -186,7 +186,12 @@ impl<R: Runtime> PartitionFiles<R> {
         match self.small_file(dir, LOG_START_FILE, contents).await {
             Ok(text) => {
                 let text = String::from_utf8_lossy(&text);
-                Ok(text.lines().nth(2).and_then(|l| l.rsplit(' ').next()).and_then(|n| n.trim().parse().ok()))
+                let start = text.lines().nth(2).and_then(|l| l.rsplit(' ').next()).and_then(|n| n.trim().parse().ok());
+                if start.is_none() {
+                    let path = dir.join(LOG_START_FILE);
+                    tracing::warn!(path = %path.display(), "the log start offset is corrupt; deleted records may reappear");
+                }
+                Ok(start)
             }
             Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::io("read the log's start")(error)),

@@ -31,7 +31,8 @@ pub(super) struct Listing {
     pub(super) txn_indexes: BTreeMap<i64, Option<FileNote>>,
     /// Sealed segments whose indexes are rebuilt after the load.
     pub(super) rebuild_later: BTreeSet<i64>,
-    pub(super) metadata: bool,
+    /// True if `partition.metadata` names the topic. A crash can leave the file empty.
+    pub(super) has_topic_id: bool,
     pub(super) epochs: bool,
     pub(super) log_start: bool,
 }
@@ -40,14 +41,14 @@ impl Listing {
     /// Returns the state of the directory after a load. If `durable` is false, the directory's name may not be durable:
     /// the directory then counts as missing, and the next flush makes it durable.
     pub(super) fn directory(&self, durable: bool) -> Directory {
-        if self.metadata && durable { Directory::Synced } else { Directory::Missing }
+        if self.has_topic_id && durable { Directory::Synced } else { Directory::Missing }
     }
 }
 
 impl<R: Runtime> Loader<R> {
-    /// Returns the topic that the directory belongs to, if it is not the partition's topic. This happens if an earlier
-    /// topic had the same name.
-    pub(super) async fn other_topic(
+    /// Returns the topic that the directory belongs to, which may be an earlier one with the same name. `None` if the
+    /// file with its id is missing or corrupt.
+    pub(super) async fn read_topic_id(
         &self,
         partition: &Partition,
         contents: &DirContents,
@@ -57,8 +58,7 @@ impl<R: Runtime> Loader<R> {
         }
         let text = self.files.small_file(&self.files.dir(partition), METADATA_FILE, contents).await;
         let text = text.map_err(StoreError::io("read the topic's id"))?;
-        let id = std::str::from_utf8(&text).ok().and_then(partition_metadata::decode);
-        Ok(id.filter(|id| *id != partition.id.topic))
+        Ok(std::str::from_utf8(&text).ok().and_then(partition_metadata::decode))
     }
 
     /// Reads the leader epochs. `None` if the file is missing or corrupt.
@@ -161,7 +161,6 @@ pub(super) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
 pub(super) fn list(entries: &[DirEntry]) -> Listing {
     let mut listing = Listing::default();
     for entry in entries {
-        listing.metadata |= entry.name == METADATA_FILE;
         listing.epochs |= entry.name == EPOCHS_FILE;
         listing.log_start |= entry.name == LOG_START_FILE;
         match parse_file_name(&entry.name) {

@@ -526,6 +526,54 @@ fn startup_does_not_overlook_a_directory_that_it_cannot_read() {
     });
 }
 
+/// Stops the first server, and moves the directory of its replica to its other disk by hand. Returns that disk.
+async fn move_by_hand(cluster: &mut Cluster) -> &'static str {
+    let from = disk_of(cluster, 0).await;
+    cluster.hosts.all[0].stop().await;
+    let files = take_out(cluster, 0, &format!("{from}/{TOPIC}-0"));
+    put_in(cluster, 0, &format!("{}/{TOPIC}-0", other_than(&from)), &files);
+    other_than(&from)
+}
+
+#[test]
+fn startup_does_not_take_a_directory_with_a_corrupt_topic_id_for_that_of_another_topic() {
+    with_disks(async |cluster| {
+        write_to_segments_and_journals(cluster).await;
+        let to = move_by_hand(cluster).await;
+        cluster.machine(0).put_file(format!("{to}/{TOPIC}-0/partition.metadata"), &[]);
+        cluster.hosts.all[0].keeps_offline_disks = true;
+        cluster.start(&[0]);
+        cluster.hosts.wait_until_ready().await;
+        let why = cluster.hosts.all[0].offline_disk().expect("a disk is offline");
+        assert!(why.contains("partition.metadata") && why.contains("topic_id: "), "{why}");
+    });
+}
+
+/// A shutdown at the end of a move leaves the empty directory of the future replica behind.
+#[test]
+fn startup_does_not_remove_a_directory_that_was_moved_by_hand_after_a_move() {
+    with_disks(async |cluster| {
+        write_to_segments_and_journals(cluster).await;
+        let (first, machine) = (other_than(&disk_of(cluster, 0).await), cluster.machine(0).clone());
+        let names = || machine.files().into_iter().map(|(path, _)| path);
+        assert_eq!(ask_to_move(cluster, 0, (TOPIC, 0), first).await, Some(ErrorCode::None));
+        machine.disk_faults(|faults| faults.slow(DiskOp::Sync, "future-replicas", ms(5)));
+        let future = loop {
+            match names().find(|path| path.starts_with(format!("{first}/future-replicas"))) {
+                Some(path) => break path.iter().take(6).collect::<PathBuf>(),
+                None => cluster.hosts.pass(ms(1)).await,
+            }
+        };
+        wait_until_on(cluster, 0, (TOPIC, 0), first).await;
+        let second = move_by_hand(cluster).await;
+        machine.put_file(future.join("left"), &[]);
+        cluster.start(&[0]);
+        cluster.hosts.wait_until_ready().await;
+        assert_eq!(disk_of(cluster, 0).await, second);
+        cluster.check_all().await;
+    });
+}
+
 /// Partitions set records aside one after the other. While this one waits, `disturb` makes it follow its leader anew. Another
 /// partition delays further truncations until the follower could have fetched new records. `disturb` gets the follower and the leader.
 fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNumber)) {

@@ -42,6 +42,27 @@ fn only_what_is_known_to_be_deleted_is_removed() {
     }
 }
 
+/// A power loss can leave the file empty. Segments beside it would later pass for those of any topic with this name.
+#[test]
+fn an_empty_file_for_the_id_of_the_topic_is_written_again() {
+    let (world, node) = world(70);
+    let write = async || {
+        let store = open(&node, &Fatals::default(), 1, 0).await;
+        store.append(id(0), batch_of(&[7], 30_000), LOCAL).await.expect("acked");
+        store.shutdown().await.expect("closes");
+    };
+    world.block_on(write());
+    let path = paths(&node).into_iter().find(|path| path.ends_with("partition.metadata")).expect("it was written");
+    let whole = node.file_contents(&path);
+    for path in paths(&node).iter().filter(|path| path.ends_with("states")) {
+        node.remove_path(path);
+    }
+    node.put_file(&path, &[]);
+    restart(&node);
+    world.block_on(write());
+    assert_eq!(node.file_contents(&path), whole);
+}
+
 /// ```text
 /// metadata   have lost topic 0: their last group of records is damaged
 /// journal    has the only copy of the topic's records
