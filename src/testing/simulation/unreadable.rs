@@ -10,9 +10,11 @@ use crate::replicas;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use coreline::broker::fatal::ExitReason;
-use coreline::ids::BrokerId;
+use coreline::ids::{BrokerId, TopicId};
+use coreline::log::partition_metadata;
 use coreline::protocol::topic_name::parse_directory;
 use coreline_io::sim::{SimNode, SimRng};
+use std::path::Path;
 use std::rc::Rc;
 
 pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
@@ -75,13 +77,22 @@ fn may_have_one_replica(world: &World, partition: &str) -> bool {
 fn choose(world: &World, rng: &SimRng) -> Option<(ServerNumber, String)> {
     let oracle = world.oracle.borrow();
     let topics = oracle.topics.all().map(|(_, topic)| topic).filter(|topic| topic.is_there() && !topic.mortal);
-    let names: Vec<&str> = topics.flat_map(|topic| &topic.partitions).map(|number| oracle.name(*number)).collect();
+    let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|number| (TopicId(topic.id), *number)));
+    let names: Vec<_> = partitions.map(|(id, number)| (partition_metadata::encode(id), oracle.name(number))).collect();
     let mut places = Vec::new();
     for server in world.brokers() {
-        let files = world.servers[server].machine.files();
-        for name in &names {
+        let machine = &world.servers[server].machine;
+        let files = machine.files();
+        for (id, name) in &names {
             let is_segment = |path: &str| path.contains(&format!("/{name}/")) && path.ends_with(".log");
-            if files.iter().any(|(path, _)| is_segment(&path.to_string_lossy())) {
+            // An earlier topic may have left a directory with this name. If the replica has none, and the server cannot
+            // tell whose that one is, it takes the whole disk offline.
+            let is_own = |path: &Path| {
+                machine
+                    .file_contents(path.with_file_name("partition.metadata"))
+                    .is_some_and(|file| file == id.as_bytes())
+            };
+            if files.iter().any(|(path, _)| is_segment(&path.to_string_lossy()) && is_own(path)) {
                 places.push((server, (*name).to_owned()));
             }
         }
