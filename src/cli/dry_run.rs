@@ -86,6 +86,20 @@ impl DryRun {
         if self.is_on { planned } else { done }
     }
 
+    /// Fails if some deletions have `failed`. The message also names the others, which cannot be taken back.
+    pub(crate) fn check_deletions<'a>(
+        self,
+        done: impl Iterator<Item = &'a String>,
+        failed: &[String],
+    ) -> Result<(), String> {
+        let done: Vec<_> = done.map(String::as_str).collect();
+        match (failed, &done[..]) {
+            ([], _) => Ok(()),
+            (_, []) => Err(failed.join("; ")),
+            _ => Err(format!("{}; {} {}", failed.join("; "), self.words("deleted", "would delete"), done.join(", "))),
+        }
+    }
+
     /// Makes a change, unless this is a dry run.
     pub(crate) fn or_else<E>(self, change: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         if self.is_on { Ok(()) } else { change() }

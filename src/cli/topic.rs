@@ -483,15 +483,17 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRu
         trash::note_kept(client, &deleted.collect());
         results.into_iter().map(|topic| (topic.name, topic.error_code, topic.error_message)).collect()
     };
-    let changes = results.into_iter().map(|(name, code, message)| {
+    let (mut changes, mut failed) = (Changes::new(), Vec::new());
+    for (name, code, message) in results {
         let name = name.unwrap_or_default().to_string();
         match code {
-            0 => Ok((name, true)),
-            UNKNOWN_TOPIC_OR_PARTITION if if_exists => Ok((name, false)),
-            code => Err(refusal(&name, code, message.as_ref())),
+            0 => changes.push((name, true)),
+            UNKNOWN_TOPIC_OR_PARTITION if if_exists => changes.push((name, false)),
+            code => failed.push(refusal(&name, code, message.as_ref())),
         }
-    });
-    changes.collect()
+    }
+    dry_run.check_deletions(changes.iter().filter(|(_, is_deleted)| *is_deleted).map(|(name, _)| name), &failed)?;
+    Ok(changes)
 }
 
 #[cfg(test)]

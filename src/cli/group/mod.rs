@@ -175,9 +175,7 @@ fn list(
 
 /// Returns what was deleted as text or JSON. Fails if something was not deleted.
 fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_json: bool) -> Result<String, String> {
-    if !failed.is_empty() {
-        return Err(failed.join("; "));
-    }
+    dry_run.check_deletions(done.iter().map(|(name, _)| name), failed)?;
     if as_json {
         return Ok(format!("{}\n", Value::Array(done.into_iter().map(|(_, row)| row).collect())));
     }
@@ -187,12 +185,20 @@ fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_js
 fn delete(groups: &mut Groups, names: &[String], dry_run: DryRun, as_json: bool) -> Result<String, String> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for name in names {
-        let code =
-            if dry_run.is_on { code_for_members(groups, name)? } else { groups.delete(name)?.err().unwrap_or(0) };
+        let code = if dry_run.is_on {
+            code_for_members(groups, name)
+        } else {
+            groups.delete(name).map(|result| result.err().unwrap_or(0)).map_err(String::from)
+        };
         match code {
-            0 => done.push((name.clone(), json!({ "group": name, "deleted": true }))),
-            code if code == ErrorCode::GroupIdNotFound.code() => failed.push(not_found("group", name)),
-            code => failed.push(format!("{name}: {}", error_reason(code, None))),
+            Ok(0) => done.push((name.clone(), json!({ "group": name, "deleted": true }))),
+            Ok(code) if code == ErrorCode::GroupIdNotFound.code() => failed.push(not_found("group", name)),
+            Ok(code) => failed.push(format!("{name}: {}", error_reason(code, None))),
+            Err(why) => {
+                // Each further group could take its own timeout.
+                failed.push(why);
+                break;
+            }
         }
     }
     deleted(done, &failed, dry_run, as_json)
@@ -288,6 +294,6 @@ mod tests {
         assert_eq!(deleted(done(), &[], DryRun::default(), false).as_deref(), Ok("deleted t-0\n"));
         assert_eq!(deleted(done(), &[], DryRun::default(), true).as_deref(), Ok("[{\"partition\":0}]\n"));
         let failed = ["t-1: A".to_owned(), "t-2: B".to_owned()];
-        assert_eq!(deleted(done(), &failed, DryRun::default(), true), Err("t-1: A; t-2: B".to_owned()));
+        assert_eq!(deleted(done(), &failed, DryRun::default(), true), Err("t-1: A; t-2: B; deleted t-0".to_owned()));
     }
 }

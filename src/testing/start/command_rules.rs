@@ -359,3 +359,19 @@ fn settings_show_their_source_and_plans_can_be_started() {
     }
     node.stop();
 }
+
+#[test]
+fn a_deletion_that_fails_in_part_names_what_it_has_deleted() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &SETTINGS);
+    node.ok(&["topic", "create", "a", "b"], "");
+    for (flags, expected) in [(&["--dry-run"][..], "; would delete a, b\n"), (&[], "; deleted a, b\n")] {
+        let output = node.run(&[&["topic", "delete", "a", "7", "b"], flags].concat(), "");
+        let why = text(&output.stderr);
+        assert!(
+            output.status.code() == Some(1) && why.contains("\"7\" does not exist") && why.contains(expected),
+            "{why}"
+        );
+    }
+    node.stop();
+}
