@@ -272,7 +272,12 @@ impl Acls {
     /// Returns those that a filter finds, sorted.
     #[must_use]
     pub fn find<'a>(&'a self, filter: &AclFilter) -> Vec<&'a Acl> {
-        let mut found = Vec::new();
+        self.search(filter).1
+    }
+
+    /// Returns how many ACLs were examined for a filter, and those that it finds.
+    fn search<'a>(&'a self, filter: &AclFilter) -> (usize, Vec<&'a Acl>) {
+        let (mut examined, mut found) = (0, Vec::new());
         let is_wanted = |kind: ResourceKind| filter.resource.is_none_or(|wanted| wanted == kind);
         for (_, of_kind) in self.kinds.iter().filter(|(kind, _)| is_wanted(**kind)) {
             let rules: Vec<&Arc<Rule>> = match (&filter.name, &filter.principal) {
@@ -294,22 +299,27 @@ impl Acls {
                 }
                 (None, None) => of_kind.by_principal.values().flat_map(CowMap::keys).collect(),
             };
+            examined += rules.len();
             found.extend(rules.into_iter().map(|rule| &rule.acl).filter(|acl| filter.finds(acl)));
         }
         found.sort_unstable();
-        found
+        (examined, found)
     }
 
-    /// Returns what [`Self::find`] returns for each filter. Those that name only a host share an index.
-    pub fn find_each<'a>(&'a self, filters: &'a [AclFilter]) -> impl Iterator<Item = Vec<&'a Acl>> {
+    /// Returns for each filter how many ACLs were examined, and what [`Self::find`] returns. Those that name only a host
+    /// share an index.
+    pub fn find_each<'a>(&'a self, filters: &'a [AclFilter]) -> impl Iterator<Item = (usize, Vec<&'a Acl>)> {
         let only_host = |f: &'a AclFilter| f.host.as_deref().filter(|_| f.name.is_none() && f.principal.is_none());
         let mut by_host: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
         if filters.iter().any(|filter| only_host(filter).is_some()) {
             self.iter().for_each(|acl| by_host.entry(&acl.host).or_default().push(acl));
         }
         filters.iter().map(move |filter| match only_host(filter) {
-            Some(host) => by_host.get(host).into_iter().flatten().copied().filter(|acl| filter.finds(acl)).collect(),
-            None => self.find(filter),
+            Some(host) => {
+                let of_host = by_host.get(host).map_or(&[][..], Vec::as_slice);
+                (of_host.len(), of_host.iter().copied().filter(|acl| filter.finds(acl)).collect())
+            }
+            None => self.search(filter),
         })
     }
 
@@ -564,7 +574,8 @@ mod tests {
             };
             let expected: Vec<_> = model.iter().filter(|acl| filter.finds(acl)).collect();
             prop_assert_eq!(&acls.find(&filter), &expected);
-            prop_assert_eq!(acls.find_each(std::slice::from_ref(&filter)).collect::<Vec<_>>(), [expected]);
+            let each: Vec<_> = acls.find_each(std::slice::from_ref(&filter)).map(|(_, found)| found).collect();
+            prop_assert_eq!(each, [expected]);
         }
     }
 

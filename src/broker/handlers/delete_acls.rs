@@ -14,6 +14,9 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
+/// The most filters of a request. It cannot delete more ACLs than that.
+const FILTERS_MAX: usize = 10_000;
+
 pub(super) async fn handle<R: Runtime>(
     node: &MetadataAccess<'_, R>,
     request: DeleteAclsRequest,
@@ -38,6 +41,10 @@ async fn delete<R: Runtime>(
         return Err(CommandError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured."));
     }
     node.rights.check_cluster(Operation::Alter)?;
+    if asked.len() > FILTERS_MAX {
+        let message = format!("Expected at most {FILTERS_MAX} filters, got {}.", asked.len());
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    }
     let filters: Vec<Result<AclFilter, &str>> = asked.iter().map(filter).collect();
     let valid = filters.iter().filter_map(|filter| filter.as_ref().ok().cloned()).collect();
     let command = Command::Security(SecurityCommand::DeleteAcls(valid));

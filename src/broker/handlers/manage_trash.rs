@@ -71,6 +71,14 @@ async fn change<R: Runtime>(
     if names.len() > 1 && !(request.new_name.is_empty() && request.id.is_nil()) {
         return invalid(format!("A new name or an id is for 1 topic, got {} names.", names.len()));
     }
+    // The controller refuses this, too, but the settings are checked here for each topic before.
+    let mut keys = BTreeSet::new();
+    for (key, _) in &request.settings {
+        if !keys.insert(key) {
+            return invalid(format!("Error due to duplicate config keys: {}", beginning(key)));
+        }
+        pauses.step().await;
+    }
     let (image, mut found) = (node.newest_image(TIMEOUT_MS).await?, Vec::new());
     for name in names {
         found.extend(find(&image, request, name)?);

@@ -19,6 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The most groups of a request. They need not exist, and each takes a call of its coordinator.
+const GROUPS_MAX: usize = 10_000;
+
 /// Handles the request.
 pub async fn handle<H: ShareHost>(
     shares: &Rc<Shares<H>>,
@@ -26,16 +29,33 @@ pub async fn handle<H: ShareHost>(
     request: &Request,
     wanted: Vec<WantedGroup>,
 ) -> ResponseFrame {
-    let (mut groups, mut complete) = (Vec::new(), BTreeSet::new());
-    for WantedGroup { id, topics, with_backlog } in wanted {
-        // A description of all partitions can be large, so a request gets it once.
-        if topics.is_some() || complete.insert(id.clone()) {
-            let described = describe(shares, rights, request, id.as_str().into(), topics, with_backlog).await;
-            groups.push((id, described));
-            shares.host.runtime().yield_if_due().await;
-        }
+    if wanted.len() > GROUPS_MAX {
+        let message = format!("Expected at most {GROUPS_MAX} groups, got {}.", wanted.len());
+        let error = CommandError::new(ErrorCode::InvalidRequest, message);
+        let refused: Vec<_> = wanted.into_iter().map(|group| (group.id, Err(error.clone()))).collect();
+        return encode(request, &refused);
+    }
+    let mut groups = Vec::new();
+    for WantedGroup { id, topics, with_backlog } in merged(wanted) {
+        let described = describe(shares, rights, request, id.as_str().into(), topics, with_backlog).await;
+        groups.push((id, described));
+        shares.host.runtime().yield_if_due().await;
     }
     encode(request, &groups)
+}
+
+/// Leaves for each group at most one entry for all its topics, and one for named ones. Each reads the group's whole state.
+fn merged(wanted: Vec<WantedGroup>) -> Vec<WantedGroup> {
+    let (mut groups, mut places) = (Vec::<WantedGroup>::new(), BTreeMap::new());
+    for group in wanted {
+        let place = *places.entry((group.id.clone(), group.topics.is_some())).or_insert(groups.len());
+        if place == groups.len() {
+            groups.push(group);
+        } else if let Some(topics) = &mut groups[place].topics {
+            topics.extend(group.topics.into_iter().flatten());
+        }
+    }
+    groups
 }
 
 async fn describe<H: ShareHost>(

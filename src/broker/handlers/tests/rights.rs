@@ -290,6 +290,10 @@ fn acls_are_created_described_and_deleted() {
         let filter = filter.with_host_filter(None).with_operation(1).with_permission_type(1);
         let unknown = filter.clone().with_operation(99);
         let request = DeleteAclsRequest::default().with_filters(vec![unknown, filter]);
+        let too_many = DeleteAclsRequest::default().with_filters(vec![request.filters[1].clone(); 10_001]);
+        let results = client.ask(3, &too_many).await.filter_results;
+        let is_refused = |message: Option<&str>| message.is_some_and(|text| text.contains("at most 10000 filters"));
+        assert_eq!(results.iter().filter(|r| is_refused(r.error_message.as_deref())).count(), 10_001);
         let deleted = client.ask(3, &request).await.filter_results;
         let found: Vec<(i16, usize)> = deleted.iter().map(|r| (r.error_code, r.matching_acls.len())).collect();
         assert_eq!(found, [(ErrorCode::InvalidRequest.code(), 0), (0, 1)]);

@@ -480,3 +480,24 @@ fn local_records_do_not_wait_for_an_object_store_that_hangs() {
     });
     OBJECTS.take();
 }
+
+#[test]
+fn the_offsets_of_a_repeated_group_are_read_once_and_too_many_groups_are_refused() {
+    use m::describe_share_group_offsets_request::{
+        DescribeShareGroupOffsetsRequestGroup as Group, DescribeShareGroupOffsetsRequestTopic as Topic,
+    };
+    let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        let mut client = start_queue(&node, 0, &[]).await;
+        let group = |index| {
+            let topic = Topic::default().with_topic_name(m::TopicName(text("t"))).with_partitions(vec![index]);
+            Group::default().with_group_id(m::GroupId(text("queue"))).with_topics(Some(vec![topic]))
+        };
+        let request = |groups| m::DescribeShareGroupOffsetsRequest::default().with_groups(groups);
+        let groups = client.ask(0, &request(vec![group(0), group(1)])).await.groups;
+        let found = groups[0].topics.iter().flat_map(|topic| &topic.partitions).map(|each| each.partition_index);
+        assert_eq!((groups.len(), found.collect::<Vec<_>>()), (1, vec![0, 1]));
+        let groups = client.ask(0, &request(vec![group(0); 10_001])).await.groups;
+        assert_eq!(groups.iter().filter(|found| found.error_code == ErrorCode::InvalidRequest.code()).count(), 10_001);
+    });
+}

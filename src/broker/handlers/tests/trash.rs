@@ -322,3 +322,13 @@ fn a_node_with_a_trash_deletes_nothing_while_the_cluster_cannot_have_one() {
         assert_eq!(delete(&mut node.connect().await).await, E::PolicyViolation);
     });
 }
+
+#[test]
+fn a_repeated_setting_is_refused_before_any_topic_is_looked_up() {
+    let node = Node::start(1, WITH_TRASH);
+    node.world.block_on(async {
+        let settings = vec![("retention.ms".to_owned(), "-1".to_owned()); 2];
+        let request = ManageTrashRequest { settings, ..about_t(UNDELETE, "") };
+        assert_eq!(ready(&node, &[]).await.ask(0, &request).await.error_code, E::InvalidRequest.code());
+    });
+}

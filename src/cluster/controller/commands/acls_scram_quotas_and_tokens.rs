@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 
 /// The most ACLs that filters may find, all together, if they are to be deleted. As in Kafka.
 const DELETED_ACLS_MAX: usize = 10_000;
+/// The most ACLs that filters may examine, all together. One that finds nothing may examine all, and other changes wait.
+const EXAMINED_ACLS_MAX: usize = 5_000_000;
 
 /// A change of the credentials of one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,13 +192,21 @@ pub(super) fn add_unknown_users_secret(
 #[must_use]
 pub fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> (Vec<MetadataRecord>, Outcome) {
     let mut found: Vec<Vec<Acl>> = Vec::with_capacity(filters.len());
-    let mut left = DELETED_ACLS_MAX;
-    for acls in image.security.acls.find_each(filters) {
+    let refuse = |message: String| -> Evaluated {
+        let error = CommandError::new(ErrorCode::InvalidRequest, message);
+        (Vec::new(), Outcome::Items(vec![Err(error); filters.len()]))
+    };
+    let (mut left, mut examined) = (DELETED_ACLS_MAX, 0);
+    for (count, acls) in image.security.acls.find_each(filters) {
         let Some(after) = left.checked_sub(acls.len()) else {
-            let message = format!("Cannot remove more than {DELETED_ACLS_MAX} acls in a single delete operation.");
-            let error = CommandError::new(ErrorCode::InvalidRequest, message);
-            return (Vec::new(), Outcome::Items(vec![Err(error); filters.len()]));
+            return refuse(format!("Cannot remove more than {DELETED_ACLS_MAX} acls in a single delete operation."));
         };
+        examined += count;
+        if examined > EXAMINED_ACLS_MAX {
+            return refuse(format!(
+                "The filters examine more than {EXAMINED_ACLS_MAX} ACLs. Send fewer, or name resources and principals."
+            ));
+        }
         left = after;
         found.push(acls.into_iter().cloned().collect());
     }
@@ -342,6 +352,21 @@ mod tests {
             assert_eq!(carry_out(&mut image, command), (records, Outcome::Items(vec![Ok(())])));
         }
         assert_eq!(image, ClusterImage::default());
+    }
+
+    #[test]
+    fn filters_examine_a_limited_number_of_acls() {
+        let mut image = ClusterImage::default();
+        carry_out(&mut image, SecurityCommand::CreateAcls((0..5000).map(|topic| acl(&topic.to_string())).collect()));
+        let (resource, pattern, name, principal) = (None, PatternFilter::Any, None, None);
+        let (host, operation, permission) = (None, Some(Operation::Write), None);
+        let in_vain = AclFilter { resource, pattern, name, principal, host, operation, permission };
+        let mut filters = vec![in_vain.clone(); EXAMINED_ACLS_MAX / 5000];
+        filters.insert(0, AclFilter { name: Some("7".to_owned()), operation: None, ..in_vain });
+        let (records, outcome) = delete_acls(&image, &filters);
+        let Outcome::Items(results) = outcome else { panic!("expected that the filters are refused") };
+        assert_eq!((records.len(), results.len()), (0, filters.len()));
+        assert!(results[0].as_ref().is_err_and(|error| error.message.contains("examine more than")));
     }
 
     #[test]

@@ -5,10 +5,14 @@ use super::{CommandError, ResourceRef};
 use crate::controller::RackSettings;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::records::{ConfigResource, MetadataRecord};
-use coreline_config::racks::{MIN_RACKS, NOT_FOR_ONE_BROKER};
+use coreline_config::racks::{LEADER_RACKS, MIN_RACKS, NOT_FOR_ONE_BROKER};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
+
+/// The most items and bytes of `coreline.leader.racks`. The list is searched for each replica of each partition.
+const LEADER_RACKS_MAX: usize = 32;
+const LEADER_RACKS_BYTES_MAX: usize = 1024;
 
 /// Checks the settings of a resource that change from `before` to `after`, without a look at partitions.
 pub(super) fn check_settings(
@@ -23,6 +27,12 @@ pub(super) fn check_settings(
     {
         let message = format!("{key} cannot be set for one broker. Set it as the default of all brokers.");
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    }
+    let is_long = |list: &String| list.len() > LEADER_RACKS_BYTES_MAX || list.split(',').count() > LEADER_RACKS_MAX;
+    if changed(LEADER_RACKS).is_some_and(is_long) {
+        let message =
+            format!("{LEADER_RACKS} takes at most {LEADER_RACKS_MAX} racks and {LEADER_RACKS_BYTES_MAX} bytes.");
+        return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
     if changed(MIN_RACKS).is_some_and(|value| value.trim().parse() != Ok(1)) {
         // A leader of an older release would acknowledge writes that are in one rack.

@@ -4,7 +4,7 @@ use super::*;
 use crate::controller::RackSettings;
 use crate::controller::commands::{MorePartitions, NewTopic};
 use crate::controller::features::FORMAT_VERSION;
-use coreline_config::racks::{KEEP_RACKS, MIN_RACKS, MIN_RACKS_CAP};
+use coreline_config::racks::{KEEP_RACKS, LEADER_RACKS, MIN_RACKS, MIN_RACKS_CAP};
 
 const DEFAULT: ResourceRef = ResourceRef::Broker(None);
 
@@ -229,4 +229,13 @@ fn an_empty_rack_name_does_not_make_up_for_a_rack_that_a_move_gives_up() {
     let mut cluster = Cluster::in_racks("abc", &[1, 2], 2);
     cluster.image.brokers.values_mut().last().expect("broker 3").rack = Some(String::new());
     assert_eq!(cluster.reassign(Some(&[1, 3])), Err(ErrorCode::InvalidReplicaAssignment));
+}
+
+#[test]
+fn a_long_list_of_leader_racks_is_refused() {
+    let mut cluster = Cluster::in_racks("aab", &[1, 2, 3], 1);
+    let racks = |count: usize| (0..count).map(|rack| rack.to_string()).collect::<Vec<_>>().join(",");
+    for (list, is_accepted) in [(racks(32), true), (racks(33), false), ("a".repeat(1025), false)] {
+        assert_eq!(cluster.try_set(topic(), LEADER_RACKS, Some(&list)).is_ok(), is_accepted, "{list}");
+    }
 }
