@@ -194,7 +194,11 @@ impl SharedRegistry {
                 decided = self.decide(&request).await?;
             }
             // A consumer gives up on a record whose schema is missing, but retries while the registry is unavailable.
-            if !is_current && matches!(decided, Ok(Decision::Answer(RestAnswer { status: 404, .. }))) {
+            let is_missing = matches!(
+                decided,
+                Ok(Decision::Answer(RestAnswer { status: 404, .. })) | Err(Denied { depends_on_schemas: true, .. })
+            );
+            if is_missing && !is_current {
                 return Err(RestError::unavailable("this node cannot read the newest schemas: try again shortly"));
             }
         }
@@ -492,7 +496,7 @@ mod tests {
         let mut asked = pin!(registry.ask(&user, schema("1")));
         assert_eq!(asked.as_mut().now_or_never(), None, "it returns, although the schemas are being changed");
         drop(changing);
-        assert_eq!(runtime.block_on(asked).status, 403);
+        assert_eq!(runtime.block_on(asked).status, 503, "a newer schema might give the permission");
     }
 
     #[test]

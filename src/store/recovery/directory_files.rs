@@ -61,6 +61,15 @@ impl<R: Runtime> Loader<R> {
         Ok(std::str::from_utf8(&text).ok().and_then(partition_metadata::decode))
     }
 
+    /// Writes the topic's id into a directory that has segments but no valid id. Returns false if that fails.
+    pub(super) async fn repair_topic_id(&self, partition: &Partition) -> bool {
+        let guard = self.files.side_files(partition);
+        let path = guard.dir().join(METADATA_FILE);
+        tracing::warn!(path = %path.display(), "the topic's id is missing or corrupt; relying on the directory's name");
+        let written = guard.write_atomic(&path, partition_metadata::encode(partition.id.topic).as_bytes()).await;
+        written.map_err(|error| self.lifecycle.directory_failed(error)).is_ok()
+    }
+
     /// Reads the leader epochs. `None` if the file is missing or corrupt.
     pub(super) async fn read_epochs(
         &self,

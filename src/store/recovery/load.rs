@@ -2,7 +2,7 @@
 //! of the journal. Appends that arrive during the load are queued; reads wait until it ends.
 
 use crate::checkpoints::states::Invalidated;
-use crate::file_names::{DELETED_FILE_SUFFIX, METADATA_FILE, TXN_INDEXES_FILE};
+use crate::file_names::{DELETED_FILE_SUFFIX, TXN_INDEXES_FILE};
 use crate::files::guard::WriteGuard;
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::{RETRY_AFTER, StoreState, storage_full};
@@ -405,11 +405,8 @@ impl<R: Runtime> Loader<R> {
             contents = DirContents { entries, ..DirContents::default() };
         }
         let mut listing = list(&contents.entries);
-        listing.has_topic_id = topic.is_some();
-        if topic.is_none() && !listing.logs.is_empty() {
-            let path = dir.join(METADATA_FILE);
-            tracing::warn!(path = %path.display(), "the topic's id is missing or corrupt; relying on the directory's name");
-        }
+        // Without a segment, the next flush writes the file.
+        listing.has_topic_id = topic.is_some() || !listing.logs.is_empty() && self.repair_topic_id(partition).await;
         let start = if listing.log_start { self.files.read_log_start(&dir, &contents).await?.unwrap_or(0) } else { 0 };
         if contents.entries.iter().any(|e| e.name == TXN_INDEXES_FILE) {
             let text = self.files.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
