@@ -25,7 +25,7 @@ use crate::partition::Partition;
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::Recovered;
 use crate::recovery::load::OnDisk;
-use crate::types::StoreError;
+use crate::types::{Role, StoreError};
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::Runtime;
 use std::ops::Range;
@@ -33,7 +33,12 @@ use std::ops::Range;
 impl<R: Runtime> Loader<R> {
     /// Refuses a log that lacks acknowledged records. The journal's part is not added to it yet.
     pub(super) fn check_records(&self, partition: &Partition, on_disk: &OnDisk) -> Result<(), StoreError> {
-        let (in_segments, start) = (on_disk.log.end(), on_disk.start);
+        let (mut in_segments, start) = (on_disk.log.end(), on_disk.start);
+        // Without segments, the log begins with the journal's first batch. As a leader, it would have its followers
+        // delete everything before that.
+        if !has_segments(on_disk) && partition.spec.borrow().role != Role::Alone {
+            in_segments = in_segments.min(start);
+        }
         let in_journal = |recovered: &Recovered| {
             let journaled_start = recovered.log_start.unwrap_or(0);
             let gap = recovered.gap_after(in_segments, journaled_start.max(start));
@@ -98,12 +103,6 @@ impl<R: Runtime> Loader<R> {
         let Some(committed) = self.high_watermarks.synced_high_watermark(partition) else { return Ok(()) };
         if committed > end {
             let sign = format!("the log ends at offset {end}, but its high watermark had reached offset {committed}");
-            return refused(sign, self.high_watermarks.dir().display());
-        }
-        // As a leader, it would have its followers delete everything before the first batch of the journal.
-        let first = on_disk.log.segments[0].base;
-        if !has_segments(on_disk) && first.min(committed) > found.start {
-            let sign = format!("there are no segments with the offsets {} to {}", found.start, first - 1);
             return refused(sign, self.high_watermarks.dir().display());
         }
         Ok(())

@@ -116,7 +116,7 @@ fn a_checkpoint_that_cannot_be_read_does_not_count_as_absent() {
     assert!(opened.is_err_and(|error| error.to_string().contains("high watermark checkpoints")));
 }
 
-/// Its followers would delete everything before its first record.
+/// Its followers would delete everything before its first record. No checkpoint knows of the young partition yet.
 #[test]
 fn a_replica_without_segments_does_not_begin_where_the_journal_does() {
     let (world, node) = world(2);
@@ -124,11 +124,10 @@ fn a_replica_without_segments_does_not_begin_where_the_journal_does() {
         let store = open_log(&node, Role::Leader, Durability::Durable).await;
         append(&store, 0..3, LARGE).await;
         append(&store, 3..5, 100).await;
-        node.runtime().sleep(CHECKPOINTED).await;
     });
     restart(&node);
     assert!(node.remove_path(path("topic0-0")));
-    assert_refused(load(&world, &node, Role::Leader, Durability::Durable), "no segments with the offsets 0 to 2");
+    assert_refused(load(&world, &node, Role::Leader, Durability::Durable), "the journal continues at offset 3");
 }
 
 #[test]
