@@ -17,6 +17,7 @@ use crate::world::{World, fail, server_name};
 use bytes::{Buf, Bytes};
 use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
+use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -193,19 +194,25 @@ pub(crate) async fn compare_all(world: Rc<World>) {
         }
         world.client.sleep(Duration::from_millis(20)).await;
     };
-    for mut partition in all.into_iter().filter(|partition| partition.replicas.len() > 1) {
-        while compare(&world, &partition).await.is_err() {
-            world.client.sleep(Duration::from_millis(20)).await;
-            // Another one may lead by now.
-            if let Ok(connection) = Connection::open(&world, WHO).await
-                && let Ok(all) = partitions(&world, &connection).await
-            {
-                let is_same = |other: &Partition| (other.id, other.index) == (partition.id, partition.index);
-                partition = all.into_iter().find(is_same).unwrap_or(partition);
-            }
-        }
+    let replicated: Vec<_> = all.into_iter().filter(|partition| partition.replicas.len() > 1).collect();
+    // A fetch returns 1 segment at most. One after the other, many partitions take longer than the run waits.
+    for some in replicated.chunks(4) {
+        join_all(some.iter().map(|partition| compare_until_done(&world, partition.clone()))).await;
     }
     world.done(WHO);
+}
+
+async fn compare_until_done(world: &World, mut partition: Partition) {
+    while compare(world, &partition).await.is_err() {
+        world.client.sleep(Duration::from_millis(20)).await;
+        // Another one may lead by now.
+        if let Ok(connection) = Connection::open(world, WHO).await
+            && let Ok(all) = partitions(world, &connection).await
+        {
+            let is_same = |other: &Partition| (other.id, other.index) == (partition.id, partition.index);
+            partition = all.into_iter().find(is_same).unwrap_or(partition);
+        }
+    }
 }
 
 async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
