@@ -106,6 +106,21 @@ pub(super) async fn open<R: Runtime>(
     apply_image(&ctx.runtime, &store, &node.config, ctx.shard, &ClusterImage::default(), &image).await;
     let me = BrokerId(node.config.node_id);
     let is_here = |id: &PartitionId| image.partition(*id).is_some_and(|partition| partition.is_on(me));
+    // On a single node, a hand-over voids such records before the metadata change. They are the only copy, then.
+    let is_on_other_core = |id: &PartitionId| {
+        is_here(id) && image.partition(*id).is_some_and(|it| it.core_on(me, image.shards_of(me)) != ctx.shard.0)
+    };
+    if node.config.quorum.is_alone()
+        && let Some(id) = store.unassigned_with_records().into_iter().find(is_on_other_core)
+    {
+        let message = format!(
+            "the journal of core {} has records of {}, which the metadata gives to another core: the metadata may be \
+             an older copy. Start the node once with another number in coreline.cores, which moves them to segments",
+            ctx.shard.0,
+            image.partition_name(id)
+        );
+        return Err(ServerError::new(ExitReason::Damaged, message));
+    }
     store.complete_assignments(is_here).await.map_err(|e| store_error(&e))?;
     store.set_up(LogStore::keep_reserve);
     if node.config.preallocates_journal {

@@ -82,6 +82,12 @@ impl<R: Runtime> LogStore<R> {
         self.commits.report(partition, &begun.unwrap_or_default());
     }
 
+    /// Returns the partitions whose records [`Self::assignments_complete`] would drop.
+    #[must_use]
+    pub fn unassigned_with_records(&self) -> Vec<PartitionId> {
+        self.contents.ids_with_records(|id| !self.partitions.contains(id))
+    }
+
     /// Ends the assignment of partitions at startup. Drops what the journal and the file of states had of other
     /// partitions, and returns these: their topics were deleted, or [other shards have them](Self::disown) now.
     pub fn assignments_complete(self: &Rc<Self>) -> BTreeSet<PartitionId> {

@@ -1,6 +1,6 @@
 //! The data directory: reserved names, missing files, and directories without a topic.
 
-use crate::{Node, coreline, directory, expected, lines, text};
+use crate::{Node, coreline, directory, expected, lines, refused, start_command, text};
 use coreline::protocol::topic_name::{BROKER_ENTRIES, parse_directory};
 use std::collections::BTreeSet;
 use std::fs;
@@ -142,4 +142,27 @@ fn records_of_a_deleted_topic_can_be_adopted() {
     copy(&data.join("orders-0"), &data.join("Xa4QdA6bRt-70PTVPOq1BQ-0"));
     let (_, said) = on_files(&["log", "stray", "list"], &data, &[]);
     assert!(said.contains("an old replica of partition 0 of orders") && !said.contains("no topic"), "{said}");
+}
+
+#[test]
+fn old_metadata_does_not_drop_the_records_of_a_partition_that_has_changed_cores() {
+    let dir = directory();
+    let (metadata, backup) = (dir.path().join("data/__cluster_metadata-0"), dir.path().join("backup"));
+    let node = Node::start(dir.path(), SMALL);
+    node.ok(&["topic", "create", "t", "--partitions", "1"], "");
+    let described = node.json(&["partition", "describe", "--topic", "t", "--json"]);
+    let other = (1 - described["partitions"][0]["core"].as_u64().expect("a number")).to_string();
+    node.stop();
+    copy(&metadata, &backup);
+    let node = Node::start(dir.path(), SMALL);
+    node.ok(&["partition", "move", "--topic", "t", "--partition", "0", "--to-core", &other], "");
+    node.ok(&["produce", "t"], &lines(0..3));
+    node.kill();
+    fs::remove_dir_all(&metadata).expect("removed");
+    copy(&backup, &metadata);
+    let (code, said) = refused(start_command(dir.path(), SMALL));
+    assert!(code == Some(14) && said.contains("coreline.cores"), "{said}");
+    let node = Node::start(dir.path(), &["coreline.cores=1"]);
+    assert_eq!(node.values("t"), expected(0..3));
+    node.stop();
 }

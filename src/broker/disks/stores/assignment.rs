@@ -141,6 +141,12 @@ impl<R: Runtime> Stores<R> {
         Ok(())
     }
 
+    /// See [`LogStore::unassigned_with_records`].
+    #[must_use]
+    pub fn unassigned_with_records(&self) -> Vec<PartitionId> {
+        self.all().flat_map(|(store, _)| store.unassigned_with_records()).collect()
+    }
+
     /// See [`LogStore::remove_kept_aside`].
     pub async fn remove_kept_aside(&self, is_known: impl Fn(PartitionId) -> bool) {
         for (store, alarm) in self.all() {
