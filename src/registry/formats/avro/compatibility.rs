@@ -11,6 +11,8 @@ const DEPTH_MAX: usize = 500;
 /// A comparison ends after this number of steps, about a second, because two unions may have billions of pairs of
 /// branches.
 const STEPS_MAX: usize = 10_000_000;
+/// So many bytes of problems count as a step.
+const BYTES_PER_STEP: usize = 4;
 /// The steps that a comparison of two types counts as. It is more than one because a problem also takes memory.
 const TYPE_STEPS: usize = 30;
 /// Longer messages are cut: there may be one for each pair of types.
@@ -70,6 +72,10 @@ impl<'a> Comparison<'a> {
         };
         self.depth -= 1;
         problems.truncate(PROBLEMS_MAX);
+        // Problems are copied and kept for each pair of named types.
+        let bytes =
+            |problem: &Incompatibility| size_of::<Incompatibility>() + problem.path.len() + problem.message.len();
+        self.steps += problems.iter().map(bytes).sum::<usize>() / BYTES_PER_STEP;
         problems
     }
 

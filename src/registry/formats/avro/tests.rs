@@ -456,3 +456,18 @@ proptest! {
         let _ = avro(&known).readable(&data);
     }
 }
+
+#[test]
+fn problems_that_are_kept_count_as_steps() {
+    let union = |fields: &str, last: &str| {
+        let shared = format!(r#"{{"type": "record", "name": "x.B", "fields": [{fields}]}}"#);
+        let types = (0..40).map(|n| {
+            let of = if n == 0 { shared.as_str() } else { r#""x.B""# };
+            format!(r#"{{"type": "record", "name": "n{n}.R", "fields": [{{"name": "a", "type": {of}}}]}}"#)
+        });
+        avro(&format!("[{}{last}]", types.collect::<Vec<_>>().join(",")))
+    };
+    let fields: Vec<_> = (0..50).map(|n| format!(r#"{{"name": "f{n:0499}", "type": "int"}}"#)).collect();
+    let reader = union(&fields.join(","), r#", {"type": "record", "name": "last.R", "fields": []}"#);
+    assert_eq!(brief(&reader.problems_reading(&union("", ""))), "SCHEMA_TOO_COMPLEX /");
+}
