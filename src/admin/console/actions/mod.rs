@@ -383,8 +383,11 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
     }
     let input =
         Input { app: Arc::clone(app), user: asked.user.clone(), form: values.clone(), image: app.metadata().await? };
+    // The name may be another topic's by the time of the confirmation. A script confirms without a preview.
+    let is_bound = action.tab == Tab::Topics && (step != "apply" || values.get(SCOPE).is_some());
+    let topic = input.topic().ok().filter(|_| is_bound).map(|topic| topic.id.to_string());
     let plan = match (action.plan)(input).await {
-        Ok(plan) => plan,
+        Ok(plan) => Plan { scope: plan.scope.or(topic), ..plan },
         Err(refusal) => return show(Some(&refusal), fields()),
     };
     let preview = form::preview(action, &values, &plan);

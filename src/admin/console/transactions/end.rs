@@ -79,6 +79,7 @@ fn of_id(found: &Description) -> Markup {
         (command(&Which::Id(found.id.clone())).section())
         (button(&[
             ("id", &found.id),
+            ("started", &found.started_ms.unwrap_or(-1).to_string()),
             ("producer", &found.producer_id.to_string()),
             ("epoch", &found.producer_epoch.to_string()),
         ]))
@@ -140,23 +141,26 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     let form = asked.form()?;
     let which = which(&form)?;
     let shown: (i64, i16) = (form.parsed("producer", -1)?, form.parsed("epoch", -1)?);
+    let started_ms = form.optional("started")?;
     let to = match &which {
         Which::Id(id) => address(&["console", "transactions", "one"], &[("id", id)]),
         Which::At((topic, _), _) => address(&["console", "transactions", "hanging"], &[("topic", topic)]),
     };
     let command = command(&which);
-    let end = move |work: &Work| end(&mut connect(work)?, &which, shown);
+    let end = move |work: &Work| end(&mut connect(work)?, &which, shown, started_ms);
     let has_ended = app.on_thread(asked.user.asker(), end).await;
     let result = has_ended.and_then(|has_ended| if has_ended { Ok(Answer::see(&to)) } else { Err(gone()) });
     actions::log(&asked.user, "abort-transaction", &command, &result);
     result
 }
 
-/// Returns false if there is another transaction than the one of this producer id and epoch, or none.
-fn end(cluster: &mut Transactions, which: &Which, shown: (i64, i16)) -> Result<bool, Trouble> {
+/// Returns false if there is another transaction than the one of this producer id, epoch and start, or none.
+fn end(cluster: &mut Transactions, which: &Which, shown: (i64, i16), started_ms: Option<i64>) -> Result<bool, Trouble> {
     match which {
         Which::Id(id) => {
             let found = cluster.describe(id)?.filter(|found| is_open(&found.state));
+            // Before version 2 of the protocol, all transactions of a producer have the same epoch.
+            let found = found.filter(|found| started_ms.is_none_or(|shown| found.started_ms.unwrap_or(-1) == shown));
             if found.is_none_or(|found| (found.producer_id, found.producer_epoch) != shown) {
                 return Ok(false);
             }

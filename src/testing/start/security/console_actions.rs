@@ -188,3 +188,19 @@ fn the_connections_of_all_cores_are_listed() {
     drop(clients);
     node.stop();
 }
+
+#[test]
+fn a_confirmation_spares_a_recreated_topic() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[ANY_PORT, "coreline.cores=1", "coreline.http.console.actions=on"]);
+    node.ok(&["topic", "create", "t"], "");
+    let (_, page) = act(&node, "", "delete-topic", "topic=t&step=preview");
+    let scope = page.split_once(r#"name="previewed" value=""#).and_then(|(_, rest)| rest.split_once('"'));
+    let form = format!("topic=t&confirm=t&step=apply&previewed={}", scope.expect(&page).0);
+    assert_eq!(act(&node, "", "delete-topic", &form).0, 303);
+    node.ok(&["topic", "create", "t"], "");
+    node.ok(&["produce", "t"], "kept\n");
+    assert_eq!(["empty-topic", "delete-topic"].map(|action| act(&node, "", action, &form).0), [409; 2]);
+    assert_eq!(node.values("t").len(), 1);
+    node.stop();
+}
