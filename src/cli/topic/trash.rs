@@ -150,7 +150,8 @@ pub(super) fn undelete(client: &mut Client, args: &UndeleteArgs, as_json: bool) 
         if topic.was_mirrored {
             note(format_args!(
                 "WARNING: {name} was a mirrored topic, and comes back as an ordinary one. Transactions that were open at \
-                 its source stay open: see `coreline transaction find-hanging`."
+                 its source stay open: see `coreline transaction find-hanging`. Restart producers that \
+                 have run since before this cluster's first mirror: their IDs may equal those of the source."
             ));
         }
     }
