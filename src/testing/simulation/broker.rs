@@ -392,8 +392,11 @@ impl Host {
 
     /// Replaces the data directory by a newly formatted one, or by a copy, and all other disks by new ones. No process may run.
     pub(crate) fn replace_directory(&self, files: Vec<NewFile>) {
+        // Without it, no disk can be formatted for this server, and the server does not start.
+        let has_owner =
+            files.iter().any(|(name, file)| name == "meta.properties" && MetaProperties::parse(file).is_ok());
         self.replace_metadata(files);
-        self.other_dirs().for_each(|dir| self.replace_disk(dir));
+        self.other_dirs().filter(|_| has_owner).for_each(|dir| self.replace_disk(dir));
     }
 
     /// Returns the log directories apart from that of the metadata.
