@@ -115,7 +115,8 @@ pub(super) async fn open<R: Runtime>(
     {
         let message = format!(
             "the journal of core {} has records of {}, which the metadata gives to another core: the metadata may be \
-             an older copy. Start the node once with another number in coreline.cores, which moves them to segments",
+             an older copy, or the journal was salvaged. Start the node once with another number in coreline.cores, \
+             which moves them to segments",
             ctx.shard.0,
             image.partition_name(id)
         );

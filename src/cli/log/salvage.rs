@@ -14,6 +14,7 @@ use super::data_dir::{
     META_PROPERTIES, METADATA, bases_of, lock, names, partitions, read_if_there, read_topics, sync_dir, write_file,
     write_synced,
 };
+use super::dump::checkpoints::log_start;
 use super::node_directories::{NodeDirectories, is_same};
 use crate::dry_run::DryRun;
 use crate::table::joined;
@@ -181,8 +182,10 @@ fn journal(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
             names.partition(id).into_iter().flat_map(|partition| partition.isr.iter().chain(&partition.eligible));
         owner.as_ref().is_some_and(|owner| may_lead.any(|other| other.0 != owner.node_id))
     };
-    // Without files, the log of such a partition must begin in the journal.
-    let begins = |id| is_elsewhere(id).then_some(0);
+    let is_replicated = |id| names.partition(id).is_some_and(|partition| partition.replicas.len() > 1);
+    let start = |id| log_start(&fs::read_to_string(directories.get(&id)?.join("log-start-offset-checkpoint")).ok()?);
+    // Without segments, the journal of a replica must begin at its log start offset.
+    let begins = |id| (is_elsewhere(id) || is_replicated(id)).then(|| start(id).unwrap_or(0));
     let in_segments = |id: PartitionId| directories.get(&id).and_then(|dir| segments_end(dir));
     let end_offset = |id| in_segments(id).map(|end| end.offset.0).or_else(|| begins(id));
     let mut left = Salvage::of(laps, end_offset).map_err(io::Error::other)?;

@@ -12,6 +12,7 @@
 //! | the file with the log start names a later offset | it is written when all records before that are durable |
 //! | the journal, or the partition's state, records a later flush | both are written after the sync, and a truncation revokes them first |
 //! | a producer snapshot has a later offset | it is written after the sync, and a truncation removes it first |
+//! | a leader epoch begins after the log start, but before the first segment | the start is durable before segments are deleted |
 //! | the checkpoint has a later high watermark | it also says how much of that was synced, and a truncation lowers it first |
 //!
 //! If only the journal names such a log start offset, that is no sign: with `durability=written`, a power loss may take
@@ -20,7 +21,7 @@
 //! A refused replica tells no leader and no follower where its log ends, so nobody truncates because of it. It leaves
 //! the ISR and is fetched again (`replicas/corrupt_replica_replacement.rs`).
 
-use crate::file_names::LOG_START_FILE;
+use crate::file_names::{EPOCHS_FILE, LOG_START_FILE};
 use crate::partition::Partition;
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::Recovered;
@@ -99,6 +100,17 @@ impl<R: Runtime> Loader<R> {
             let snapshot = on_disk.producers_to;
             let sign = format!("the log ends at offset {end}, but there is a producer snapshot at offset {snapshot}");
             return refused(sign, self.files.segment_path(partition, snapshot, FileKind::Snapshot).display());
+        }
+        // No list names the segments of a young replica. As a leader, it would have its followers delete what it lacks.
+        let first = on_disk.log.segments[0].base;
+        let began = on_disk.log.epochs().entries().first().map_or(first, |entry| entry.start.0).max(found.start);
+        if began < first
+            && partition.spec.borrow().role != Role::Alone
+            && !on_disk.contents.entries.is_empty()
+            && self.lists.saved(id).is_none_or(|list| list.bases.is_empty())
+        {
+            let sign = format!("there are no segments with the offsets {began} to {}", first - 1);
+            return refused(sign, self.files.dir(partition).join(EPOCHS_FILE).display());
         }
         let Some(committed) = self.high_watermarks.synced_high_watermark(partition) else { return Ok(()) };
         if committed > end {

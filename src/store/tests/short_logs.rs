@@ -131,6 +131,18 @@ fn a_replica_without_segments_does_not_begin_where_the_journal_does() {
 }
 
 #[test]
+fn a_young_replica_does_not_begin_with_its_second_segment() {
+    let (world, node) = world(2);
+    world.block_on(async {
+        let store = open_log(&node, Role::Leader, Durability::Durable).await;
+        append(&store, 0..50, LARGE).await;
+    });
+    restart(&node);
+    assert!(node.remove_path(segment()));
+    assert_refused(load(&world, &node, Role::Leader, Durability::Durable), "no segments with the offsets 0 to ");
+}
+
+#[test]
 fn a_sole_replica_must_reach_what_was_flushed_also_after_a_shutdown() {
     for is_restored in [false, true] {
         let (world, node) = world(3);
