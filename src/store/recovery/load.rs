@@ -246,7 +246,7 @@ impl<R: Runtime> Loader<R> {
 
     async fn load_files(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Log, StoreError> {
         self.refused.check(partition.id)?;
-        let on_disk = match self.log_from_checkpoint(partition) {
+        let mut on_disk = match self.log_from_checkpoint(partition) {
             Some(known) => known,
             None => {
                 // This invalidates the partition's state, because from here on the journal may free records that the
@@ -260,6 +260,11 @@ impl<R: Runtime> Loader<R> {
         self.check_records(partition, &on_disk)?;
         if on_disk.settle {
             self.settle(partition, &on_disk.log, on_disk.synced, &on_disk.contents).await?;
+        }
+        // Without a segment, the next flush writes the file.
+        let lacks_id = !on_disk.log.files.has_directory() && on_disk.log.segments[0].is_on_disk();
+        if lacks_id && self.repair_topic_id(partition).await {
+            on_disk.log.files.names_synced();
         }
         let recovered = self.contents.take(partition.id);
         let loaded = self.add_journal_part(partition, on_disk, recovered.as_ref()).await;
@@ -405,8 +410,7 @@ impl<R: Runtime> Loader<R> {
             contents = DirContents { entries, ..DirContents::default() };
         }
         let mut listing = list(&contents.entries);
-        // Without a segment, the next flush writes the file.
-        listing.has_topic_id = topic.is_some() || !listing.logs.is_empty() && self.repair_topic_id(partition).await;
+        listing.has_topic_id = topic.is_some();
         let start = if listing.log_start { self.files.read_log_start(&dir, &contents).await?.unwrap_or(0) } else { 0 };
         if contents.entries.iter().any(|e| e.name == TXN_INDEXES_FILE) {
             let text = self.files.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
