@@ -59,14 +59,14 @@ impl PlannedTruncation {
             // The committed records were deleted here. A leader that ends before them would use their offsets again.
             return if is_candidate && !reaches_as_far { Verdict::Refuse } else { Verdict::Truncate };
         }
-        if self.is_compacted && reaches_as_far && !is_candidate {
-            // The leader has copied a log in which compaction had removed all records of the follower's last epochs.
-            return Verdict::Truncate;
-        }
         if is_protected(image, partition, me, self.committed_epoch) {
-            return Verdict::Refuse;
+            // The leader has copied a log in which compaction had removed all records of the follower's last epochs.
+            let is_gap = self.is_compacted && reaches_as_far && !is_candidate;
+            return if is_gap { Verdict::Truncate } else { Verdict::Refuse };
         }
-        Verdict::SetAside(self.to.max(self.log_start))
+        // Before its start, the leader cannot tell where the logs part, and the follower's whole log is about to go.
+        let is_compared = leader.diverged_end >= leader.log_start;
+        Verdict::SetAside(if is_compared { self.to.max(self.log_start) } else { self.log_start })
     }
 }
 
@@ -141,5 +141,19 @@ mod tests {
             assert_eq!([ELIGIBLE, OUT_OF_SYNC].map(|me| judge(plan, leader, me, Some(0))), expected, "{what}");
         }
         assert_eq!(judge(to(20), (0, 20), OUT_OF_SYNC, Some(5)), SetAside(Offset(50)), "the whole log");
+    }
+
+    #[test]
+    fn an_unclean_election_is_not_taken_for_a_gap_of_compaction() {
+        let compacted = PlannedTruncation { is_compacted: true, ..PLAN };
+        for unclean_epoch in [None, Some(5)] {
+            assert_eq!(judge(compacted, (0, 200), OUT_OF_SYNC, unclean_epoch), SetAside(Offset(100)));
+        }
+    }
+
+    #[test]
+    fn records_that_the_leader_cannot_compare_are_set_aside_too() {
+        assert_eq!(judge(PLAN, (100, 100), OUT_OF_SYNC, Some(5)), SetAside(Offset(100)));
+        assert_eq!(judge(PLAN, (101, 100), OUT_OF_SYNC, Some(5)), SetAside(Offset(50)));
     }
 }

@@ -234,6 +234,28 @@ fn an_unclean_election_completes_and_the_removed_records_are_set_aside() {
     });
 }
 
+/// The old leader has the only copy of the records 25 to 34. The new one has others there, and has deleted those before 30.
+#[test]
+fn records_before_the_start_of_an_unclean_leader_are_set_aside_too() {
+    let settings = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
+    with_older_copy(&settings, async |cluster, [leader, next, last], _| {
+        cluster.kill(&[next, last]);
+        cluster.all_tell("the followers leave", |partition| partition.in_sync == [leader]).await;
+        cluster.write(10).await;
+        cluster.hosts.pass(CHECKPOINT).await;
+        cluster.kill(&[leader]);
+        cluster.start(&[last]);
+        leads(cluster, last).await;
+        cluster.give_up_from(WRITTEN.into());
+        cluster.write(5).await;
+        cluster.delete_records().await;
+        cluster.start(&[leader, next]);
+        cluster.all_in_sync().await;
+        let all: Vec<RecordId> = (0..WRITTEN + 10).map(|number| RecordId { producer: 0, number }).collect();
+        assert_eq!(set_aside(cluster, leader), all);
+    });
+}
+
 /// It has committed records that the leader has not, but only because the leader has deleted them.
 #[test]
 fn a_follower_behind_the_leaders_log_start_begins_anew_without_an_election() {
