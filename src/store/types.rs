@@ -352,6 +352,9 @@ pub type HighWatermarkHook = Rc<dyn Fn(PartitionId, EndOffsets)>;
 /// Called whenever the committed end of a log with the role [`Role::Leader`] moves. Must not block.
 pub type CommitHook = Rc<dyn Fn(PartitionId, Offset)>;
 
+/// Returns true if another broker may lead a partition in the place of this one. Must not block.
+pub type DoubtHook = Rc<dyn Fn(PartitionId) -> bool>;
+
 /// What a follower does with fetched batches that begin after the end of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeadingGap {

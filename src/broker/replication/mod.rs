@@ -55,7 +55,7 @@ use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::{Monotonic, Runtime};
-use coreline_store::{CommitHook, Offer, OfferHook};
+use coreline_store::{CommitHook, DoubtHook, Offer, OfferHook};
 use corrupt_replica_repair::Repairs;
 use epoch_renewals::EpochRenewals;
 use following::Follower;
@@ -139,6 +139,10 @@ impl<R: Runtime> Replication<R> {
         shard
             .lease
             .consult_followers(Box::new(move |id| consulted.upgrade().is_none_or(|leader| leader.is_followed(id))));
+        let weak = Rc::downgrade(shard);
+        let is_in_doubt: DoubtHook =
+            Rc::new(move |id| weak.upgrade().is_some_and(|shard| shard.lease.is_in_doubt(id, shard.runtime.now())));
+        shard.store.set_up(move |store| store.pause_retention_in_doubt(Rc::clone(&is_in_doubt)));
         spawn(shard, "stalled followers", Rc::clone(&leader).watch_followers());
         spawn(shard, "replicas", Rc::clone(&this).follow_images());
         spawn(shard, "in-sync replicas", Rc::clone(&leader).keep_isr());

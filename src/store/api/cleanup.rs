@@ -3,7 +3,7 @@
 use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
-use crate::types::{CleanerOptions, CompactionState, EndOffsets, ReadError};
+use crate::types::{CleanerOptions, CompactionState, DoubtHook, EndOffsets, ReadError};
 use coreline_formats::ids::Offset;
 use coreline_io::Runtime;
 
@@ -51,6 +51,12 @@ impl<R: Runtime> PartitionLog<'_, R> {
 }
 
 impl<R: Runtime> LogStore<R> {
+    /// Pauses the retention of partitions whose leadership is in doubt. Their settings may be outdated, and the other replicas
+    /// would take over their log start if they led again. Only the first call has an effect.
+    pub fn pause_retention_in_doubt(&self, hook: DoubtHook) {
+        self.retention.pause_in_doubt(hook);
+    }
+
     /// Changes how this shard compacts, from the next cleaning on.
     pub fn configure_cleaner(&self, options: CleanerOptions) {
         self.compactor.configure(options);

@@ -44,7 +44,7 @@ use crate::removals::Removals;
 use crate::retention::untimed_segments::{FileTimes, UntimedSegments, has_no_times};
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
-use crate::types::{EndOffsets, PartitionSpec, Role, StoreError, StoreOptions};
+use crate::types::{DoubtHook, EndOffsets, PartitionSpec, Role, StoreError, StoreOptions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch;
@@ -54,6 +54,7 @@ use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, pla
 use coreline_formats::log::segment::FileKind;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
 use coreline_jobs::Kind;
+use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -78,6 +79,7 @@ pub(crate) struct Retention<R: Runtime> {
     loader: Rc<Loader<R>>,
     untimed: UntimedSegments,
     failing: FailingPartitions,
+    is_in_doubt: OnceCell<DoubtHook>,
 }
 
 impl<R: Runtime> Retention<R> {
@@ -111,7 +113,13 @@ impl<R: Runtime> Retention<R> {
             loader: Rc::clone(loader),
             untimed: UntimedSegments::default(),
             failing: FailingPartitions::new(&common.options.jobs, Kind::Retention),
+            is_in_doubt: OnceCell::new(),
         })
+    }
+
+    /// See [`crate::LogStore::pause_retention_in_doubt`].
+    pub(crate) fn pause_in_doubt(&self, hook: DoubtHook) {
+        self.is_in_doubt.get_or_init(|| hook);
     }
 
     /// Runs the retention task of this shard until the store has stopped.
@@ -182,6 +190,7 @@ impl<R: Runtime> Retention<R> {
         }
         self.close_untimed(partition);
         let mut file_times = FileTimes::default();
+        let is_in_doubt = || self.is_in_doubt.get().is_some_and(|hook| hook(partition.id));
         loop {
             let spec = partition.spec.borrow().clone();
             let now_ms = self.rt.wall_ms();
@@ -191,6 +200,7 @@ impl<R: Runtime> Retention<R> {
                 Plan::Keep { .. } => return Ok(()),
                 // The partition is leaving: the shard that it moves to continues.
                 _ if partition.leaving.get() => return Ok(()),
+                _ if is_in_doubt() => return Ok(()),
                 // The age of this segment is in its time index, which is being rebuilt.
                 Plan::Read { base } if is_rebuilding(partition, base) => return Ok(()),
                 Plan::Read { base } if has_no_times(partition, base) => {
@@ -211,7 +221,7 @@ impl<R: Runtime> Retention<R> {
                             .await
                             .map_err(io("close the active segment"))?;
                         // That may have taken long. Somebody may want to keep the records since.
-                        if policy(&partition.spec.borrow()) != policy(&spec) {
+                        if policy(&partition.spec.borrow()) != policy(&spec) || is_in_doubt() {
                             continue;
                         }
                     }

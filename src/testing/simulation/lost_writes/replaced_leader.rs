@@ -1,4 +1,5 @@
-//! A leader that is alone in sync loses contact with the controller. It must refuse writes, because it can be replaced.
+//! A leader loses contact with the controller. It must refuse writes and delete nothing, because it
+//! can be replaced.
 
 use super::{CONTROLLER, Order, leave};
 use crate::client::Connection;
@@ -6,13 +7,17 @@ use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
-use crate::small_cluster::{Cluster, TOPIC, scenario, with_cluster_of};
+use crate::small_cluster::{Cluster, TOPIC, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline::error_code::ErrorCode;
 use coreline::protocol::codec::text;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{FetchRequest, TopicName};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest, TopicName};
+
+/// The resource type of a topic's settings.
+const OF_TOPIC: i8 = 2;
 
 /// A consumer may have got that far at another leader.
 async fn fetch_beyond_the_end(cluster: &Cluster, server: ServerNumber) -> ErrorCode {
@@ -24,7 +29,7 @@ async fn fetch_beyond_the_end(cluster: &Cluster, server: ServerNumber) -> ErrorC
     answer.responses[0].partitions[0].error_code.into()
 }
 
-/// Returns whether the leader has been replaced, and whether it still acknowledges a write with `acks=1`.
+/// The leader is alone in sync. Returns whether it has been replaced, and whether it still acknowledges a write with `acks=1`.
 fn after_a_cut(topic_settings: &[(&str, &str)]) -> (bool, bool) {
     let plan = ClusterPlan { session_ms: 3000, ..ClusterPlan::of_three_with_a_controller(&SimRng::new(1)) };
     let mut found = None;
@@ -57,4 +62,32 @@ fn it_refuses_writes_if_an_unclean_election_may_replace_it() {
 #[test]
 fn it_refuses_writes_if_only_an_operator_can_replace_it() {
     assert_eq!(after_a_cut(&[("min.insync.replicas", "1")]), (false, false));
+}
+
+/// The other replicas would take over its log start when it leads again.
+#[test]
+fn it_deletes_nothing_by_a_retention_time_that_may_be_outdated() {
+    let plan = ClusterPlan { session_ms: 3000, ..ClusterPlan::of_three_with_a_controller(&SimRng::new(1)) };
+    let settings = [("retention.ms", "20000"), ("segment.ms", "1000")];
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &settings, async |cluster| {
+        cluster.write(5).await;
+        // This record stays in any case. A replica without any would be fetched again.
+        cluster.hosts.pass(ms(15_000)).await;
+        cluster.write(1).await;
+        let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        [next, last, CONTROLLER].into_iter().for_each(|other| cluster.cut(leader, other));
+        let change = AlterableConfig::default().with_name(text("retention.ms")).with_value(Some(text("-1")));
+        let topic = AlterConfigsResource::default().with_resource_type(OF_TOPIC).with_resource_name(text(TOPIC));
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(vec![change])]);
+        let keep = async |world: &_| {
+            let connection = Connection::open_to(world, "operator", next).await.map_err(lost)?;
+            let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+            if response.responses[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
+        };
+        cluster.until("keep the records for ever", keep).await;
+        cluster.hosts.pass(ms(10_000)).await;
+        [next, last, CONTROLLER].into_iter().for_each(|other| cluster.heal(leader, other));
+        cluster.write(1).await;
+        cluster.check_all().await;
+    });
 }
