@@ -26,7 +26,6 @@
 
 use super::messages::{MoveStep, MoveStepResult, Reply, Request};
 use crate::Shard;
-use crate::controller::settings::topic_config;
 use crate::controller::{CONTROLLER_SHARD, ControllerHandle};
 use coreline_cluster::controller::commands::may_move_replica;
 use coreline_cluster::controller::node_messages::QuorumCall;
@@ -40,7 +39,6 @@ use coreline_store::{Handed, Role, StoreError};
 use futures_util::future::{Either, join_all, select};
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a move waits for current requests. After that the partition stays where it is.
@@ -294,7 +292,6 @@ pub(crate) async fn carry_out<R: Runtime>(
             } else {
                 store.log(partition).take_back();
             }
-            apply_topic_config(shard, partition);
             // This load uses the state that would have moved along. If the load fails, the next request loads without
             // that state.
             drop(store.log(partition).load_end_offsets().await);
@@ -330,13 +327,11 @@ async fn hand_over<R: Runtime>(
     let (finished, too_long) = (pin!(shard.gate.remote_requests_finished()), pin!(shard.runtime.sleep(CLOSE_WITHIN)));
     if let Either::Right(_) = select(finished, too_long).await {
         shard.store.put_back(withdrawn);
-        apply_topic_config(shard, partition);
         return Err(timed_out(partition));
     }
     let state = shard.store.hand_over(withdrawn).await;
-    match &state {
-        Ok(_) => on_handed_over(partition),
-        Err(_) => apply_topic_config(shard, partition),
+    if state.is_ok() {
+        on_handed_over(partition);
     }
     state.map(|state| Some(Box::new(state))).map_err(|error| {
         let may_pass = matches!(error, StoreError::Unsettled(_));
@@ -362,16 +357,6 @@ async fn wait_for_followers<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> Re
     Ok(())
 }
 
-/// Applies the newest topic settings to a partition that stays: changes did not reach it while it was withdrawn.
-fn apply_topic_config<R: Runtime>(shard: &Shard<R>, id: PartitionId) {
-    let image = shard.image();
-    if let Some(topic) = image.topic_by_id(id.topic)
-        && shard.store.log(id).is_here()
-    {
-        shard.store.reconfigure(id, Arc::new(topic_config(&shard.config, &image, topic).0));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -382,6 +367,7 @@ mod tests {
     use futures_util::future::LocalBoxFuture;
     use std::cell::{OnceCell, RefCell};
     use std::collections::VecDeque;
+    use std::sync::Arc;
     use uuid::Uuid;
 
     const PARTITION: PartitionId = PartitionId { topic: TopicId(Uuid::from_u128(1)), index: PartitionIndex(0) };

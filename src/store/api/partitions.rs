@@ -109,6 +109,9 @@ impl<R: Runtime> LogStore<R> {
             partition.spec.borrow_mut().config = config;
             partition.retention_due_ms.set(i64::MIN);
             self.commits.sync_if_durable(id);
+        } else if let Some(departed) = self.partitions.departed(id) {
+            // It may be taken back.
+            departed.spec.borrow_mut().config = config;
         }
     }
 

@@ -376,6 +376,24 @@ fn a_partition_that_is_taken_back_has_its_newest_role() {
     });
 }
 
+#[test]
+fn a_partition_that_stays_has_its_newest_settings() {
+    let (world, node) = world(9);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 1, 0).await;
+        let keep_for = |retention_ms| store.reconfigure(id(0), LogConfig { retention_ms, ..small_config() }.into());
+        let kept_for = || store.spec(id(0)).map(|spec| spec.config.retention_ms);
+        let withdrawn = store.withdraw(id(0)).expect("it is here");
+        keep_for(1_000_000);
+        store.put_back(withdrawn);
+        assert_eq!(kept_for(), Some(1_000_000));
+        store.hand_over(store.withdraw(id(0)).expect("it is here")).await.expect("is handed over");
+        keep_for(2_000_000);
+        assert!(store.log(id(0)).take_back());
+        assert_eq!(kept_for(), Some(2_000_000));
+    });
+}
+
 /// Moves a compacted partition while the disk has no room to finish a swap of its segments. The move begins `after` the
 /// last batch or, for `None`, once a swap waits for room. Returns the time from the last batch to the move, and whether
 /// the partition stayed on its shard.
