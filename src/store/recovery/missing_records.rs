@@ -58,7 +58,20 @@ impl<R: Runtime> Loader<R> {
         if let Some(next) = gap {
             // The load that fails moves the journal's part to this file.
             let part = self.refused.path(partition.id);
-            return refused(format!("the journal continues at offset {next}"), without(part.display()));
+            let mut way_out = without(part.display());
+            if !has_segments(on_disk)
+                && let Some(first) = self.contents.with(partition.id, Recovered::last_run).flatten()
+            {
+                let (file, spec) = (self.files.dir(partition).join(LOG_START_FILE), partition.spec.borrow());
+                way_out = format!(
+                    "write the 3 lines \"0\", \"1\" and \"{} {} {first}\" to {} to keep the records from that offset on, \
+                     or {way_out}",
+                    spec.topic,
+                    partition.id.index.0,
+                    file.display()
+                );
+            }
+            return refused(format!("the journal continues at offset {next}"), way_out);
         }
         let segment = on_disk.log.segments.active();
         let indexed = segment.index().and_then(|index| index.last_entries().0);
@@ -101,13 +114,14 @@ impl<R: Runtime> Loader<R> {
             let sign = format!("the log ends at offset {end}, but there is a producer snapshot at offset {snapshot}");
             return refused(sign, self.files.segment_path(partition, snapshot, FileKind::Snapshot).display());
         }
-        // No list names the segments of a young replica. As a leader, it would have its followers delete what it lacks.
+        // No list names the segments of a young replica, or of one that has replaced them all since. As a leader, it would
+        // have its followers delete what it lacks.
         let first = on_disk.log.segments[0].base;
         let began = on_disk.log.epochs().entries().first().map_or(first, |entry| entry.start.0).max(found.start);
         if began < first
             && partition.spec.borrow().role != Role::Alone
             && !on_disk.contents.entries.is_empty()
-            && self.lists.saved(id).is_none_or(|list| list.bases.is_empty())
+            && self.lists.saved(id).is_none_or(|list| list.bases.is_empty() || list.end <= found.start)
         {
             let sign = format!("there are no segments with the offsets {began} to {}", first - 1);
             return refused(sign, self.files.dir(partition).join(EPOCHS_FILE).display());

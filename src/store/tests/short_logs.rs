@@ -127,7 +127,11 @@ fn a_replica_without_segments_does_not_begin_where_the_journal_does() {
     });
     restart(&node);
     assert!(node.remove_path(path("topic0-0")));
-    assert_refused(load(&world, &node, Role::Leader, Durability::Durable), "the journal continues at offset 3");
+    let refused = load(&world, &node, Role::Leader, Durability::Durable);
+    assert_refused(refused.clone(), "the journal continues at offset 3");
+    assert_refused(refused, "\"0\", \"1\" and \"topic0 0 3\" to ");
+    node.put_file(path("topic0-0/log-start-offset-checkpoint"), b"0\n1\ntopic0 0 3\n");
+    assert_eq!(load(&world, &node, Role::Leader, Durability::Durable), Ok(5));
 }
 
 #[test]
@@ -140,6 +144,24 @@ fn a_young_replica_does_not_begin_with_its_second_segment() {
     restart(&node);
     assert!(node.remove_path(segment()));
     assert_refused(load(&world, &node, Role::Leader, Durability::Durable), "no segments with the offsets 0 to ");
+}
+
+#[test]
+fn a_list_of_deleted_segments_does_not_vouch_for_the_first_one() {
+    let (world, node) = world(2);
+    world.block_on(async {
+        let store = open_log(&node, Role::Leader, Durability::Durable).await;
+        append(&store, 0..5, LARGE).await;
+        store.shutdown().await.expect("closes");
+        let store = open_log(&node, Role::Leader, Durability::Durable).await;
+        append(&store, 5..100, LARGE).await;
+        store.log(id(0)).delete_local_records(Offset(50)).await.expect("deleted");
+    });
+    restart(&node);
+    let segments = node.files().into_iter().map(|(path, _)| path);
+    let first = segments.filter(|file| file.starts_with(path("topic0-0")) && file.extension() == Some("log".as_ref()));
+    assert!(node.remove_path(first.min().expect("a segment")));
+    assert_refused(load(&world, &node, Role::Leader, Durability::Durable), "no segments with the offsets 50 to ");
 }
 
 #[test]
