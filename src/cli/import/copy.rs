@@ -12,7 +12,7 @@
 use super::kafka_directory::PartitionFiles;
 use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::{bases_of, names, read_if_there, sync_dir, write_synced};
-use coreline_formats::ids::TopicId;
+use coreline_formats::ids::{Offset, TopicId};
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::segment::{FileKind, file_name};
@@ -266,8 +266,11 @@ fn copy_small_files(job: &Job<'_>, files: &[String], end: i64, copied: &mut BTre
     }
     if files.iter().any(|name| name == EPOCHS_FILE) {
         let text = fs::read(job.files.path.join(EPOCHS_FILE))?;
-        if std::str::from_utf8(&text).is_ok_and(|text| LeaderEpochs::decode(text).is_some()) {
-            put(EPOCHS_FILE.to_owned(), &text)?;
+        if let Some(mut epochs) = std::str::from_utf8(&text).ok().and_then(LeaderEpochs::decode) {
+            // Those of a tiered topic begin in Kafka's object store. A replica would take that for a lost segment.
+            let first = bases_of(files, FileKind::Log).first().copied().unwrap_or_default();
+            epochs.truncate_from_start(Offset(first));
+            put(EPOCHS_FILE.to_owned(), epochs.encode().as_bytes())?;
         }
     }
     let checkpoints = [(LOG_START_FILE, job.files.log_start), ("cleaner-offset-checkpoint", job.files.cleaned_to)];

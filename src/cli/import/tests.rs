@@ -224,6 +224,21 @@ fn records_that_are_deleted_between_two_imports_stay_deleted() {
 }
 
 #[test]
+fn leader_epochs_begin_with_the_first_local_segment() {
+    let kafka = Kafka::new();
+    let mut batch = BatchBuilder::default();
+    batch.push(1, None, Some(b"v"));
+    let orders = kafka.path().join("orders-0");
+    for name in names(&orders).expect("the files").iter().filter(|name| name.starts_with('0')) {
+        fs::remove_file(orders.join(name)).expect("removed");
+    }
+    kafka.write("orders-0/00000000000000000030.log", &batch.build(Offset(30), LeaderEpoch(2)));
+    kafka.import(&["--accept-loss"]).expect("imports");
+    let epochs = fs::read_to_string(kafka.new_path().join("orders-0/leader-epoch-checkpoint")).expect("a file");
+    assert_eq!(epochs, "0\n1\n2 30\n");
+}
+
+#[test]
 fn records_that_are_missing_at_the_end_are_noticed() {
     let kafka = Kafka::new();
     kafka.write("recovery-point-offset-checkpoint", b"0\n2\norders 0 31\npayments 0 20\n");
