@@ -92,11 +92,21 @@ impl DryRun {
         done: impl Iterator<Item = &'a String>,
         failed: &[String],
     ) -> Result<(), String> {
+        self.check_changes(("deleted", "would delete"), done, failed)
+    }
+
+    /// Fails if some changes have `failed`. The message also names the others, after one of the [words](Self::words).
+    pub(crate) fn check_changes<'a>(
+        self,
+        (made, planned): (&str, &str),
+        done: impl Iterator<Item = &'a String>,
+        failed: &[String],
+    ) -> Result<(), String> {
         let done: Vec<_> = done.map(String::as_str).collect();
         match (failed, &done[..]) {
             ([], _) => Ok(()),
             (_, []) => Err(failed.join("; ")),
-            _ => Err(format!("{}; {} {}", failed.join("; "), self.words("deleted", "would delete"), done.join(", "))),
+            _ => Err(format!("{}; {} {}", failed.join("; "), self.words(made, planned), done.join(", "))),
         }
     }
 

@@ -234,12 +234,17 @@ pub(super) fn create(
     if replicas == -1 {
         warn_of_single_replicas(client, &created);
     }
-    let change = |t: &CreatableTopicResult| match t.error_code {
-        0 => Ok((t.name.to_string(), true)),
-        TOPIC_ALREADY_EXISTS if if_not_exists => Ok((t.name.to_string(), false)),
-        code => Err(refusal(t.name.as_str(), code, t.error_message.as_ref())),
-    };
-    created.iter().map(change).collect()
+    let (mut changes, mut failed) = (Changes::new(), Vec::new());
+    for topic in &created {
+        match topic.error_code {
+            0 => changes.push((topic.name.to_string(), true)),
+            TOPIC_ALREADY_EXISTS if if_not_exists => changes.push((topic.name.to_string(), false)),
+            code => failed.push(refusal(topic.name.as_str(), code, topic.error_message.as_ref())),
+        }
+    }
+    let done = changes.iter().filter(|(_, is_created)| *is_created).map(|(name, _)| name);
+    DryRun { is_on: mode == Mode::ValidateOnly }.check_changes(("created", "would create"), done, &failed)?;
+    Ok(changes)
 }
 
 /// Warns of new topics that got one replica by default, although the cluster could hold more.

@@ -375,3 +375,17 @@ fn a_deletion_that_fails_in_part_names_what_it_has_deleted() {
     }
     node.stop();
 }
+
+#[test]
+fn a_creation_that_fails_in_part_names_what_it_has_created() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &SETTINGS);
+    node.ok(&["topic", "create", "t"], "");
+    for (flags, expected) in [(&["--dry-run"][..], "; would create a, b\n"), (&[], "; created a, b\n")] {
+        let output = node.run(&[&["topic", "create", "a", "t", "b"], flags].concat(), "");
+        let why = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{why}");
+        assert!(why.contains("t: TOPIC_ALREADY_EXISTS") && why.contains(expected), "{why}");
+    }
+    node.stop();
+}
