@@ -316,7 +316,8 @@ impl<R: Runtime> StateCheckpoints<R> {
     async fn remove_file(&self) -> IoResult<()> {
         match self.rt.remove_file(&self.path).await {
             Err(error) if error.kind == IoErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+            // The file may be gone nevertheless. Then the next attempt would not sync the directory.
+            Err(error) => return Err(self.lifecycle.directory_failed(error)),
             Ok(()) => {
                 let dir = self.path.parent().expect("a file in a directory");
                 // Without the sync a power loss could bring the file back, and later changes would not invalidate its

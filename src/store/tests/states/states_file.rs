@@ -186,3 +186,20 @@ fn what_follows_a_rename_that_found_no_room_is_found() {
         assert_eq!(numbers(&store, 0).await, (0..=last).collect::<Vec<_>>());
     });
 }
+
+#[test]
+fn a_removal_that_fails_ends_the_process() {
+    let (world, node) = world(59);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open(&node, &fatals, 2, 0).await;
+        append(&store, (0..2).map(|n| batch_of(&[n], 100))).await;
+        flush(&store, id(0)).await;
+        node.disk_faults(|f| f.fail_next(DiskOp::Meta, checkpoints::states::file::STATES_FILE));
+        let removed = run_task(&node, async move { store.states.remove_all().await.is_ok() }).await;
+        assert_eq!(removed, None, "the process goes on");
+    });
+    assert_eq!(fatals.take(), [FatalReason::Directory]);
+    die(&node, CrashKind::Kill);
+    with_store(&world, &node, async |store| assert_eq!(numbers(&store, 0).await, [0, 1]));
+}
