@@ -85,6 +85,11 @@ pub trait File: 'static {
     /// Returns the length of the file in bytes.
     fn size(&self) -> impl Future<Output = IoResult<u64>>;
 
+    /// Returns true if the file has more than one name, through hard links.
+    fn has_other_names(&self) -> impl Future<Output = IoResult<bool>> {
+        std::future::ready(Ok(false))
+    }
+
     /// Closes the file and reports errors that a drop would hide.
     fn close(self) -> impl Future<Output = IoResult<()>>;
 }

@@ -10,7 +10,7 @@ use crate::linux::{OtherDisk, Parts, check_directory, checked_len, parent_of};
 use bytes::Bytes;
 use std::io;
 use std::os::fd::{AsRawFd, IntoRawFd};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -187,6 +187,11 @@ impl File for EpollFile {
 
     async fn reserve(&self, len: u64) -> IoResult<()> {
         self.call("fallocate", move |file| reserve(file, len)).await.map_err(|error| error.at(len))
+    }
+
+    async fn has_other_names(&self) -> IoResult<bool> {
+        let metadata = self.shared().metadata();
+        metadata.map(|metadata| metadata.nlink() > 1).map_err(|cause| IoError::new("fstat", cause).on(&self.path))
     }
 
     async fn size(&self) -> IoResult<u64> {

@@ -68,6 +68,10 @@ impl File for LinuxFile {
         with_file!(self, file => file.size().await)
     }
 
+    async fn has_other_names(&self) -> IoResult<bool> {
+        with_file!(self, file => file.has_other_names().await)
+    }
+
     async fn close(self) -> IoResult<()> {
         with_file!(self, file => file.close().await)
     }

@@ -114,9 +114,14 @@ impl UringFile {
         IoError::new(operation, cause).on(&self.path)
     }
 
-    /// Returns the length in bytes. The kernel has the metadata of an open file in memory, so a direct call is cheaper
-    /// than the ring. glommio's own method uses the path, which is wrong after a rename.
+    /// Returns the length in bytes.
     fn stat_len(&self) -> IoResult<u64> {
+        Ok(u64::try_from(self.stat()?.st_size).unwrap_or(0))
+    }
+
+    /// Returns the metadata of the file. The kernel has the metadata of an open file in memory, so a direct call is cheaper
+    /// than the ring. glommio's own method uses the path, which is wrong after a rename.
+    fn stat(&self) -> IoResult<libc::stat> {
         let mut stat = std::mem::MaybeUninit::<libc::stat>::uninit();
         // SAFETY: the descriptor is open as long as the handle; the kernel fills the struct if it returns 0.
         #[allow(unsafe_code)]
@@ -126,7 +131,7 @@ impl UringFile {
             }
             stat.assume_init()
         };
-        Ok(u64::try_from(stat.st_size).unwrap_or(0))
+        Ok(stat)
     }
 
     /// Reads at most [`READ_BYTES_MAX`] bytes with one operation, without a copy.
@@ -336,6 +341,10 @@ impl File for UringFile {
             Handle::Buffered(file) => file.pre_allocate(len, true).await,
         }
         .map_err(|error| self.error("fallocate", cause_of(error)).at(len))
+    }
+
+    async fn has_other_names(&self) -> IoResult<bool> {
+        Ok(self.stat()?.st_nlink > 1)
     }
 
     async fn size(&self) -> IoResult<u64> {

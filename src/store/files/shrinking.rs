@@ -24,6 +24,8 @@ pub(super) fn step_bytes<R: Runtime>(rt: &R, options: &StoreOptions) -> u64 {
 /// would look like a corrupt segment.
 pub(super) async fn shrink<R: Runtime>(rt: &R, options: &StoreOptions, path: &Path) {
     let Ok(file) = rt.open(path, OpenOptions::default()).await else { return };
+    // A hard link, such as one in an operator's copy, must keep its bytes. The removal frees no blocks then.
+    let Ok(false) = file.has_other_names().await else { return };
     let Ok(mut len) = file.size().await else { return };
     let Some(dir) = path.parent().filter(|_| len > step_bytes(rt, options)) else { return };
     if rt.sync_dir(dir).await.is_err() {

@@ -165,3 +165,28 @@ fn preallocate(backend: Backend) {
         }
     });
 }
+
+#[test]
+fn a_removal_leaves_a_hard_link_whole() {
+    for backend in [Backend::Uring, Backend::Epoll] {
+        let dir = directory();
+        let path = dir.path().to_path_buf();
+        on_shard(backend, move |rt| {
+            let path = path.clone();
+            async move {
+                let store = open_in(rt, path.clone()).await;
+                // A batch of this size creates the directory.
+                store.append(id(0), batch_of(&[1], 500_000), LOCAL).await.expect("acked");
+                let (deleted, link) = (path.join("topic0-0/old.log.deleted"), path.join("copy"));
+                std::fs::write(&deleted, vec![1; 64 << 10]).expect("written");
+                std::fs::hard_link(&deleted, &link).expect("linked");
+                let partition = store.partitions.get_active(id(0)).expect("assigned");
+                let file = store.files.dir(&partition).join("old.log.deleted");
+                store.files.remove_deleted(&file).await.expect("removed");
+                assert!(!deleted.exists());
+                assert_eq!(std::fs::metadata(&link).expect("the link").len(), 64 << 10, "{backend:?}");
+                store.shutdown().await.expect("closes");
+            }
+        });
+    }
+}
