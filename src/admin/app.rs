@@ -131,7 +131,17 @@ impl App {
         asker: Asker,
         work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let Ok(place) = timeout(WAIT_MAX, self.work.take(&asker)).await else {
+        self.on_thread_for(&asker, asker.clone(), work).await
+    }
+
+    /// As [`Self::on_thread`], but the thread counts towards the share of `user`.
+    pub(crate) async fn on_thread_for<T: Send + 'static>(
+        &self,
+        user: &Asker,
+        asker: Asker,
+        work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let Ok(place) = timeout(WAIT_MAX, self.work.take(user)).await else {
             let why = "too many page requests are waiting for brokers: try again shortly";
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
         };
@@ -158,5 +168,30 @@ impl App {
     /// Returns the queues to the cores.
     pub(super) fn link(&self) -> &HttpLink {
         &self.link
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_broker::http_link::http_link;
+    use coreline_security::{Groups, Principal};
+    use futures_util::FutureExt;
+
+    #[test]
+    fn work_with_the_rights_of_the_node_takes_a_place_of_its_user() {
+        let (link, _to_cores) = http_link();
+        let app = App::new(Arc::new(BrokerConfig::of(&[])), link);
+        let principal = Arc::new(Principal::user("greedy"));
+        let user = Asker::User { principal, address: ([127, 0, 0, 1], 1).into(), groups: Groups::default() };
+        let take_all = |asker: &Asker| std::iter::from_fn(|| app.work.try_take(asker)).collect::<Vec<_>>();
+        let runtime = crate::runtime().expect("a runtime");
+        let _context = runtime.enter();
+        let held = take_all(&user);
+        let mut search = std::pin::pin!(app.on_thread_for(&user, Asker::Node, |_| Ok(())));
+        assert!(search.as_mut().now_or_never().is_none());
+        assert_eq!(take_all(&Asker::Node).len(), WORK_MAX - held.len());
+        drop(held);
+        assert!(runtime.block_on(search).is_ok());
     }
 }

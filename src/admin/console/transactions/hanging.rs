@@ -47,7 +47,8 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         let topics = topics(&image, query, is_seen);
         // By the rights of the node: with those of a user who may not see all transactional ids, a transaction of
         // somebody else would look as if nobody ended it. The list has only topics that the user may read.
-        let found = app.on_thread(Asker::Node, move |work| search(work, topics, minutes)).await?;
+        let found =
+            app.on_thread_for(&asked.user.asker(), Asker::Node, move |work| search(work, topics, minutes)).await?;
         let may = |operation| is_offered(app, &asked.user, operation, Resource::Cluster);
         content = html! { (content) (show(&found, query, may(Operation::Alter) || may(Operation::ClusterAction))) };
     }
