@@ -162,7 +162,8 @@ impl<R: Runtime> Locator<'_, R> {
         let Some(recorded) = self.disks.disk_of(id).filter(|recorded| *recorded != disk) else { return };
         let newer = self.disks.dir(recorded);
         if newer.is_online() {
-            return self.set_aside(id, disk, &format!("the replica in {} has got records since", newer.name)).await;
+            let why = format!("the replica is now in {}, which may have other records", newer.name);
+            return self.set_aside(id, disk, &why).await;
         }
         tracing::warn!(
             "{} has an old copy of {}, which is not used, because the replica was made again on an absent disk, last mounted \
