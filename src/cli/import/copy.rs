@@ -16,7 +16,7 @@ use coreline_formats::ids::{Offset, TopicId};
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_formats::log::{batch, partition_metadata, txn_index};
+use coreline_formats::log::{batch, log_start, partition_metadata, txn_index};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -114,7 +114,7 @@ fn bytes_of(job: &Job<'_>, bases: &[i64]) -> io::Result<u64> {
 
 /// Returns the text of a file with an offset of the partition. Kafka has one such file for all partitions.
 fn checkpoint(job: &Job<'_>, offset: i64) -> String {
-    format!("0\n1\n{} {} {offset}\n", job.topic, job.index)
+    log_start::encode(job.topic, job.index, offset)
 }
 
 /// Returns true if an earlier call has copied everything, and segments and log start have not changed since.

@@ -14,7 +14,6 @@ use super::data_dir::{
     META_PROPERTIES, METADATA, bases_of, lock, names, partitions, read_if_there, read_topics, sync_dir, write_file,
     write_synced,
 };
-use super::dump::checkpoints::log_start;
 use super::node_directories::{NodeDirectories, is_same};
 use crate::dry_run::DryRun;
 use crate::table::joined;
@@ -30,6 +29,7 @@ use coreline_formats::log::batch;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
 use coreline_formats::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage};
 use coreline_formats::log::journal::{FrameHeader, Lap, decode_frame};
+use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
 use serde_json::json;
 use std::collections::hash_map::RandomState;
@@ -183,7 +183,8 @@ fn journal(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
         owner.as_ref().is_some_and(|owner| may_lead.any(|other| other.0 != owner.node_id))
     };
     let is_replicated = |id| names.partition(id).is_some_and(|partition| partition.replicas.len() > 1);
-    let start = |id| log_start(&fs::read_to_string(directories.get(&id)?.join("log-start-offset-checkpoint")).ok()?);
+    let start =
+        |id| log_start::decode(&fs::read_to_string(directories.get(&id)?.join("log-start-offset-checkpoint")).ok()?);
     // Without segments, the journal of a replica must begin at its log start offset.
     let begins = |id| (is_elsewhere(id) || is_replicated(id)).then(|| start(id).unwrap_or(0));
     let in_segments = |id: PartitionId| directories.get(&id).and_then(|dir| segments_end(dir));

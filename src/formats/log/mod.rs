@@ -13,6 +13,7 @@ pub mod journal;
 pub mod leader_epochs;
 pub mod local_schema_logs;
 pub mod log_config;
+pub mod log_start;
 pub mod new_records;
 pub mod partition_metadata;
 pub mod partition_state;

@@ -31,6 +31,7 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::types::{StoreError, StoreOptions};
 use bytes::Bytes;
+use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, Runtime};
 use std::cell::RefCell;
@@ -186,7 +187,7 @@ impl<R: Runtime> PartitionFiles<R> {
         match self.small_file(dir, LOG_START_FILE, contents).await {
             Ok(text) => {
                 let text = String::from_utf8_lossy(&text);
-                let start = text.lines().nth(2).and_then(|l| l.rsplit(' ').next()).and_then(|n| n.trim().parse().ok());
+                let start = log_start::decode(&text);
                 if start.is_none() {
                     let path = dir.join(LOG_START_FILE);
                     tracing::warn!(path = %path.display(), "the log start offset is corrupt; deleted records may reappear");

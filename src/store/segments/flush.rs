@@ -17,6 +17,7 @@ use crate::lifecycle::storage_full;
 use crate::partition::{Flushed, Partition, Piece};
 use crate::segments::SegmentWriter;
 use bytes::Bytes;
+use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, Runtime, WriteSyncError};
@@ -312,7 +313,7 @@ impl<R: Runtime> SegmentWriter<R> {
         self.write_epochs(partition).await?;
         let Some(start) = partition.with(|log| log.take_start_to_write()).flatten() else { return Ok(()) };
         let spec = partition.spec.borrow().clone();
-        let text = format!("0\n1\n{} {} {start}\n", spec.topic, spec.id.index);
+        let text = log_start::encode(&spec.topic, spec.id.index.0, start);
         let written = self
             .files
             .side_files(partition)

@@ -3,6 +3,7 @@
 use super::super::Kind;
 use super::Dump;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
 use std::io;
 
@@ -21,7 +22,7 @@ pub(super) fn print(bytes: &[u8], kind: Kind, dump: &mut Dump<'_>) -> io::Result
             let id = partition_metadata::decode(&text).map(partition_metadata::encode_id);
             writeln!(dump.out, "topicId: {}", id.unwrap_or_default())
         }
-        _ => writeln!(dump.out, "logStartOffset: {}", log_start(&text).unwrap_or_default()),
+        _ => writeln!(dump.out, "logStartOffset: {}", log_start::decode(&text).unwrap_or_default()),
     }
 }
 
@@ -30,11 +31,7 @@ pub(in crate::log) fn checkpoint_problem(text: &str, kind: Kind) -> Option<Strin
     let (good, what) = match kind {
         Kind::LeaderEpochs => (LeaderEpochs::decode(text).is_some(), "increasing leader epochs"),
         Kind::TopicId => (partition_metadata::decode(text).is_some(), "version 0 and a topic id"),
-        _ => (log_start(text).is_some(), "version 0 and one entry with a partition and its log start offset"),
+        _ => (log_start::decode(text).is_some(), "version 0 and one entry with a partition and its log start offset"),
     };
     (!good).then(|| format!("expected {what}"))
-}
-
-pub(in crate::log) fn log_start(text: &str) -> Option<i64> {
-    text.lines().nth(2)?.rsplit(' ').next()?.trim().parse().ok()
 }

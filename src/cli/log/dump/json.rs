@@ -1,7 +1,7 @@
 //! The content of files as JSON: for each batch, entry or frame an object on a line of its own, which names the file.
 
 use super::super::batch_reader::{BatchReader, Next};
-use super::{Dump, Options, checkpoints, journal, segment};
+use super::{Dump, Options, journal, segment};
 use crate::internal_records::record as internal_record;
 use crate::json_records::text_or_hex;
 use crate::log::{Kind, kind_of};
@@ -14,6 +14,7 @@ use coreline_formats::log::batch::{self, Record, RecordBatchHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::producer_state::snapshot_entries;
 use coreline_formats::log::segment::{FileKind, file_name};
@@ -222,7 +223,7 @@ fn of_checkpoint(kind: Kind, text: &str) -> Vec<Value> {
             id.map(|id| json!({ "topic_id": id })).into_iter().collect()
         }
         Kind::LogStart => {
-            checkpoints::log_start(text).map(|start| json!({ "log_start_offset": start })).into_iter().collect()
+            log_start::decode(text).map(|start| json!({ "log_start_offset": start })).into_iter().collect()
         }
         _ => Vec::new(),
     }

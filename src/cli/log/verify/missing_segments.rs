@@ -3,12 +3,12 @@
 
 use super::files::Finding;
 use crate::log::data_dir::{bases_of, names, properties_of_any, topics};
-use crate::log::dump::checkpoints::log_start;
 use crate::log::dump::journal::frames;
 use crate::log::node_directories::NodeDirectories;
 use bytes::Bytes;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::Entry;
+use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode};
 use coreline_formats::log::segment::FileKind;
@@ -99,7 +99,7 @@ fn interpret(
     let bases = bases_of(&names(partition).unwrap_or_default(), FileKind::Log);
     let small = |name: &str| fs::read_to_string(partition.join(name)).ok();
     let start = small("log-start-offset-checkpoint");
-    let start = start.and_then(|text| log_start(&text)).unwrap_or(0);
+    let start = start.and_then(|text| log_start::decode(&text)).unwrap_or(0);
     let start = journaled.max(start);
     let rewrite =
         small("segments-rewritten").map_or(0, |text| u64::from_str_radix(text.trim(), 16).unwrap_or(u64::MAX));
