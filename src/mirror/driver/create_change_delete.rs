@@ -131,6 +131,13 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Returns the link that a request asks for.
     pub(super) fn link_of(&self, request: &AlterMirrorRequest) -> Result<Link, CommandError> {
+        // Only links of earlier versions may have a syntax whose cost has no limit. A reversal may name such a link again.
+        let is_stored =
+            self.host.image().mirrors.links.get(&request.name).is_some_and(|link| link.topics == request.pattern);
+        if !is_stored {
+            Pattern::new(&request.pattern)
+                .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
+        }
         self.changed(released_link(request), &Options::of(request).map_err(invalid)?.change)
     }
 
@@ -207,9 +214,6 @@ impl<H: MirrorHost> Mirrors<H> {
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
         check_new_link(&self.host.image(), name)?;
-        // Only links of earlier versions may have a syntax whose cost has no limit.
-        Pattern::new(&link.topics)
-            .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
         let (source, cluster) = self.connect(name, &mut link).await?;
         let mut warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
         warnings.extend(note_on_exclusion(&Selection::of(&link).map_err(invalid)?));

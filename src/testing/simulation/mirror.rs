@@ -482,3 +482,15 @@ fn a_tombstone_that_may_have_been_missed_blocks_the_promotion() {
         assert_eq!(range(target).await, (0, 10));
     });
 }
+
+#[test]
+fn a_new_pattern_in_the_legacy_syntax_is_refused() {
+    with_two(1, &[], async |source, target| {
+        let source = source.world.servers[0].address().to_string();
+        let request = AlterMirrorRequest { source, pattern: "(?x) a".to_owned(), ..AlterMirrorRequest::default() };
+        for action in [Action::Plan, Action::CheckReverse, Action::Reverse, Action::Create] {
+            let why = try_alter(&target.world, action, &request).await.expect_err("it must be refused");
+            assert!(why.contains("expected a regular expression"), "{why}");
+        }
+    });
+}
