@@ -11,11 +11,12 @@ use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{CompactionState, ReadError};
+use std::collections::BTreeSet;
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,
     context: &RequestContext,
-    request: CompactTopicRequest,
+    mut request: CompactTopicRequest,
 ) -> CompactTopicResponse {
     let refuse = |code: ErrorCode, message: String| CompactTopicResponse {
         error_code: code.code(),
@@ -26,6 +27,13 @@ pub(super) async fn handle<R: Runtime>(
     if let Err(code) = context.rights.check(needed, Resource::Topic(&request.topic)) {
         return refuse(code, format!("the client needs {} permission on topic {}", needed.name(), request.topic));
     }
+    let count = request.partitions.len();
+    let remove_repeated = move || {
+        let mut seen = BTreeSet::new();
+        request.partitions.retain(|index| seen.insert(*index));
+        request
+    };
+    let request = shard.off_core_if_many(count, remove_repeated).await;
     let named = |topic: &str, index: i32| {
         topic == request.topic && (request.partitions.is_empty() || request.partitions.contains(&index))
     };

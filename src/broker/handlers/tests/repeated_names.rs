@@ -4,6 +4,7 @@ use super::groups::ready;
 use super::harness::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::compact_topic::CompactTopicRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::TopicResponse;
@@ -78,5 +79,16 @@ fn groups_their_offsets_and_transactional_ids_are_described_once() {
         let topics = response.groups.iter().flat_map(|group| &group.topics);
         let found = topics.flat_map(|topic| topic.partitions.iter().map(|partition| partition.partition_index));
         assert_eq!(found.collect::<Vec<_>>(), [0, 1]);
+    });
+}
+
+#[test]
+fn a_compaction_request_handles_each_partition_once() {
+    let node = Node::start(2, &[]);
+    node.world.block_on(async {
+        node.create("t", 2, &[("cleanup.policy", "compact")]).await;
+        let request = CompactTopicRequest { topic: "t".to_owned(), partitions: vec![1, 0, 1, 7, 0], begin: true };
+        let response = node.connect().await.ask(0, &request).await;
+        assert_eq!(response.partitions.iter().map(|partition| partition.index).collect::<Vec<_>>(), [1, 0, 7]);
     });
 }
