@@ -51,5 +51,12 @@ async fn redrive<H: ShareHost>(
         return Err(refusal(ErrorCode::UnknownTopicId));
     }
     let (shard, _) = shares.host.locate(&image, id).map_err(refusal)?;
+    // Spans outlast an offset reset. Those of unknown partitions would use up their limit, and one that ends in a future epoch
+    // would cover the letters of all epochs before it. Both errors are retriable, because this broker's metadata may lag.
+    let letters_in = PartitionId { topic: TopicId(request.letters_in.0), index: PartitionIndex(request.letters_in.1) };
+    let epoch = image.partition(letters_in).ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?.leader_epoch.0;
+    if request.oldest.epoch > epoch || letters.iter().any(|letter| letter.position.epoch > epoch) {
+        return Err(refusal(ErrorCode::UnknownLeaderEpoch));
+    }
     shares.redrive(shard, id, request).await
 }

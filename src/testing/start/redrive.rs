@@ -6,7 +6,10 @@ use crate::console_groups::post;
 use crate::harness::eventually;
 use crate::http::ANY_PORT;
 use crate::{Node, directory, lines, text};
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::AcknowledgeType::{Accept, Reject};
+use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest};
+use kafka_protocol::messages::MetadataRequest;
 use serde_json::Value;
 use std::path::Path;
 
@@ -96,6 +99,36 @@ fn each_letter_is_redriven_once_and_only_to_its_group() {
     assert_eq!(node.ok(&["group", "redrive", "q"], ""), "redrove 0 letters from dlq.t; redriven before: 7\n");
     assert_eq!(node.ok(&["consume", "t", "--share", "q", "--exit"], ""), lines(5..6));
     assert_eq!(node.ok(&["consume", "t", "--exit"], ""), lines(0..6));
+    node.kill();
+}
+
+#[test]
+fn letters_of_unknown_partitions_and_future_epochs_are_refused() {
+    let dir = directory();
+    let node = start(dir.path(), 1, &["q"]);
+    let mut member = Member::new(&node, "q");
+    reject(&node, &mut member, "q", 1);
+    let topics = member.client.call(&MetadataRequest::default().with_topics(None)).expect("metadata").topics;
+    let topic = topics.iter().find(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == "dlq.t"));
+    let dead_letters = topic.expect("the topic").topic_id;
+    let (first, future) = (Position::default(), Position { epoch: i32::MAX, offset: 0 });
+    for (index, oldest, position, expected) in [
+        (9999, first, first, ErrorCode::UnknownTopicOrPartition),
+        (0, future, first, ErrorCode::UnknownLeaderEpoch),
+        (0, first, future, ErrorCode::UnknownLeaderEpoch),
+    ] {
+        let request = RedriveRequest {
+            group: "q".to_owned(),
+            topic: "t".to_owned(),
+            topic_id: member.topic.0,
+            letters_in: (dead_letters, index),
+            oldest,
+            letters: vec![Letter { position, ..Letter::default() }],
+            ..RedriveRequest::default()
+        };
+        assert_eq!(member.client.call_version(&request, 0).expect("a response").error_code, expected.code());
+    }
+    assert_eq!(redrive(&node, ""), ["0"]);
     node.kill();
 }
 
