@@ -107,6 +107,13 @@ fn prepare(records: &[u8], end: i64, epoch: LeaderEpoch) -> Result<Vec<Batch>, C
     let cursor = Cursor::new(LocalEnd { end, ..LocalEnd::default() }, 0..limit, epoch, true, false);
     let accepted = cursor.and_then(|mut cursor| cursor.accept(records, limit, 0));
     let accepted = accepted.map_err(|(Fault::Retry(why) | Fault::Stop(why) | Fault::Short(why))| corrupt(why))?;
+    // Such a producer counts as ended, so it would get no abort marker, and its transaction would stay open.
+    let lacks_epoch = |(header, _): &Batch| {
+        header.is_transactional() && !header.is_control() && header.producer_id.0 >= 0 && header.producer_epoch.0 < 0
+    };
+    if accepted.batches.iter().any(lacks_epoch) {
+        return Err(corrupt("a transactional batch has a negative producer epoch".to_owned()));
+    }
     Ok(accepted.batches.into_iter().map(without_producer).collect())
 }
 
@@ -315,8 +322,11 @@ mod tests {
         let (intact, large) = (one(10, 0, b"a"), vec![0; RestoreRecordsRequest::BYTES_MAX]);
         let mut flipped = intact.clone();
         *flipped.last_mut().expect("bytes") ^= 1;
+        let mut ended = BatchBuilder::default().attributes(TRANSACTIONAL).producer(ProducerId(7), ENDED, 5);
+        ended.push(1234, None, None);
         let table = [
             flipped,
+            ended.build(Offset(10), LeaderEpoch(9)),
             intact[..intact.len() - 1].to_vec(),
             one(3, 0, b"a"),
             intact.repeat(2),
