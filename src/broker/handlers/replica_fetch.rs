@@ -21,11 +21,11 @@ pub(super) fn handle<R: Runtime>(
 ) -> Result<Handled, Close> {
     let RequestContext { request, session, mut timeline, rights, .. } = context;
     let shard = replication.shard();
-    let fetch: ReplicaFetchRequest = codec::decode(&request, body).map_err(Close::because)?;
     if let Err(error) = rights.check(Operation::ClusterAction, Resource::Cluster) {
         let frame = encode(&request, error, Vec::new());
         return Ok(Handled::Ready(TimedResponse { frame, timeline }));
     }
+    let fetch: ReplicaFetchRequest = codec::decode(&request, body).map_err(Close::because)?;
     let home = u16::try_from(fetch.core).map(ShardId).map_err(Close::because)?;
     if home != shard.id {
         let exists = usize::from(home.0) < shard.shards;
