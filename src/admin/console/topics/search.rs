@@ -8,8 +8,8 @@
 //! newest first, two wanted      p0  … 10:01 | 10:04 10:07    both windows end before 10:06, so 10:07 and 10:06
 //!                               p1  … 10:02 | 10:05 10:06    are the newest of all
 //! ```
-//! Timestamps of producers may be in disorder. Then records that follow each other in a partition are shown in disorder, too;
-//! none is lost, and a few may be shown twice.
+//! Timestamps of producers may be in disorder. Then the pages are not in the order of time, but each record is on
+//! exactly one of them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -65,7 +65,8 @@ pub(super) struct Search<T> {
     order: Order,
     wanted: usize,
     parts: BTreeMap<i32, Part>,
-    /// At most `wanted`, in the wanted order.
+    /// At most `wanted`, in the wanted order. Those of a partition are its first matches in reading order, without a gap, because
+    /// the next page continues from a single offset.
     found: Vec<Found<T>>,
     /// The number of records that were read.
     pub seen: i64,
@@ -125,7 +126,7 @@ impl<T> Search<T> {
         let rank = |time: Option<i64>| time.map(|time| self.order.rank(time));
         let last = self.found.last().filter(|_| self.found.len() >= self.wanted);
         let last = rank(last.map(|found| found.time));
-        let open = self.parts.iter().filter(|(_, part)| !part.left.is_empty());
+        let open = self.parts.iter().filter(|(_, part)| !part.left.is_empty() && part.passed.is_none());
         // A partition of which nothing is known has the rank `None`, which is the smallest.
         let (partition, part) = open.min_by_key(|(_, part)| rank(part.reached))?;
         if last.is_some() && rank(part.reached) >= last {
@@ -159,9 +160,16 @@ impl<T> Search<T> {
         let order = self.order;
         self.found.sort_by_key(|found| (order.rank(found.time), found.partition, order.rank(found.offset)));
         while self.found.len() > self.wanted {
-            let Some(Found { partition, offset, .. }) = self.found.pop() else { return };
+            let Some(index) = self.found.iter().rposition(|found| self.is_last_of_partition(found)) else { return };
+            let Found { partition, offset, .. } = self.found.remove(index);
             self.pass(partition, Some(offset));
         }
+    }
+
+    /// Returns true if no found record of the same partition follows in reading order, so that evicting this one leaves no gap.
+    fn is_last_of_partition(&self, found: &Found<T>) -> bool {
+        let mut same = self.found.iter().filter(|other| other.partition == found.partition);
+        same.all(|other| self.order.rank(other.offset) <= self.order.rank(found.offset))
     }
 
     /// Gives up a partition that cannot be read.
@@ -252,6 +260,14 @@ mod tests {
     }
 
     #[test]
+    fn a_timestamp_out_of_order_does_not_stall_paging() {
+        let log: Log = vec![(1..200).chain([0]).map(Some).collect()];
+        assert_eq!(search(&log, Order::NewestFirst, 50, None, |_| true).1, BTreeMap::from([(0, 150)]));
+        let log: Log = vec![[200].into_iter().chain(1..200).map(Some).collect()];
+        assert_eq!(search(&log, Order::OldestFirst, 50, None, |_| true).1, BTreeMap::from([(0, 50)]));
+    }
+
+    #[test]
     fn a_gap_is_crossed_quickly() {
         let mut records = vec![None; 1_000_000];
         records[3] = Some(7);
@@ -286,7 +302,8 @@ mod tests {
             };
             steps.into_iter().map(|step| step.map(&mut at)).collect::<Vec<_>>()
         });
-        prop::collection::vec(partition, 0..6)
+        let disordered = prop::collection::vec(prop::option::of(0..900_i64), 0..200);
+        prop_oneof![prop::collection::vec(partition, 0..6), prop::collection::vec(disordered, 0..6)]
     }
 
     proptest! {
@@ -306,13 +323,15 @@ mod tests {
                 let times: Vec<i64> = page.iter().map(|found| order.rank(found.time)).collect();
                 prop_assert!(times.is_sorted());
                 found.extend(places(&page));
+                prop_assert!(found.len() <= expected.len(), "the pages repeat records");
                 if rest.is_empty() {
                     break;
                 }
                 from = Some(rest);
             }
             let times: Vec<i64> = found.iter().map(|(time, ..)| order.rank(*time)).collect();
-            prop_assert!(times.is_sorted());
+            let is_ordered = log.iter().all(|records| records.iter().flatten().is_sorted());
+            prop_assert!(times.is_sorted() || !is_ordered);
             found.sort_unstable();
             prop_assert_eq!(found, expected);
         }
