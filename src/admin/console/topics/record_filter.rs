@@ -16,6 +16,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+/// The longest text to search for. The time and memory to compile it grow with its length.
+const TEXT_BYTES_MAX: usize = 1024;
+
 /// Where to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
@@ -71,6 +74,9 @@ pub(super) struct Wanted {
 impl Wanted {
     pub(super) fn read(query: &Params) -> Result<Self, Refusal> {
         let text = query.get("q").map(|text| {
+            if text.len() > TEXT_BYTES_MAX {
+                return Err(Refusal::wrong(format!("q: expected at most {TEXT_BYTES_MAX} bytes, got {}", text.len())));
+            }
             let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
             pattern.map_err(|_| Refusal::wrong("q: the text is too long"))
         });
@@ -173,6 +179,13 @@ mod tests {
         for wrong in ["from=offset", "from=offset:x", "from=time:soon", "from=time:-5", "from=there"] {
             assert!(start(wrong).is_err_and(|why| why.contains("expected")), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_search_text_has_a_length_limit() {
+        let refusal = |bytes: usize| wanted(&format!("q={}", "k".repeat(bytes))).err().map(|refusal| refusal.why);
+        assert_eq!(refusal(TEXT_BYTES_MAX), None);
+        assert_eq!(refusal(TEXT_BYTES_MAX + 1).as_deref(), Some("q: expected at most 1024 bytes, got 1025"));
     }
 
     #[test]
