@@ -42,7 +42,7 @@ pub(super) trait Visitor {
     fn see(&mut self, batch: &RecordBatchHeader, record: &Record<'_>);
     /// Gets the reason why some records cannot be read.
     fn miss(&mut self, why: String);
-    /// Learns that the next records have been deleted meanwhile, which ends reading.
+    /// Learns that the next records have been deleted meanwhile. Reading continues at the log start offset.
     fn miss_deleted(&mut self) {}
 }
 
@@ -103,11 +103,15 @@ impl Logs {
                 0 => {}
                 code if code == ErrorCode::OffsetOutOfRange.code() => {
                     visitor.miss_deleted();
-                    return Ok(true);
+                    let first = self.look_up(&[partition], OffsetSpec::Earliest).remove(&partition).transpose()?;
+                    // Unless the log start has moved past it, the position is beyond the log end.
+                    next = first.filter(|first| *first > next).unwrap_or(offsets.end);
+                    continue;
                 }
                 code => return Err(Trouble::with_reason(code, None)),
             }
-            let after = read_batches(&fetched.batches, offsets, visitor);
+            // The batch at the log start offset may begin with deleted records.
+            let after = read_batches(&fetched.batches, &(next..offsets.end), visitor);
             // Without a whole batch, there is no further record.
             next = after.filter(|after| *after > next).unwrap_or(offsets.end);
         }
