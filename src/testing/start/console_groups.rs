@@ -49,6 +49,23 @@ fn a_reset_does_what_the_console_has_shown() {
 }
 
 #[test]
+fn a_reset_spares_a_recreated_topic() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[ANY_PORT, "coreline.cores=1", "group.initial.rebalance.delay.ms=0"]);
+    node.ok(&["produce", "t"], &lines(0..20));
+    node.ok(&["consume", "t", "--group", "g", "-n", "12"], "");
+    let (_, preview) = send(&node, "GET", "/console/groups/reset?group=g&to=latest", "");
+    let ids = preview.split_once(r#"name="previewed" value=""#).and_then(|(_, rest)| rest.split_once('"'));
+    let form = format!("group=g&offsets=t:0:20&previewed={}", ids.expect(&preview).0);
+    assert_eq!(post(&node, "/console/groups/reset", "", &form).0, 303);
+    node.ok(&["topic", "delete", "t"], "");
+    node.ok(&["topic", "create", "t"], "");
+    let (status, refused) = post(&node, "/console/groups/reset", "", &form);
+    assert!(status == 409 && refused.contains("recreated since the preview"), "{refused}");
+    node.stop();
+}
+
+#[test]
 fn pages_of_transactions_and_latencies_can_be_opened() {
     let dir = directory();
     let node = Node::start(dir.path(), &[ANY_PORT, "coreline.cores=1"]);

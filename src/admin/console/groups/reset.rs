@@ -1,6 +1,7 @@
 //! Resets the offsets of a group. First the page shows what that would do; its button then commits exactly these offsets.
 
 use super::{address_of, or_dash};
+use crate::User;
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::console::actions::{self, Command};
@@ -11,15 +12,19 @@ use coreline_client::Trouble;
 use coreline_client::groups::{Groups, Member, TopicPartition};
 use coreline_client::in_words::parse_time;
 use coreline_client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
+use coreline_cluster::controller::ClusterImage;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
 use maud::{Markup, html};
+use std::collections::BTreeSet;
 
 /// Partitions that are reset at a time.
 const PARTITIONS_MAX: usize = 10_000;
 /// Members and remarks that are named.
 const NAMED_MAX: usize = 20;
+/// The parameter of a confirmation that has the [`topic_ids`] of its preview.
+const PREVIEWED: &str = "previewed";
 
 /// The choices, with what a user reads.
 const TARGETS: [(&str, &str); 5] = [
@@ -44,9 +49,12 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let query = asked.query();
     let (name, target) = (query.needed("group")?, target(query)?);
     let (group, topic) = (name.clone(), query.get("topic").map(str::to_owned));
+    // The ids are taken first, so that offsets of a deleted topic never get the id of its successor.
+    let image = app.metadata().await?;
     let ask = move |work: &Work| preview(work, &group, topic.as_deref(), target);
     let found = app.on_thread(asked.user.asker(), ask).await?.ok_or_else(|| Refusal::not_found(&name))?;
-    let content = show(&found, &name, query);
+    let ids = found.plan.as_ref().map(|plan| topic_ids(&image, &asked.user, &plan.offsets)).unwrap_or_default();
+    let content = show(&found, &name, &ids, query);
     let above = vec![(name.clone(), address_of(&name))];
     Ok(Page { title: "Reset offsets".to_owned(), tab: Tab::Groups, above: Some(above), content, refresh: None })
 }
@@ -93,7 +101,17 @@ fn partitions(groups: &mut Groups, committed: &Offsets, topic: Option<&str>) -> 
     Ok((0..count).map(|partition| (topic.to_owned(), partition)).collect())
 }
 
-fn show(found: &Preview, group: &str, query: &Params) -> Markup {
+/// Returns the ids of the topics that have these offsets, with `-` for one that does not exist or that the user may not describe.
+fn topic_ids(image: &ClusterImage, user: &User, offsets: &Offsets) -> String {
+    let names: BTreeSet<&str> = offsets.keys().map(|(topic, _)| topic.as_str()).collect();
+    let id = |name: &str| {
+        let topic = image.topic(name).filter(|_| user.may(Operation::Describe, Resource::Topic(name)));
+        topic.map_or_else(|| "-".to_owned(), |topic| topic.id.to_string())
+    };
+    names.into_iter().map(id).collect::<Vec<_>>().join(",")
+}
+
+fn show(found: &Preview, group: &str, ids: &str, query: &Params) -> Markup {
     html! {
         @if !found.members.is_empty() { (members_to_stop(&found.members)) }
         (form(group, query))
@@ -104,6 +122,7 @@ fn show(found: &Preview, group: &str, query: &Params) -> Markup {
                 form.stacked method="post" action="/console/groups/reset" {
                     input type="hidden" name="group" value=(group);
                     input type="hidden" name="offsets" value=(to_text(&plan.offsets));
+                    input type="hidden" name=(PREVIEWED) value=(ids);
                     p { button.danger { "Reset offsets" } }
                 }
             }
@@ -228,6 +247,15 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     asked.user.check(Operation::Read, Resource::Group(&name))?;
     let offsets = parse_offsets(form.get("offsets").unwrap_or_default())?;
     let (group, command) = (name.clone(), command(&name, &offsets));
+    // A script confirms without a preview.
+    if let Some(previewed) = form.get(PREVIEWED) {
+        let image = app.metadata().await?;
+        if previewed != topic_ids(&image, &asked.user, &offsets) {
+            let why =
+                "Nothing was changed: a topic was deleted or recreated since the preview. Preview the reset again.";
+            return Err(Refusal::new(StatusCode::CONFLICT, why));
+        }
+    }
     let commit = move |work: &Work| -> Result<Option<String>, Trouble> {
         let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
         let state = state_with_members(&mut groups, &group)?;
@@ -286,7 +314,7 @@ mod tests {
         let limits = vec![Limit::NoLaterRecord(at(1))];
         let plan = Plan { offsets: Offsets::from([(at(0), 0), (at(1), 9), (at(2), 3), (at(3), 1)]), limits };
         let mut found = Preview { members: Vec::new(), committed, plan: Some(plan) };
-        let page = |found: &Preview| show(found, "\"g\"", &Params::default()).into_string();
+        let page = |found: &Preview| show(found, "\"g\"", "-", &Params::default()).into_string();
         let free = page(&found);
         for expected in [
             "5,000 reprocessed, 7 skipped",
