@@ -87,6 +87,10 @@ pub trait LocalLogs {
     fn led(&self) -> Vec<PartitionId>;
     /// Returns `None` unless the partition is tiered, and this shard leads it.
     fn leadership(&self, id: PartitionId) -> Option<Leadership>;
+    /// Returns true if another broker may lead a partition in the place of this one, and its settings may be outdated.
+    fn is_in_doubt(&self, _id: PartitionId) -> bool {
+        false
+    }
     /// Returns the index of the metadata.
     fn metadata_index(&self) -> u64;
     /// Returns what the metadata say about the object store.

@@ -73,6 +73,10 @@ impl<R: Runtime> Tiers<R> {
 
     /// Returns a manifest after retention, and the offset before which local records may be deleted once it is written.
     pub(crate) async fn retain(&self, led: &Led, manifest: &Manifest) -> Result<(Manifest, Option<i64>), TierError> {
+        // The manifest's condition protects the objects only once another leader has written it.
+        if self.logs.is_in_doubt(led.id) {
+            return Ok((manifest.clone(), None));
+        }
         // The settings must be those that `local` was made with, since they decide whether it may delete what is not uploaded.
         let leadership = self.leadership(led)?;
         let local = self.logs.facts(led.id, led.term.epoch, local_policy(&leadership)).await?;

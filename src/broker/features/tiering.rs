@@ -230,6 +230,10 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         })
     }
 
+    fn is_in_doubt(&self, id: PartitionId) -> bool {
+        self.shard.upgrade().is_some_and(|shard| shard.lease.is_in_doubt(id, shard.runtime.now()))
+    }
+
     fn metadata_index(&self) -> u64 {
         self.shard.upgrade().map_or(0, |shard| shard.image().index)
     }

@@ -96,3 +96,14 @@ fn a_backup_costs_an_active_partition_two_writes_and_its_expired_objects_are_del
         .expect("it uploads");
     assert_eq!(led.orphans.get(), Orphans::Expired);
 }
+
+#[test]
+fn a_leader_that_may_have_been_replaced_lets_nothing_expire() {
+    let single = active(false);
+    single.broker.is_in_doubt.set(true);
+    back_up(&single, 20, None);
+    assert_eq!((single.read_all().expect("it reads").0, single.broker.start()), (0, 0));
+    single.broker.is_in_doubt.set(false);
+    back_up(&single, 1, None);
+    assert_eq!(single.read_all().expect("it reads").0, single.broker.end() - 10 * RECORDS);
+}

@@ -69,6 +69,7 @@ struct Broker {
     identity: Rc<Cell<Identity>>,
     backup: RefCell<BackupFacts>,
     kept_backups: Cell<usize>,
+    is_in_doubt: Cell<bool>,
     /// All batches since offset 0, including those that the broker has deleted.
     batches: RefCell<Vec<Bytes>>,
     /// The batches that followed these before an unclean election. Without them, the log does not skip.
@@ -127,6 +128,10 @@ impl LocalLogs for Broker {
             topic: "t".into(),
             config,
         })
+    }
+
+    fn is_in_doubt(&self, _: PartitionId) -> bool {
+        self.is_in_doubt.get()
     }
 
     fn metadata_index(&self) -> u64 {
