@@ -958,3 +958,16 @@ fn only_the_leader_renews_its_epoch_and_only_once() {
     let (leader_epoch, partition_epoch) = (LeaderEpoch(before.leader_epoch.0 + 1), before.partition_epoch + 1);
     assert_eq!(*cluster.partition(), PartitionImage { leader_epoch, partition_epoch, ..before });
 }
+
+#[test]
+fn the_setting_of_the_broker_that_asks_does_not_allow_an_unclean_cancellation() {
+    let mut cluster = Cluster::new(3, &[&[1]], ElectionSettings::default());
+    assert_eq!(cluster.reassign(Some(&[2, 3])), Ok(()));
+    cluster.alter_isr(&ids(&[1, 2]));
+    cluster.fence(&[1]);
+    let reassignments = vec![Reassignment { topic: "t".into(), partition: 0, replicas: None }];
+    let cancel = Command::AlterReassignments { reassignments, factor_may_change: true, unclean: true };
+    assert_eq!(only(cluster.run(&cancel)), Err(ErrorCode::InvalidReplicaAssignment));
+    cluster.settings.unclean = true;
+    assert_eq!(only(cluster.run(&cancel)), Ok(()));
+}

@@ -151,8 +151,9 @@ fn cancel(
     let own = topic.configs.get(UNCLEAN).map(|value| value.trim().eq_ignore_ascii_case("true"));
     let serves = |id| image.is_active(id) && !(context.may_have_ended)(id);
     let order = LeaderRacks::of_topic(image, topic).in_order(image, partition);
-    let after = cancelled(partition, &order, own.unwrap_or(rules.unclean), serves);
     let settings = context.elections.of_topic(image, topic);
+    // The broker that asks may have a value of its own, which must not allow more than any other election.
+    let after = cancelled(partition, &order, settings.unclean && own.unwrap_or(rules.unclean), serves);
     if after.as_ref().is_some_and(|after| loses_racks(image, settings, partition, after)) {
         let message = format!(
             "Unable to revert partition assignment for {}:{index} because its in-sync replicas would be in fewer racks \
