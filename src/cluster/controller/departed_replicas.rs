@@ -198,15 +198,15 @@ pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> boo
 /// partition as the broker last knew it, which is long ago if it was paused or cut off.
 ///
 /// A replica that was in sync until it left has no committed record that the leader lacks, and one that was being added has
-/// only what it copied. Both hold only if the broker has missed no change of the partition. Without departures, nothing would
-/// ever free the directory, so it is deleted as in Kafka.
+/// only what it copied, unless it led before an unclean election. Both hold only if the broker has missed no change of the
+/// partition. Without departures, nothing would ever free the directory, so it is deleted as in Kafka.
 #[must_use]
 pub fn may_delete_at_once(image: &ClusterImage, broker: BrokerId, id: PartitionId, before: &PartitionImage) -> bool {
     let is_covered = |after: &PartitionImage| {
         let is_next = before.partition_epoch.checked_add(1) == Some(after.partition_epoch);
         is_next && after.unclean_epoch <= before.leader_epoch && is_fully_in_sync(image, after)
     };
-    let has_followed = before.isr.contains(&broker) || before.adding.contains(&broker);
+    let has_followed = before.isr.contains(&broker) || before.adding.contains(&broker) && before.unclean_epoch.0 <= 0;
     !is_recording(image) || has_followed && image.partition(id).is_some_and(is_covered)
 }
 
@@ -312,7 +312,9 @@ pub(super) mod tests {
         let (known, after) = (on(&[2, 3, 1], 6), PartitionImage { partition_epoch: 1, ..on(&[2, 3], 7) });
         let only_leader = || [BrokerId(2)].into();
         let lagging = PartitionImage { isr: only_leader(), ..known.clone() };
+        let deposed = PartitionImage { adding: [GONE].into(), unclean_epoch: LeaderEpoch(6), ..lagging.clone() };
         for (before, after, expected, case) in [
+            (&deposed, PartitionImage { unclean_epoch: LeaderEpoch(6), ..after.clone() }, false, "it may have led"),
             (&known, after.clone(), true, "it was in sync"),
             (&lagging, after.clone(), false, "it lagged"),
             (&PartitionImage { adding: [GONE].into(), ..lagging.clone() }, after.clone(), true, "a cancelled move"),
