@@ -58,12 +58,15 @@ impl<R: Runtime> ShardDisks<R> {
 
     /// Gives the parked partitions their stores, as far as that is possible now.
     pub async fn place(self: &Rc<Self>) {
-        if self.unplaced.borrow().is_empty() {
+        let last = self.serials.get();
+        // The watch of the shard may have taken the new ones, and still be at work on them.
+        if self.unplaced.borrow().is_empty() && self.awaited.get() == last {
             return;
         }
         let this = Rc::clone(self);
         let placing = self.rt.spawn(TaskGroup::Requests, "place replicas", async move { this.place_all().await });
         within(&self.rt, PLACED_WITHIN, placing).await;
+        self.awaited.set(self.awaited.get().max(last));
     }
 
     pub(super) async fn place_all(self: &Rc<Self>) {

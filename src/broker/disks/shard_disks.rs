@@ -77,6 +77,8 @@ pub struct ShardDisks<R: Runtime> {
     pub(super) routes: RefCell<IdMap<u16>>,
     pub(super) parked: RefCell<IdMap<Parked>>,
     pub(super) serials: Cell<u64>,
+    /// The last serial whose placement has been awaited. This shard has not published the partitions with later ones.
+    pub(super) awaited: Cell<u64>,
     /// Parked partitions that are to get a store.
     pub(super) unplaced: RefCell<BTreeSet<PartitionId>>,
     /// Parked partitions that begin empty, although a disk may have traces of an earlier replica.
@@ -123,6 +125,7 @@ impl<R: Runtime> ShardDisks<R> {
             routes: RefCell::default(),
             parked: RefCell::default(),
             serials: Cell::new(0),
+            awaited: Cell::new(0),
             unplaced: RefCell::default(),
             anew: RefCell::default(),
             placing: Semaphore::new(1),
@@ -327,7 +330,8 @@ impl<R: Runtime> Routes<R> for ShardDisks<R> {
     }
 
     fn refusal(&self, id: PartitionId) -> ReadError {
-        let is_parked = self.parked.borrow().contains_key(&id);
+        // Another shard may have published a new partition already. That it has no disk here yet is no storage error.
+        let is_parked = self.parked.borrow().get(&id).is_some_and(|parked| parked.serial <= self.awaited.get());
         let disk = self.route(id).or_else(|| self.disks.disk_of(id).filter(|_| is_parked));
         if let Some(dir) = disk.map(|disk| self.disks.dir(disk)).filter(|dir| !dir.is_online()) {
             ReadError::new(ErrorCode::KafkaStorageError, format!("the log directory {} is offline", dir.name))
