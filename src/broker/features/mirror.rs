@@ -5,6 +5,7 @@ use super::host::ShardHost;
 use crate::coordinator::groups::offsets_topic::OFFSETS;
 use crate::cores::messages::FeatureMessage;
 use crate::handlers::support::request_codec::Response;
+use crate::lease::IN_DOUBT;
 use crate::metrics::{FeatureReport, ShardReport, Steps};
 use crate::net::Close;
 use crate::net::request_memory::RequestMemory;
@@ -109,6 +110,10 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
     }
 
     async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
+        // The mirror may have been paused or promoted since, to keep these records.
+        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) {
+            return Err(ReadError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
+        }
         self.shard.store.log(id).delete_records(to).await
     }
 

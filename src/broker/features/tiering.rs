@@ -301,9 +301,9 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
     }
 
     fn cleans_up(&self) -> bool {
-        self.shard
-            .upgrade()
-            .is_some_and(|shard| shard.id == ShardId(0) && runner(&shard.image()) == Some(shard.node_id()))
+        let Some(shard) = self.shard.upgrade().filter(|shard| shard.id == ShardId(0)) else { return false };
+        // With outdated metadata, it would take new topics for unknown ones, and advise discarding them.
+        shard.lease.holds(shard.runtime.now()) && runner(&shard.image()) == Some(shard.node_id())
     }
 
     fn facts(

@@ -494,3 +494,17 @@ fn a_new_pattern_in_the_legacy_syntax_is_refused() {
         }
     });
 }
+
+#[test]
+fn a_leader_that_may_have_been_replaced_does_not_follow_the_log_start_of_the_source() {
+    with_two(1, &[], async |source, target| {
+        let partition = target.all_in_sync().await;
+        let leader = partition.leader.expect("a leader");
+        partition.replicas.iter().filter(|other| **other != leader).for_each(|other| target.cut(leader, *other));
+        target.hosts.pass(10 * SECOND).await;
+        source.delete_records().await;
+        target.hosts.pass(10 * SECOND).await;
+        let connection = Connection::open_to(&target.world, "reader", leader).await.expect("it runs");
+        assert_eq!(replicas::offset_for(CONSUMER, &connection, &partition, -2).await.expect("it responds"), Ok(0));
+    });
+}
