@@ -2,6 +2,7 @@
 
 use crate::client::{Connection, Lost};
 use crate::producer::REQUEST_TIMEOUT;
+use crate::trash;
 use crate::world::{World, fail};
 use coreline::error_code::ErrorCode;
 use coreline::protocol::move_partition::{MovePartitionRequest, PlacedPartition};
@@ -48,9 +49,11 @@ async fn one(world: &World, connection: &Connection, rng: &SimRng) -> Result<(),
     world.trace(|| format!("{topic}-{index} from core {core} to {to_core}: {answer:?}"));
     match ErrorCode::from_code(answer.error_code) {
         Some(ErrorCode::None) => {
-            // If topics are created again, there may already be another partition of this name.
+            // If topics are created again or undeleted, there may already be another partition of this name.
             // With limits on cores, the broker may already have moved it again.
-            if world.scenario.topics.iter().all(|plan| plan.lives == 1) && !world.scenario.features.limits_cores {
+            let keeps_name =
+                world.scenario.topics.iter().all(|plan| plan.lives == 1) && !topic.starts_with(trash::TOPIC);
+            if keeps_name && !world.scenario.features.limits_cores {
                 expect_listed(world, connection, PlacedPartition { topic, index, core: to_core }).await?;
             }
             Ok(())
