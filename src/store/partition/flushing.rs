@@ -223,6 +223,8 @@ impl Log {
 
     /// Returns the leader epochs as text if their file must be written. If the write fails, the caller tells `files`.
     pub(crate) fn take_epochs_to_write(&mut self) -> Option<String> {
+        // After a crash, those batches would count as records of a later epoch, and as equal to those of other replicas.
+        assert!(!self.files.has_surplus(), "what a failed write has left is truncated before the epochs change");
         self.files.take_epochs().then(|| self.epochs.encode())
     }
 

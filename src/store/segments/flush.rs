@@ -295,6 +295,7 @@ impl<R: Runtime> SegmentWriter<R> {
     }
 
     async fn write_epochs(&self, partition: &Rc<Partition>) -> IoResult<()> {
+        self.cut_after_failure(partition).await?;
         let Some(text) = partition.with(|log| log.take_epochs_to_write()).flatten() else { return Ok(()) };
         let path = self.files.dir(partition).join(EPOCHS_FILE);
         let written = self.files.side_files(partition).write_atomic(&path, text.as_bytes()).await;

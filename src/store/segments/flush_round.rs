@@ -85,7 +85,8 @@ impl<R: Runtime> SegmentWriter<R> {
         for partition in partitions {
             let due = partition.with(|log| {
                 let is_new = !log.files.has_directory();
-                (log.flushed_end() < log.ends().committed.0).then(|| (is_new, log.take_epochs_to_write()))
+                let is_due = log.flushed_end() < log.ends().committed.0 && !log.files.has_surplus();
+                is_due.then(|| (is_new, log.take_epochs_to_write()))
             });
             let Some((is_new, epochs)) = due.flatten().filter(|(is_new, epochs)| *is_new || epochs.is_some()) else {
                 continue;

@@ -372,3 +372,31 @@ fn what_was_kept_of_a_refused_log_in_spite_of_an_error_does_not_come_back() {
     });
     assert!(fatals.borrow().is_empty());
 }
+
+/// A leader would take the refused batches for its own records of epoch 2, and this replica would keep them.
+#[test]
+fn what_a_full_disk_left_does_not_get_a_later_epoch() {
+    let (world, node) = world(1);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Alone, 1).await;
+        store.append(id(0), block(0), LOCAL).await.expect("acked");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.loader.flush_partition(&partition).await.expect("flushed");
+        node.disk_faults(|f| f.no_room_for_metadata(".log"));
+        for epoch in [1, 2] {
+            store.assign(replica(Role::Alone, epoch, small_config()));
+            let refused: Vec<_> = (10..18).map(|n| store.append(id(0), block(n), LOCAL)).collect();
+            for append in refused {
+                append.await.expect_err("the disk is full");
+            }
+        }
+    });
+    restart(&node);
+    node.disk_faults(|f| f.clear());
+    remove_states(&node);
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Follower, 3).await;
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(9), LeaderEpoch(1))));
+    });
+}
