@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! directories and partition.metadata of new partitions, changed epochs ─▶ one sync
+//!   ─▶ if epochs replace older ones: their renames ─▶ one sync
 //!   ─▶ batches of all partitions ─▶ one sync ─▶ snapshots, index blocks and log start of each partition
 //! ```
 //! The files of a partition are written in the order that [`super::flush`] describes. A shared sync covers the whole
@@ -76,7 +77,7 @@ impl<R: Runtime> SegmentWriter<R> {
     }
 
     /// Creates the missing directories of all partitions, each with `partition.metadata`, and writes the epochs files
-    /// that have changed: after a restart of the node, that of every partition. One sync makes all of them durable. For
+    /// that have changed: after a restart of the node, that of every partition. They share their syncs. For
     /// a single partition, [`SegmentWriter::make_dir`] and [`Self::write_epochs`] do the same.
     async fn make_dirs(self: &Rc<Self>, partitions: &[Rc<Partition>]) -> IoResult<()> {
         let mut files = StagedFiles::default();
@@ -114,21 +115,23 @@ impl<R: Runtime> SegmentWriter<R> {
         }
         let result: IoResult<()> = async {
             self.files.write_staged(files).await?;
+            let mut renamed = None;
             for (partition, ..) in written.iter().filter(|(_, is_new, _)| !is_new) {
                 let dir = self.files.dir(partition);
-                self.files.side_files(partition).rename(&dir.join(NEXT_EPOCHS_FILE), &dir.join(EPOCHS_FILE)).await?;
+                let path = renamed.insert(dir.join(EPOCHS_FILE));
+                self.files.side_files(partition).rename(&dir.join(NEXT_EPOCHS_FILE), path).await?;
             }
-            Ok(())
+            // Before any batch: the old file may name an epoch that was removed since, and would claim those batches for it.
+            let Some(path) = renamed else { return Ok(()) };
+            self.files.sync_file_system(&path).await.map_err(|e| self.lifecycle.sync_failed(e))
         }
         .await;
         let result = result.map_err(|e| self.lifecycle.directory_failed(e));
         for (partition, is_new, has_epochs) in written {
             partition.with(|log| match &result {
                 Ok(()) if is_new => log.files.names_synced(),
-                // The sync of the batches makes the new name durable, too: only batches after that need it.
-                Ok(()) => log.files.names_changed(),
                 Err(_) if has_epochs => log.files.epochs_outdated(),
-                Err(_) => {}
+                _ => {}
             });
         }
         result

@@ -147,6 +147,34 @@ fn a_round_of_flushes_writes_changed_epochs_files() {
     }
 }
 
+/// A power loss may keep batches that were never synced. With an older file, they could get an epoch that is not theirs.
+#[test]
+fn a_round_of_flushes_makes_the_epochs_files_durable_before_it_writes_batches() {
+    for seed in 0..10 {
+        let (world, node) = world(seed);
+        world.block_on(async {
+            let appended = async |epoch| {
+                let store = open(&node, &Fatals::default(), 3, epoch).await;
+                for n in 0..3 {
+                    store.append(id(n), batch_of(&[1], 100), LOCAL).await.expect("acked");
+                }
+                store
+            };
+            appended(0).await.shutdown().await.expect("closes");
+            let (store, rt) = (appended(1).await, node.runtime());
+            node.disk_faults(|f| f.stuck(DiskOp::Sync, ".log"));
+            let all: Vec<_> = (0..3).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
+            select(pin!(store.flusher.flush_round(all.clone())), pin!(rt.sleep(Duration::from_secs(1)))).await;
+            assert!(all.iter().all(|partition| partition.with(|log| log.flushed_end()) == Some(2)), "they are written");
+        });
+        die(&node, CrashKind::PowerLoss);
+        for n in 0..3 {
+            let file = node.file_contents(format!("/data/topic{n}-0/leader-epoch-checkpoint")).expect("a file");
+            assert_eq!(String::from_utf8_lossy(&file), "0\n2\n0 0\n1 1\n", "seed {seed}");
+        }
+    }
+}
+
 /// A new leader epoch changes the epochs file of each partition. Those that fit are written, and their partitions
 /// flushed.
 #[test]
