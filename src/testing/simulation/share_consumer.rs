@@ -71,6 +71,10 @@ pub(crate) struct Ledger {
     pub(crate) redriven_at: BTreeMap<i64, Monotonic>,
     /// How often consumers have received each record.
     pub(crate) receipts: BTreeMap<i64, i16>,
+    /// The consumers that wait for a response, which may have an earlier delivery than another consumer has received.
+    fetching: BTreeSet<usize>,
+    /// Offsets and delivery counts that are compared with the receipts once these consumers have their responses.
+    unchecked: Vec<(i64, i16, BTreeSet<usize>)>,
     tenures: BTreeMap<i64, Vec<Tenure>>,
     /// Who has sent an accept or a reject of a record, or has received its last delivery, and when.
     pub(crate) endings: BTreeMap<i64, Vec<(String, Monotonic)>>,
@@ -90,12 +94,25 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn receive(&mut self, offset: i64, delivery_count: i16) {
-        let receipts = self.receipts.entry(offset).or_default();
-        *receipts += 1;
-        assert!(
-            delivery_count <= *receipts,
-            "offset {offset} has delivery count {delivery_count} at receipt {receipts}"
-        );
+        *self.receipts.entry(offset).or_default() += 1;
+        self.unchecked.push((offset, delivery_count, self.fetching.clone()));
+        self.check_counts();
+    }
+
+    /// Notes that all receipts of a consumer's last fetch are counted.
+    fn has_fetched(&mut self, consumer: usize) {
+        self.fetching.remove(&consumer);
+        for (_, _, awaited) in &mut self.unchecked {
+            awaited.remove(&consumer);
+        }
+        self.check_counts();
+    }
+
+    fn check_counts(&mut self) {
+        for (offset, count, _) in self.unchecked.extract_if(.., |(_, _, awaited)| awaited.is_empty()) {
+            let receipts = self.receipts[&offset];
+            assert!(count <= receipts, "offset {offset} has delivery count {count} at receipt {receipts}");
+        }
     }
 
     /// Checks the records before `end`, which the group has finished. `letters` has the delivery count of each dead letter.
@@ -206,6 +223,7 @@ async fn session(
         for (offset, _) in acks.iter().filter(|(_, kind)| matches!(kind, Accept | Reject)) {
             ledger.borrow_mut().endings.entry(*offset).or_default().push((member.clone(), asked));
         }
+        ledger.borrow_mut().fetching.insert(consumer);
         let answer = connection.call(2, &FetchRequest::new(&request), Duration::from_secs(8)).await;
         let (answer, now) = (answer.map(|body| FetchRequest::read(body).expect("a response")), world.handle.now());
         let found = answer.as_ref().ok().and_then(|answer| answer.responses.first()?.partitions.first());
@@ -245,6 +263,7 @@ async fn session(
                 }
                 received = now;
             }
+            ledger.has_fetched(consumer);
             if ledger.is_over || found.is_some_and(|found| found.error_code != 0) {
                 return Ok(());
             }
