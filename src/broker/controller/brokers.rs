@@ -82,7 +82,9 @@ impl<R: Runtime> Brokers<R> {
     pub(super) fn hear(&self, command: &Command) {
         let is_registered = |id: &BrokerId, epoch: &i64| self.node.broker_epoch(*id) == Some(*epoch);
         match command {
-            Command::Heartbeat { id, epoch, serves: true, .. } if is_registered(id, epoch) => {
+            Command::Heartbeat { id, epoch, serves: true, .. }
+                if is_registered(id, epoch) && !self.sessions().is_shutting_down((*id, *epoch)) =>
+            {
                 self.sessions.borrow_mut().heartbeat(*id, self.node.now());
             }
             Command::LoseRecords { broker, epoch, partitions, log_ends } if is_registered(broker, epoch) => {
@@ -107,7 +109,7 @@ impl<R: Runtime> Brokers<R> {
                 sessions.heard(*id, self.node.now());
                 sessions.heard_of_disk(*id, *disk);
             }
-            Command::Heartbeat { id, serves: false, .. } => self.sessions.borrow_mut().stopped(*id),
+            Command::Heartbeat { id, epoch, serves: false, .. } => self.sessions.borrow_mut().shuts_down((*id, *epoch)),
             _ => {}
         }
     }

@@ -337,6 +337,11 @@ impl<R: Runtime> Committer<R> {
             {
                 (Vec::new(), Outcome::Broker(Ok(())))
             }
+            Command::Heartbeat { id, epoch, serves: true, .. }
+                if self.brokers.sessions().is_shutting_down((*id, *epoch)) =>
+            {
+                (Vec::new(), Outcome::Done)
+            }
             Command::UpdateVoter { voter, .. }
                 if !self.node.replica().raft(|node| node.voters().contains(&voter.id)) =>
             {

@@ -33,6 +33,8 @@ pub struct Sessions {
     lacking: BTreeMap<BrokerId, LackingBroker>,
     /// What the last heartbeats have told since this node became the active controller.
     disks: BTreeMap<BrokerId, DiskState>,
+    /// The epochs of the registrations whose processes have begun a controlled shutdown.
+    shutting_down: BTreeMap<BrokerId, i64>,
 }
 
 /// A broker that may lack records, and has sent no heartbeat since it said so.
@@ -53,7 +55,8 @@ impl Sessions {
     #[must_use]
     pub fn new(timeout: Duration) -> Self {
         let (heard, connected, lacking) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { timeout, heard, seen: BTreeSet::new(), connected, lacking, disks: BTreeMap::new() }
+        let (disks, shutting_down) = (BTreeMap::new(), BTreeMap::new());
+        Self { timeout, heard, seen: BTreeSet::new(), connected, lacking, disks, shutting_down }
     }
 
     /// Begins a session for every broker of the cluster: this node has become the active controller.
@@ -145,6 +148,18 @@ impl Sessions {
     /// Notes that a broker has stopped.
     pub fn stopped(&mut self, id: BrokerId) {
         self.heard.remove(&id);
+    }
+
+    /// Notes that the process that has registered with this epoch has begun a controlled shutdown.
+    pub fn shuts_down(&mut self, (id, epoch): (BrokerId, i64)) {
+        self.stopped(id);
+        self.shutting_down.insert(id, epoch);
+    }
+
+    /// Returns true if that process never serves again. A heartbeat that says otherwise was delayed by the network.
+    #[must_use]
+    pub fn is_shutting_down(&self, (id, epoch): (BrokerId, i64)) -> bool {
+        self.shutting_down.get(&id) == Some(&epoch)
     }
 
     /// Returns true if the controller has heard of the broker within its session.

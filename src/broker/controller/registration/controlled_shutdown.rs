@@ -3,7 +3,7 @@
 
 use super::OwnBroker;
 use crate::controller::ControllerHandle;
-use coreline_cluster::controller::{Command, Outcome};
+use coreline_cluster::controller::Command;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
@@ -15,8 +15,6 @@ use std::time::Duration;
 /// How long a broker that stops serves clients until its partitions have other leaders. Without an active controller they
 /// get none, and its logs are closed then.
 const LEAVES_WITHIN: Duration = Duration::from_millis(1500);
-/// The pause before a broker that is still active says again that it stops.
-const LEAVE_AGAIN: Duration = Duration::from_millis(10);
 
 impl<R: Runtime> OwnBroker<R> {
     /// Has clients sent elsewhere, before this broker stops: its partitions get other leaders. Returns once all shards
@@ -28,15 +26,7 @@ impl<R: Runtime> OwnBroker<R> {
         self.leaving.notify_all();
         if let Some(epoch) = self.node.epoch() {
             let command = Command::Heartbeat { id: self.node.node_id(), epoch, serves: false, disk: self.disk.get() };
-            let fenced = async {
-                // An earlier heartbeat that the network has delayed may make the broker active again.
-                while let Ok(Outcome::Broker(Ok(()))) = self.submitter.submit(command.clone()).await
-                    && self.node.image().is_active(self.node.node_id())
-                {
-                    self.node.runtime.sleep(LEAVE_AGAIN).await;
-                }
-            };
-            self.node.within(LEAVES_WITHIN, fenced).await;
+            let _ = self.node.within(LEAVES_WITHIN, self.submitter.submit(command)).await;
         }
         self.publisher.end();
     }

@@ -218,6 +218,21 @@ fn a_broker_that_stops_hands_its_partitions_over_first() {
 }
 
 #[test]
+fn a_delayed_heartbeat_does_not_undo_a_controlled_shutdown() {
+    let cluster = Cluster::new(1, 3, 1, 0);
+    let leader = with_topic(&cluster, "t", &[&[4]]);
+    let (id, controller) = (BrokerId(4), cluster.controller(3));
+    let epoch = controller.node.epoch().expect("registered");
+    on_node(&cluster.world, &cluster.machines[3].node, async move |_| controller.broker().stop_serving().await);
+    submit(&cluster, leader, Command::Heartbeat { id, epoch, serves: true, disk: DiskState::HasRoom });
+    let serves = || cluster.image(leader).is_some_and(|image| image.is_active(id));
+    assert!(!serves());
+    cluster.stop(3);
+    cluster.restart(3);
+    cluster.until("the next process serves", 20, serves);
+}
+
+#[test]
 fn a_broker_with_another_disk_leads_only_where_the_loss_is_accepted() {
     let cluster = Cluster::new(1, 3, 1, 0);
     let leader = with_topic(&cluster, "both", &[&[4, 1]]);
