@@ -113,6 +113,11 @@ impl<R: Runtime> Shard<R> {
         self.controller.image()
     }
 
+    /// Returns true if another broker may have replaced this one as the leader of a partition. See [`Lease`].
+    pub(crate) fn is_in_doubt(&self, id: PartitionId) -> bool {
+        self.lease.is_in_doubt(id, self.runtime.now())
+    }
+
     /// Runs a long computation for the request that is being handled on a helper thread.
     pub async fn off_core<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         self.long_work.run(&self.runtime, TimeQuota::of_request(), work).await

@@ -185,7 +185,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         self.follow_image();
         let hosted = self.hosted.borrow().get(&partition).cloned();
         // Many responses come from memory alone, which a successor may have outdated.
-        let hosted = hosted.filter(|_| !self.shard.lease.is_in_doubt(partition, self.shard.runtime.now()));
+        let hosted = hosted.filter(|_| !self.shard.is_in_doubt(partition));
         let Some(hosted) = hosted else { return self.reply_error(token, target, ErrorCode::NotCoordinator) };
         if let Some(code) = K::transaction(&request.1).and_then(|transaction| self.refusal(partition, transaction)) {
             return self.reply_error(token, target, code);

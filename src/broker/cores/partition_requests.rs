@@ -326,9 +326,7 @@ pub(crate) async fn read_here<R: Runtime>(
         let limited = ReadRequest { max_bytes: request.max_bytes.min(left), at_least_one: all_empty, ..request };
         let mut result =
             store.log(id).read_until(limited, Some(if all_empty { downloaded_by } else { Monotonic::default() })).await;
-        if result.as_ref().is_err_and(|error| error.code == ErrorCode::OffsetOutOfRange)
-            && shard.lease.is_in_doubt(id, shard.runtime.now())
-        {
+        if result.as_ref().is_err_and(|error| error.code == ErrorCode::OffsetOutOfRange) && shard.is_in_doubt(id) {
             // Another leader may have that offset. The consumer would reset its position, and skip records.
             result = Err(ReadError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
         }

@@ -205,7 +205,7 @@ struct Logs<R: Runtime> {
 
 impl<R: Runtime> Logs<R> {
     fn check_lease(&self, id: PartitionId) -> Result<(), String> {
-        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) { Err(IN_DOUBT.to_owned()) } else { Ok(()) }
+        if self.shard.is_in_doubt(id) { Err(IN_DOUBT.to_owned()) } else { Ok(()) }
     }
 }
 

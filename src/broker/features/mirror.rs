@@ -111,7 +111,7 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
 
     async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
         // The mirror may have been paused or promoted since, to keep these records.
-        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) {
+        if self.shard.is_in_doubt(id) {
             return Err(ReadError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
         }
         self.shard.store.log(id).delete_records(to).await

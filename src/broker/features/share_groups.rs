@@ -141,7 +141,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
     }
 
     fn check_lease(&self, id: PartitionId) -> Result<(), CommandError> {
-        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) {
+        if self.shard.is_in_doubt(id) {
             return Err(CommandError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
         }
         Ok(())

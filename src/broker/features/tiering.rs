@@ -231,7 +231,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
     }
 
     fn is_in_doubt(&self, id: PartitionId) -> bool {
-        self.shard.upgrade().is_some_and(|shard| shard.lease.is_in_doubt(id, shard.runtime.now()))
+        self.shard.upgrade().is_some_and(|shard| shard.is_in_doubt(id))
     }
 
     fn metadata_index(&self) -> u64 {

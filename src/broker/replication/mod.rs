@@ -140,8 +140,7 @@ impl<R: Runtime> Replication<R> {
             .lease
             .consult_followers(Box::new(move |id| consulted.upgrade().is_none_or(|leader| leader.is_followed(id))));
         let weak = Rc::downgrade(shard);
-        let is_in_doubt: DoubtHook =
-            Rc::new(move |id| weak.upgrade().is_some_and(|shard| shard.lease.is_in_doubt(id, shard.runtime.now())));
+        let is_in_doubt: DoubtHook = Rc::new(move |id| weak.upgrade().is_some_and(|shard| shard.is_in_doubt(id)));
         shard.store.set_up(move |store| store.pause_retention_in_doubt(Rc::clone(&is_in_doubt)));
         spawn(shard, "stalled followers", Rc::clone(&leader).watch_followers());
         spawn(shard, "replicas", Rc::clone(&this).follow_images());
