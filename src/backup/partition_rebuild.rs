@@ -15,6 +15,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::log_start;
 use coreline_formats::log::producer_state::ProducerStates;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::synthetic_batches::{SPAN_MAX, end_markers, fillers};
@@ -32,8 +33,8 @@ pub type Files = Vec<(String, Vec<u8>)>;
 /// A partition that is being restored.
 #[derive(Debug)]
 pub struct Rebuild {
-    /// The topic and the index, as checkpoint files have them.
-    label: String,
+    /// The text of the file with the log start offset.
+    start_file: String,
     has_groups: bool,
     limits: Limits,
     /// The source of a mirror, or of a topic that is being restored, ends its transactions, and its next record must get the next offset.
@@ -57,7 +58,7 @@ impl Rebuild {
     pub fn new(plan: &Plan, image: &ClusterImage, id: PartitionId, chain: &Chain) -> Self {
         let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
         Self {
-            label: format!("{topic} {}", id.index),
+            start_file: log_start::encode(topic, id.index.0, chain.start),
             has_groups: topic == OFFSETS_TOPIC,
             limits: Limits::default(),
             is_mirrored: image.mirrors.read_only(id.topic).is_some()
@@ -190,8 +191,7 @@ impl Rebuild {
         }
         self.append(self.end, FileKind::Log, &[]);
         self.append(self.end, FileKind::Snapshot, &self.producers.encode_snapshot());
-        let start = format!("0\n1\n{} {}\n", self.label, self.start);
-        self.files.push(("log-start-offset-checkpoint".to_owned(), start.into_bytes()));
+        self.files.push(("log-start-offset-checkpoint".to_owned(), self.start_file.into_bytes()));
         self.files.push(("leader-epoch-checkpoint".to_owned(), self.epochs.encode().into_bytes()));
         self.files
     }

@@ -54,7 +54,7 @@ use std::sync::Arc;
 
 const SETTING: &str = "coreline.http.console.actions";
 /// The parameter of a confirmation that tells what its preview has shown.
-const SCOPE: &str = "previewed";
+pub(super) const SCOPE: &str = "previewed";
 /// The longest command or error in a line of the log.
 const LOGGED_BYTES_MAX: usize = 2000;
 /// The largest form. Its preview repeats it several times, escaped.

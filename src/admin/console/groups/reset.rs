@@ -4,7 +4,7 @@ use super::{address_of, or_dash};
 use crate::User;
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
-use crate::console::actions::{self, Command};
+use crate::console::actions::{self, Command, SCOPE};
 use crate::console::page_elements::{Mood, notice, number, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
@@ -23,8 +23,6 @@ use std::collections::BTreeSet;
 const PARTITIONS_MAX: usize = 10_000;
 /// Members and remarks that are named.
 const NAMED_MAX: usize = 20;
-/// The parameter of a confirmation that has the [`topic_ids`] of its preview.
-const PREVIEWED: &str = "previewed";
 
 /// The choices, with what a user reads.
 const TARGETS: [(&str, &str); 5] = [
@@ -122,7 +120,7 @@ fn show(found: &Preview, group: &str, ids: &str, query: &Params) -> Markup {
                 form.stacked method="post" action="/console/groups/reset" {
                     input type="hidden" name="group" value=(group);
                     input type="hidden" name="offsets" value=(to_text(&plan.offsets));
-                    input type="hidden" name=(PREVIEWED) value=(ids);
+                    input type="hidden" name=(SCOPE) value=(ids);
                     p { button.danger { "Reset offsets" } }
                 }
             }
@@ -248,7 +246,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     let offsets = parse_offsets(form.get("offsets").unwrap_or_default())?;
     let (group, command) = (name.clone(), command(&name, &offsets));
     // A script confirms without a preview.
-    if let Some(previewed) = form.get(PREVIEWED) {
+    if let Some(previewed) = form.get(SCOPE) {
         let image = app.metadata().await?;
         if previewed != topic_ids(&image, &asked.user, &offsets) {
             let why =
