@@ -16,12 +16,14 @@
 //! - A node restarts with an empty disk: a controller, or a broker whose records are replicated elsewhere.
 
 use crate::broker::{DATA_DIR, Host, Hosts};
+use crate::cluster::node_id;
 use crate::disks::Sickness;
 use crate::replicas;
 use crate::scenario::{Fault, pick};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use coreline::broker::fatal::ExitReason;
+use coreline::ids::BrokerId;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng};
 use std::rc::Rc;
 use std::time::Duration;
@@ -53,6 +55,8 @@ pub(crate) struct Nemesis {
     rng: SimRng,
     /// Ends the faults that last until the next one is over.
     lasting: Vec<End>,
+    /// The server that has lost a disk, until it is known to have recovered.
+    emptied: Option<ServerNumber>,
 }
 
 pub(crate) const fn ms(ms: u64) -> Duration {
@@ -82,9 +86,23 @@ pub(crate) async fn others_have_all(world: &World, hosts: &mut Hosts, at: Server
     false
 }
 
+/// Waits until a broker that has lost records serves, and is an eligible leader replica of no partition.
+pub(crate) async fn wait_until_recovered(world: &World, hosts: &mut Hosts, at: ServerNumber) {
+    hosts.wait_until_ready().await;
+    let broker = BrokerId(node_id(at));
+    let has_caught_up = async || {
+        let image = world.metadata.image();
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        partitions
+            .find(|partition| partition.eligible.contains(&broker))
+            .map_or(Ok(()), |found| Err(format!("{found:?}")))
+    };
+    hosts.until("the restored broker is in sync, or cannot be elected", has_caught_up).await;
+}
+
 impl Nemesis {
     pub(crate) fn new(world: &Rc<World>, hosts: Hosts, client: SimNode, rng: SimRng) -> Self {
-        Self { world: world.clone(), hosts, client, rng, lasting: Vec::new() }
+        Self { world: world.clone(), hosts, client, rng, lasting: Vec::new(), emptied: None }
     }
 
     /// Starts the servers.
@@ -110,12 +128,29 @@ impl Nemesis {
                 earlier.drain(..).for_each(|end| end());
                 self.hosts.wait_until_ready().await;
             }
+            if let Some(emptied) = self.emptied.filter(|emptied| self.endangers_last_copy(fault, *emptied)) {
+                earlier.drain(..).for_each(|end| end());
+                wait_until_recovered(&self.world, &mut self.hosts, emptied).await;
+                self.emptied = None;
+            }
             self.one(at, fault).await;
             earlier.into_iter().for_each(|end| end());
         }
         std::mem::take(&mut self.lasting).into_iter().for_each(|end| end());
         self.hosts.pass(self.world.scenario.quiet_after).await;
         self.hosts.wait_until_ready().await;
+    }
+
+    /// Returns true if a fault may take a disk offline while a partition has only 1 replica in its ISR and ELR beside that
+    /// of the `emptied` server. If the disks of both fail, only an unclean election brings the partition back.
+    fn endangers_last_copy(&self, fault: Fault, emptied: ServerNumber) -> bool {
+        if self.world.scenario.log_dirs.len() == 1 || !matches!(fault, Fault::OneDisk(_) | Fault::FailingDisk { .. }) {
+            return false;
+        }
+        let (image, broker) = (self.world.metadata.image(), BrokerId(node_id(emptied)));
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        partitions
+            .any(|partition| partition.is_candidate(broker) && partition.isr.len() + partition.eligible.len() <= 2)
     }
 
     /// Chooses the server to which a fault happens. If it is paused, it goes on.
@@ -214,6 +249,7 @@ impl Nemesis {
                 let down = ms(self.rng.below(2000));
                 if others_have_all(&self.world, &mut self.hosts, at).await {
                     self.hosts.all[at].lose_disk(&self.rng, down);
+                    self.emptied = Some(at);
                 }
             }
             Fault::Grow => self.hosts.grow(&self.rng).await,

@@ -2,12 +2,12 @@
 //! later. None of that may lose a record, or bring one back. A seed can have the same task twice.
 
 use crate::broker::{DATA_DIR, Host, Hosts};
-use crate::cluster::{later_directory, node_id};
+use crate::cluster::later_directory;
 use crate::coverage::Reach;
 use crate::disks::DISK_A;
 use crate::lost_files::is_metadata;
 use crate::lost_files::refuses_to_start;
-use crate::nemesis::{ms, others_have_all};
+use crate::nemesis::{ms, others_have_all, wait_until_recovered};
 use crate::scenario::{Fault, Scenario, pick};
 use crate::topics::ServerNumber;
 use crate::unclean_topic;
@@ -167,16 +167,7 @@ impl Operator<'_> {
         self.host().start_after(Duration::ZERO);
         self.world.reach(Reach::OlderCopy);
         // Until it has caught up, a further fault could leave it as the only one that is asked.
-        self.hosts.wait_until_ready().await;
-        let (world, broker) = (self.world, BrokerId(node_id(self.at)));
-        let has_caught_up = async || {
-            let image = world.metadata.image();
-            let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-            partitions
-                .find(|partition| partition.eligible.contains(&broker))
-                .map_or(Ok(()), |found| Err(format!("{found:?}")))
-        };
-        self.hosts.until("the restored broker is in sync, or cannot be elected", has_caught_up).await;
+        wait_until_recovered(self.world, self.hosts, self.at).await;
     }
 
     async fn rejoin(&mut self) {
