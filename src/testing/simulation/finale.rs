@@ -6,20 +6,22 @@
 
 use crate::balancer;
 use crate::broker::Hosts;
-use crate::cluster::{ClusterPlan, Replication};
+use crate::cluster::{ClusterPlan, Replication, node_id};
 use crate::cut_off;
 use crate::handovers;
 use crate::kills;
 use crate::lost_files;
 use crate::moved_away;
 use crate::older_controller;
+use crate::operator::Task;
 use crate::restore;
 use crate::retention;
 use crate::returned_disks;
-use crate::scenario::{Scenario, pick};
+use crate::scenario::{Fault, Scenario, pick};
 use crate::shrinking;
 use crate::unreadable;
 use crate::world::World;
+use coreline::controller::voters::parse_directory_id;
 use coreline_io::sim::SimRng;
 use std::rc::Rc;
 
@@ -150,8 +152,31 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
     hosts.wait_until_ready().await;
 }
 
+/// A controller that refuses to start from a snapshot of its machine is formatted again. Waits until its new directory has
+/// replaced the old one in the quorum: until then, the quorum has a voter that never responds.
+async fn wait_for_restored_voter(world: &World, hosts: &mut Hosts) {
+    let is_restored = world.scenario.has(Fault::Operator(Task::RestoredSnapshot));
+    let Some(server) = world.scenario.cluster.as_ref().and_then(|plan| plan.frail).filter(|_| is_restored) else {
+        return;
+    };
+    let directory = hosts.all[server].properties().directory_id.as_deref().and_then(parse_directory_id);
+    let is_replaced = async || {
+        let image = world.metadata.image();
+        let mut own = image.voters.values().filter(|voter| voter.node.0 == node_id(server));
+        own.find(|voter| Some(voter.directory) != directory).map_or(Ok(()), |old| Err(format!("{old:?}")))
+    };
+    hosts.until("the restored controller is a voter again", is_replaced).await;
+}
+
 /// Plays a finale that comes after all other checks.
 pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
+    // These take a controller away, and need the votes of the others.
+    if matches!(
+        world.scenario.finale,
+        Some(Finale::Shrinking | Finale::LostFiles | Finale::OlderController | Finale::MovedAway)
+    ) {
+        wait_for_restored_voter(world, hosts).await;
+    }
     // These choose their victims by where the replicas are.
     if matches!(world.scenario.finale, Some(Finale::Shrinking | Finale::LostFiles | Finale::MovedAway)) {
         balancer::switch_off(world, hosts).await;
