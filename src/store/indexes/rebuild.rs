@@ -1,7 +1,8 @@
 //! Rebuilds missing or wrong indexes of sealed segments from their batches (for wrong ones see `check`). Small
 //! segments are scanned while their partition loads, large ones afterwards in the background. Until the indexes exist,
-//! a read searches from the segment's start, which is slow but correct. Queries that need an index (largest timestamp,
-//! aborted transactions) wait for the first attempt, and fail if that fails. Retention and compaction are postponed.
+//! a read searches from the segment's start, which is slow but correct. Queries for the largest timestamp and for
+//! aborted transactions wait for the first attempt. If that fails, the former scan the segment, and the latter fail.
+//! Retention and compaction are postponed.
 
 use crate::indexes::Indexes;
 use crate::indexes::short_segments::lost_offsets;

@@ -163,17 +163,13 @@ impl<R: Runtime> Reader<R> {
     ) -> Result<Option<OffsetFound>, ReadError> {
         let best = loop {
             let changed = partition.changed.notified();
-            let rebuilding =
-                || self.partitions.with_log(partition, |log, _| log.segments.iter().any(Segment::is_rebuilding));
-            if !rebuilding()? {
-                let best = self.largest_entry(partition).await?;
-                if !rebuilding()? {
-                    break best;
+            let must_wait = || self.partitions.with_log(partition, |log, _| awaits_indexes(log));
+            if !must_wait()? {
+                let best = self.largest_entry(partition).await;
+                if !must_wait()? {
+                    break best?;
                 }
             }
-            // While a segment has no index, its largest timestamp is unknown.
-            self.partitions
-                .with_log(partition, |log, _| log.segments.iter().try_for_each(Segment::check_rebuild))??;
             changed.await;
         };
         let Some(best) = best.filter(|b| b.timestamp >= 0) else { return Ok(None) };
@@ -190,7 +186,8 @@ impl<R: Runtime> Reader<R> {
         }
     }
 
-    /// Returns the entry with the largest timestamp of all time indexes and of the batches in memory.
+    /// Returns the entry with the largest timestamp of all time indexes and of the batches in memory. Scans the segments
+    /// whose indexes are being rebuilt.
     async fn largest_entry(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<TimeEntry>, ReadError> {
         // Read the tail and the segments without an await in between: a flush moves batches from one to the other.
         let (mut best, high_watermark) =
@@ -203,10 +200,13 @@ impl<R: Runtime> Reader<R> {
                     TimeEntry::last(&index, times.segment)
                 }
             };
-            let entry = match entry.filter(|entry| entry.offset >= high_watermark) {
-                Some(_) => self.largest_below(partition, &times, high_watermark).await?,
-                None => entry,
+            let must_scan = match entry {
+                Some(entry) => entry.offset >= high_watermark,
+                None => self
+                    .partitions
+                    .with_log(partition, |log, _| log.segments.at(times.segment).is_some_and(Segment::is_rebuilding))?,
             };
+            let entry = if must_scan { self.largest_below(partition, &times, high_watermark).await? } else { entry };
             // Of several entries with the same timestamp, take the one with the lowest offset.
             let better = |e: &TimeEntry, b: TimeEntry| (e.timestamp, b.offset) > (b.timestamp, e.offset);
             if let Some(entry) = entry.filter(|e| best.is_none_or(|b| better(e, b))) {
@@ -217,7 +217,7 @@ impl<R: Runtime> Reader<R> {
     }
 
     /// Returns the largest timestamp of a segment below the high watermark. The largest one of the whole segment is
-    /// above it, so the batches after the last index entry below it are searched.
+    /// above it or unknown, so the batches after the last index entry below it are searched.
     async fn largest_below(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -385,6 +385,12 @@ impl<R: Runtime> Reader<R> {
             found
         })
     }
+}
+
+/// Returns true if indexes are being rebuilt, and no attempt has failed. After a failure, the next attempt comes seconds
+/// later, and may fail too.
+fn awaits_indexes(log: &Log) -> bool {
+    log.segments.iter().any(Segment::is_rebuilding) && log.segments.iter().all(|s| s.failed_rebuilds() == 0)
 }
 
 /// Returns the first record of a batch that is not before `start` and has a `wanted` timestamp.

@@ -50,7 +50,7 @@ fn indexes_of_large_segments_are_made_while_the_partition_is_read() {
         let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
         assert_eq!(found.map(|f| f.offset.0), Some(7), "nor does a search by time");
         assert!(rt.now().since(began) < Duration::from_secs(10), "it was not made yet");
-        // A query that only an index can answer waits until the index is rebuilt.
+        // A query for the largest timestamp waits until the index is rebuilt.
         let largest = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found");
         assert_eq!(largest.map(|f| f.offset.0), Some(59));
         assert!(rt.now().since(began) >= Duration::from_secs(10));
@@ -203,8 +203,6 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
             node.disk_faults(|f| f.fail_every(DiskOp::Read, &format!("{first}log")));
             let error = store.log(id(0)).read_local(read).await.expect_err("nobody knows what was aborted");
             assert!(error.message.contains("cannot be rebuilt now"), "{error}");
-            let error = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect_err("unknown");
-            assert!(error.message.contains("cannot be rebuilt now"), "{error}");
 
             // Nor does the index of another segment.
             let next = partition.with(|log| (log.segments[1].base, log.segments.generation())).expect("loaded");
@@ -219,6 +217,37 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
         });
         assert!(fatals.borrow().is_empty());
     }
+}
+
+/// The query neither waits for the next attempt to rebuild the indexes, nor fails until then.
+#[test]
+fn the_largest_timestamp_is_found_as_soon_as_its_segment_is_readable_again() {
+    let (world, node) = world(7);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open(&node, &fatals, 1, 0).await;
+        for n in 0..60 {
+            store.append(id(0), batch_of(&[if n == 5 { 99 } else { n }], 4000), LOCAL).await.expect("acked");
+        }
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    world.block_on(async {
+        let store = open(&node, &fatals, 1, 0).await;
+        store.log(id(0)).load_local_offsets().await.expect("loads");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let has_failed = || partition.with(|log| log.segments[0].failed_rebuilds() > 0).expect("loaded");
+        node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0/00000000000000000000."));
+        let error = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect_err("unreadable");
+        assert!(error.message.contains("00000000000000000000.log"), "{error}");
+        until(&node, has_failed).await;
+
+        node.disk_faults(|f| f.clear());
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("readable");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(5)));
+        assert!(has_failed(), "the indexes are not rebuilt yet");
+    });
+    assert!(fatals.borrow().is_empty());
 }
 
 /// A clean mark of an earlier shutdown, for example from a backup, does not cover what was written to the journal
