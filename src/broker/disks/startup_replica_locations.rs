@@ -286,7 +286,14 @@ impl<R: Runtime> Locator<'_, R> {
             let mut holders = Vec::new();
             for &disk in listed {
                 // After an error, the disk must go offline: an empty replica could take the place of this directory.
-                let holds = self.on_disk(disk, self.try_holds(disk, id)).await;
+                let explain = |error: IoError| match error.kind {
+                    IoErrorKind::Device => format!(
+                        "{error}. This directory may be the replica, which has none on its recorded disk. Repair the \
+                         file, or move the directory out of the log directories if a deleted topic has left it"
+                    ),
+                    _ => error.to_string(),
+                };
+                let holds = self.on_disk(disk, async { self.try_holds(disk, id).await.map_err(explain) }).await;
                 holders.extend((holds == Some(true)).then_some(disk));
             }
             if let [one, other, ..] = holders[..] {

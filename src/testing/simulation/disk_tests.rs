@@ -549,6 +549,22 @@ fn startup_does_not_take_a_directory_with_a_corrupt_topic_id_for_that_of_another
     });
 }
 
+/// An empty replica could take its place otherwise.
+#[test]
+fn startup_does_not_take_an_unreadable_directory_for_that_of_another_topic() {
+    with_disks(async |cluster| {
+        write_to_segments_and_journals(cluster).await;
+        let to = move_by_hand(cluster).await;
+        let file = format!("{to}/{TOPIC}-0/partition.metadata");
+        cluster.machine(0).disk_faults(|faults| faults.fail_every(DiskOp::Read, &file));
+        cluster.hosts.all[0].keeps_offline_disks = true;
+        cluster.start(&[0]);
+        cluster.hosts.wait_until_ready().await;
+        let why = cluster.hosts.all[0].offline_disk().expect("a disk is offline");
+        assert!(why.contains(&file) && why.contains("if a deleted topic has left it"), "{why}");
+    });
+}
+
 /// A shutdown at the end of a move leaves the empty directory of the future replica behind.
 #[test]
 fn startup_does_not_remove_a_directory_that_was_moved_by_hand_after_a_move() {

@@ -20,6 +20,7 @@ use crate::scenario::{TopicPlan, pick};
 use crate::small_cluster::lost;
 use crate::world::{World, fail};
 use coreline::broker::fatal::ExitReason;
+use coreline::log::partition_metadata;
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimRng};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
@@ -147,9 +148,10 @@ async fn delete_what_nobody_uses(world: &Rc<World>, hosts: &mut Hosts, rng: &Sim
         host.forget_states();
         host.may_exit_with = vec![ExitReason::SegmentFailed];
         host.node().jump_clock_ms(if trouble == Trouble::SlowDirectories { HOUR_MS } else { WEEK_MS });
+        let logs = paths_of_logs(world, host);
         host.node().disk_faults(|f| match trouble {
             Trouble::NoRoom => f.no_room(DiskOp::Write, ".log"),
-            Trouble::Unreadable => f.fail_every(DiskOp::Read, "/topic-"),
+            Trouble::Unreadable => logs.iter().for_each(|path| f.fail_every(DiskOp::Read, path)),
             Trouble::SlowDirectories => f.slow(DiskOp::Meta, "/topic-", ms(200)),
         });
     }
@@ -171,6 +173,21 @@ async fn delete_what_nobody_uses(world: &Rc<World>, hosts: &mut Hosts, rng: &Sim
     for partition in due {
         hosts.until("ask what retention has left", async || was_emptied(world, partition).await).await;
     }
+}
+
+/// Returns parts of paths that match the logs of a server. With several disks, they leave out what deleted topics have left:
+/// a server that cannot tell whose directory that is takes the whole disk offline.
+fn paths_of_logs(world: &World, host: &Host) -> Vec<String> {
+    let (image, node) = (world.metadata.image(), host.node());
+    let ids: Vec<_> = image.topics().map(|topic| partition_metadata::encode(topic.id).into_bytes()).collect();
+    let files = node.files().into_iter().map(|(path, _)| path.to_string_lossy().into_owned());
+    let (own, left): (Vec<_>, Vec<_>) = files
+        .filter(|path| path.contains("/topic-") && path.ends_with("/partition.metadata"))
+        .partition(|path| node.file_contents(path).is_some_and(|file| ids.contains(&file)));
+    if left.is_empty() || host.log_dirs.len() == 1 {
+        return vec!["/topic-".to_owned()];
+    }
+    own.iter().map(|path| path.trim_end_matches("partition.metadata").to_owned()).collect()
 }
 
 /// Sets `retention.ms` of all these topics to 0.
