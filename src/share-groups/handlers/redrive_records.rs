@@ -50,7 +50,7 @@ async fn redrive<H: ShareHost>(
     if image.topic(&request.topic).is_none_or(|topic| topic.id != id.topic) {
         return Err(refusal(ErrorCode::UnknownTopicId));
     }
-    let (shard, _) = shares.host.locate(&image, id).map_err(refusal)?;
+    shares.host.locate(&image, id).map_err(refusal)?;
     // Spans outlast an offset reset. Those of unknown partitions would use up their limit, and one that ends in a future epoch
     // would cover the letters of all epochs before it. Both errors are retriable, because this broker's metadata may lag.
     let letters_in = PartitionId { topic: TopicId(request.letters_in.0), index: PartitionIndex(request.letters_in.1) };
@@ -58,5 +58,31 @@ async fn redrive<H: ShareHost>(
     if request.oldest.epoch > epoch || letters.iter().any(|letter| letter.position.epoch > epoch) {
         return Err(refusal(ErrorCode::UnknownLeaderEpoch));
     }
+    check_written(shares, letters_in, epoch, &request).await?;
+    // The partition may have moved during the check.
+    let (shard, _) = shares.host.locate(&shares.host.image(), id).map_err(refusal)?;
     shares.redrive(shard, id, request).await
+}
+
+/// Refuses spans that end beyond the high watermark in the current leader `epoch`: they would cover letters that are not written
+/// yet. Positions of earlier epochs precede all future letters. The error is retriable, because a new leader's high watermark lags.
+async fn check_written<H: ShareHost>(
+    shares: &Rc<Shares<H>>,
+    letters_in: PartitionId,
+    epoch: i32,
+    request: &RedriveRequest,
+) -> Result<(), CommandError> {
+    let ends = request.letters.iter().map(|letter| letter.position.next());
+    let end = ends.fold(request.oldest, Ord::max);
+    if end.epoch < epoch || end.offset == 0 {
+        return Ok(());
+    }
+    let message = match shares.high_watermarks(std::iter::once(letters_in)).await.remove(&letters_in) {
+        Some(written) if end.offset <= written => return Ok(()),
+        Some(written) => {
+            format!("The letters end at offset {}, but their partition has the high watermark {written}.", end.offset)
+        }
+        None => "The leader of the dead-letter partition has not reported its high watermark.".to_owned(),
+    };
+    Err(CommandError::new(ErrorCode::OffsetNotAvailable, message))
 }

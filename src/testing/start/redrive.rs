@@ -103,7 +103,7 @@ fn each_letter_is_redriven_once_and_only_to_its_group() {
 }
 
 #[test]
-fn letters_of_unknown_partitions_and_future_epochs_are_refused() {
+fn letters_of_unknown_partitions_and_future_positions_are_refused() {
     let dir = directory();
     let node = start(dir.path(), 1, &["q"]);
     let mut member = Member::new(&node, "q");
@@ -112,10 +112,14 @@ fn letters_of_unknown_partitions_and_future_epochs_are_refused() {
     let topic = topics.iter().find(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == "dlq.t"));
     let dead_letters = topic.expect("the topic").topic_id;
     let (first, future) = (Position::default(), Position { epoch: i32::MAX, offset: 0 });
+    let at = |offset| Position { epoch: 0, offset };
     for (index, oldest, position, expected) in [
         (9999, first, first, ErrorCode::UnknownTopicOrPartition),
         (0, future, first, ErrorCode::UnknownLeaderEpoch),
         (0, first, future, ErrorCode::UnknownLeaderEpoch),
+        (0, at(i64::MAX - 1), first, ErrorCode::OffsetNotAvailable),
+        (0, first, at(i64::MAX - 1), ErrorCode::OffsetNotAvailable),
+        (0, first, at(1), ErrorCode::OffsetNotAvailable),
     ] {
         let request = RedriveRequest {
             group: "q".to_owned(),
