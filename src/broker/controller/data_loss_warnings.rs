@@ -1,6 +1,7 @@
 //! Names the partitions whose records are lost or in danger after a change of the metadata, and says what to do.
 
 use coreline_cluster::controller::elections::NO_LEADER;
+use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
 use coreline_formats::ids::{BrokerId, PartitionId};
@@ -33,6 +34,7 @@ impl LostRecords {
         };
         let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).collect();
         let serves = |id: BrokerId| before.is_active(id) && !ended.contains(&id);
+        let is_recorded = before.features.level(REPLICATION_VERSION) >= 1;
         // A new feature level and the reversal of a mirror mark partitions without any election.
         let only_marks = records
             .iter()
@@ -51,7 +53,7 @@ impl LostRecords {
                     self.overruled.extend((after.unclean_epoch != partition.unclean_epoch).then(name));
                 } else if after.leader == NO_LEADER {
                     self.compared.extend((!after.eligible.is_empty()).then(name));
-                } else if is_unclean(partition, after, serves(partition.leader)) {
+                } else if is_unclean(partition, after, serves(partition.leader), is_recorded) {
                     self.unclean.push(name());
                 }
             }
@@ -106,10 +108,16 @@ impl LostRecords {
 
 /// Returns true if the new leader may lack records. One that was not in sync before has them only if the old leader
 /// `still_serves`: that one has said so, and has left because a reassignment was complete.
-fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: bool) -> bool {
+///
+/// If a second reassignment leads back to the original replicas, its cancellation leaves the same replicas as its completion.
+/// Only the unclean epoch tells them apart, if it `is_recorded`. Otherwise both count as unclean.
+fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: bool, is_recorded: bool) -> bool {
     let had_all = before.isr.contains(&after.leader) || before.eligible.contains(&after.leader);
     let target = before.replicas.iter().filter(|id| !before.removing.contains(id));
-    !(had_all || still_serves && after.replicas.iter().eq(target))
+    let may_be_cancelled =
+        if is_recorded { after.unclean_epoch > before.unclean_epoch } else { before.adding.contains(&before.leader) };
+    let is_complete = still_serves && !may_be_cancelled && after.replicas.iter().eq(target);
+    !(had_all || is_complete)
 }
 
 #[cfg(test)]
@@ -222,6 +230,36 @@ mod tests {
                 vec![MetadataRecord::PartitionsChanged { topic, partitions: vec![(first, led_by(after))] }];
             records.extend(same);
             assert_eq!(lost_by(&image, &records).unclean_elections(), expected, "{what}");
+        }
+    }
+
+    /// The partition was reassigned from broker 1 to broker 3, which has become its leader, and then back to broker 1.
+    #[test]
+    fn an_unclean_cancellation_after_a_move_away_and_back_loses_records() {
+        let (topic, first) = (TopicId(Uuid::from_u128(7)), PartitionIndex(0));
+        let (old, new) = (BrokerId(1), BrokerId(3));
+        let led_by = |leader| PartitionImage {
+            leader,
+            replicas: [leader].into(),
+            isr: [leader].into(),
+            ..PartitionImage::default()
+        };
+        for (what, level, unclean_epoch, expected) in
+            [("it was cancelled", 1, 1, 1), ("it was complete", 1, 0, 0), ("it may have been cancelled", 0, 0, 1)]
+        {
+            let (replicas, adding, removing) = (vec![old, new].into(), [new].into(), [new].into());
+            let partitions = vec![PartitionImage { replicas, adding, removing, ..led_by(new) }];
+            let (host, rack, member) = ("h".to_owned(), None, None);
+            let records = [
+                MetadataRecord::FeatureLevelChanged { name: REPLICATION_VERSION.to_owned(), level },
+                MetadataRecord::BrokerRegistered { id: new, host, port: 1, rack, epoch: 1, member },
+                MetadataRecord::TopicCreated { id: topic, name: "t".into() },
+                MetadataRecord::PartitionsCreated { topic, first, partitions },
+            ];
+            let image = ClusterImage::from_records(1, &records);
+            let after = PartitionImage { unclean_epoch: LeaderEpoch(unclean_epoch), ..led_by(old) };
+            let changed = MetadataRecord::PartitionsChanged { topic, partitions: vec![(first, after)] };
+            assert_eq!(lost_by(&image, &[changed]).unclean_elections(), expected, "{what}");
         }
     }
 }
