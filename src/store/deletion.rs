@@ -145,6 +145,12 @@ impl<R: Runtime> Deletion<R> {
         self.files.forget_dir(&self.files.dir(&partition));
         if !partition.keeps_directory.get() {
             self.refused.remove(id).await;
+        } else if partition.is_kept_aside()
+            && let Err(error) = self.refused.move_into(&partition).await
+        {
+            // The new replica must not begin with these records.
+            tracing::error!(partition = %partition.dir_name(), %error, "failed to keep the journal records of an earlier replica");
+            self.refused.remove(id).await;
         }
         let invalidated = match journaled {
             Ok(invalidated) => invalidated,

@@ -198,15 +198,17 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Removes what [`LogStore::keep_unknown`] has kept of partitions of which this node gets a replica again. The
-    /// replica has another directory, and fetches from its leader what it lacks. Call this before it is assigned, also
-    /// if another shard gets it: that one cannot remove the old records from the journal of this shard.
+    /// Removes from the store what [`LogStore::keep_unknown`] has kept of partitions of which this node gets a replica
+    /// again. The records stay in a `…-stray` directory, because no other broker may have them. The replica has another
+    /// directory, and fetches from its leader what it lacks. Call this before it is assigned, also if another shard gets
+    /// it: that one cannot remove the old records from the journal of this shard.
     pub async fn remove_kept_aside(self: &Rc<Self>, is_known: impl Fn(PartitionId) -> bool) {
         let kept = self.directories.kept_aside();
         for id in kept.into_iter().filter(|id| is_known(*id)) {
             self.directories.forget_kept_aside(id);
+            self.keep_directory(id);
             if let Err(error) = self.deletion.delete(id).await {
-                tracing::warn!(partition = %id, %error, "failed to remove the old records of a partition that was assigned to this node again");
+                tracing::warn!(partition = %id, %error, "failed to set aside the old records of a partition that was assigned to this node again");
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::types::{StoreError, StoreOptions};
 use coreline_formats::ids::{PartitionId, TopicId};
-use coreline_formats::protocol::topic_name::{DELETED_SUFFIX, parse_directory_aside};
+use coreline_formats::protocol::topic_name::{DELETED_SUFFIX, STRAY_SUFFIX, parse_directory_aside};
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
@@ -99,28 +99,40 @@ impl<R: Runtime> Directories<R> {
     }
 
     /// Renames the directory of a deleted partition, and removes it in the background, unless the partition keeps it.
+    /// Records that were kept aside then become a stray directory: those of a later replica may need their place.
     pub(crate) async fn remove_dir_of(
         self: &Rc<Self>,
         partition: &Partition,
         invalidated: &Invalidated,
     ) -> Result<(), StoreError> {
-        if partition.keeps_directory.get() {
+        let is_kept = partition.keeps_directory.get();
+        if is_kept && !partition.is_kept_aside() {
             return Ok(());
         }
+        let suffix = if is_kept { STRAY_SUFFIX } else { DELETED_SUFFIX };
         let dir = self.files.dir(partition);
-        let mut renamed = self.rename_away(partition, partition.id.topic, DELETED_SUFFIX, invalidated).await;
+        let mut renamed = self.rename_away(partition, partition.id.topic, suffix, invalidated).await;
         if renamed.as_ref().is_err_and(StoreError::is_full) {
             // The new name is longer, and may need another block of the data directory. If the reserve was spent already, some
             // of it may be left.
             let _alone = self.reserve.use_alone().await;
             self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
-            renamed = self.rename_away(partition, partition.id.topic, DELETED_SUFFIX, invalidated).await;
+            renamed = self.rename_away(partition, partition.id.topic, suffix, invalidated).await;
         }
         // Reads in progress may have opened a file in the meantime.
         self.files.forget_dir(&dir);
         let Some(target) = renamed? else { return Ok(()) };
         self.files.sync_names().await?;
-        self.remove_later(target);
+        if is_kept {
+            tracing::warn!(
+                partition = %partition.id,
+                "the partition was assigned to this node again; the journal records of its earlier replica were moved \
+                 to {}. Remove that directory if the partition lacks no records",
+                target.display()
+            );
+        } else {
+            self.remove_later(target);
+        }
         Ok(())
     }
 

@@ -428,3 +428,27 @@ fn a_replica_that_comes_back_has_a_directory_of_its_own() {
     let segment = "/topic0-0/00000000000000000000.log";
     assert!(paths(&node).iter().any(|path| path.ends_with(segment)), "{:?}", paths(&node));
 }
+
+/// As above. The partition may have no leader, and so no other copy of these records.
+#[test]
+fn records_that_were_kept_aside_stay_when_the_replica_comes_back() {
+    let (world, node) = world(83);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 1, 0).await;
+        store.append(id(0), batch_of(&[7], 100), LOCAL).await.expect("acked");
+    });
+    restart(&node);
+    world.block_on(async {
+        let store = LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("opens");
+        store.keep_unknown(|_| false);
+        store.assignments_complete();
+        store.remove_kept_aside(|_| true).await;
+        store.begins_anew(id(0)).await;
+        store.assign(replica(Role::Follower, 1, small_config()));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
+    });
+    let path = paths(&node).into_iter().find(|path| path.ends_with("-stray/00000000000000000000.log"));
+    let segment = node.file_contents(path.expect("the segment is kept")).expect("it is listed");
+    let value = [7; 93];
+    assert!(segment.windows(value.len()).any(|bytes| bytes == value), "{segment:?}");
+}
