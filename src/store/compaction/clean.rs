@@ -29,6 +29,7 @@ use std::sync::Arc;
 /// A cleaning in progress.
 pub(super) struct Job {
     pub(super) partition: Rc<Partition>,
+    /// The settings with which the partition was assessed.
     config: Arc<LogConfig>,
     /// The log's generation when the cleaning began or last swapped segments. If the log has another one, somebody else
     /// changed its segments.
@@ -46,6 +47,17 @@ pub(super) struct Job {
     now_ms: i64,
     /// Whether all replicas were in sync when the cleaning began: then they have all of `segments`.
     pub(super) all_in_sync: bool,
+}
+
+impl Job {
+    /// Returns false if the partition must now keep records that this cleaning may remove.
+    pub(super) fn may_remove(&self) -> bool {
+        let spec = self.partition.spec.borrow();
+        spec.config.compacted
+            && spec.config.min_compaction_lag_ms <= self.config.min_compaction_lag_ms
+            && spec.config.delete_retention_ms <= self.config.delete_retention_ms
+            && (spec.all_in_sync || !self.all_in_sync)
+    }
 }
 
 /// A cleaned segment. Its files are durable and still have the suffix `.cleaned`.
@@ -69,8 +81,9 @@ impl<R: Runtime> Compactor<R> {
         partition: &Rc<Partition>,
         found: &Assessment,
         generation: u64,
+        config: Arc<LogConfig>,
     ) -> Result<(), CleanError> {
-        let mut job = self.begin(partition, found, generation).await?;
+        let mut job = self.begin(partition, found, generation, config).await?;
         let records = job.first_uncleanable.saturating_sub(job.first_dirty).max(1) as u64;
         let (_loan, map) = self.borrow_map(&job, records).await?;
         // The time for which tombstones stay must not include the wait.
@@ -140,8 +153,8 @@ impl<R: Runtime> Compactor<R> {
         partition: &Rc<Partition>,
         found: &Assessment,
         generation: u64,
+        config: Arc<LogConfig>,
     ) -> Result<Job, CleanError> {
-        let config = partition.spec.borrow().config.clone();
         let (mut segments, _) = sealed_segments(partition, &config)?;
         segments.retain(|s| s.base < found.first_uncleanable);
         let state = partition.with(|log| {
@@ -385,15 +398,10 @@ impl<R: Runtime> Compactor<R> {
     }
 
     /// Fails if the partition's segments changed or are about to, it is leaving this shard or not compacted any more, its records must stay
-    /// for longer than when the cleaning began, or the store is closing.
+    /// for longer than when it was assessed, or the store is closing.
     pub(super) fn check_still_valid(&self, job: &Job) -> Result<(), CleanError> {
         check_unchanged(&job.partition, job.generation.get())?;
-        let (spec, begun) = (job.partition.spec.borrow(), &job.config);
-        let may_remove = spec.config.compacted
-            && spec.config.min_compaction_lag_ms <= begun.min_compaction_lag_ms
-            && spec.config.delete_retention_ms <= begun.delete_retention_ms
-            && (spec.all_in_sync || !job.all_in_sync);
-        let stays = !job.partition.leaving.get() && may_remove;
+        let stays = !job.partition.leaving.get() && job.may_remove();
         if stays && self.lifecycle.is_open() { Ok(()) } else { Err(CleanError::Changed) }
     }
 

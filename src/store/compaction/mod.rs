@@ -45,6 +45,7 @@ use futures_util::future::select;
 use std::cell::RefCell;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest sleep before the cleaner compares due times with the wall clock again: the clock may be set meanwhile.
@@ -158,11 +159,13 @@ impl<R: Runtime> Compactor<R> {
                 }
                 continue;
             };
-            match self.assess_with_request(&partition).await {
+            // The cleaning must compare the newest settings with those that its assessment was made with.
+            let config = Arc::clone(&partition.spec.borrow().config);
+            match self.assess_with_request(&partition, &config).await {
                 Ok((found, _)) if found.wanted && self.cleaner_queue.is_deferred(id) => {
                     self.give_up(&partition, CleanError::Changed);
                 }
-                Ok((found, generation)) if found.wanted => candidates.push(((partition, generation), found)),
+                Ok((found, generation)) if found.wanted => candidates.push(((partition, generation, config), found)),
                 Ok((found, _)) => {
                     self.cleaner_queue.failing.forget(id);
                     found.look_again_ms.into_iter().for_each(|at| self.cleaner_queue.mark_at(id, at));
@@ -172,12 +175,12 @@ impl<R: Runtime> Compactor<R> {
             // After a restart or a change of settings, thousands may be due. Most need no I/O.
             self.rt.yield_if_due().await;
         }
-        for ((partition, _), _) in &candidates {
+        for ((partition, ..), _) in &candidates {
             self.cleaner_queue.mark(partition.id);
         }
-        let Some(((partition, generation), found)) = choose(candidates) else { return false };
+        let Some(((partition, generation, config), found)) = choose(candidates) else { return false };
         self.cleaner_queue.begin_cleaning(partition.id);
-        let cleaned = self.clean(&partition, &found, generation).await;
+        let cleaned = self.clean(&partition, &found, generation, config).await;
         let stays = self.lifecycle.is_open() && !partition.leaving.get();
         if stays && partition.with(|log| log.has_dead_segments()) == Some(true) {
             // What moved the log start has left them. If this fails, the next check of retention deletes them.
@@ -193,7 +196,11 @@ impl<R: Runtime> Compactor<R> {
 
     /// Determines what can be cleaned in a partition. Loads the partition and seals its full segments first. Also
     /// returns the log's generation: once the log has another one, the assessment is outdated.
-    async fn assess_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(Assessment, u64), CleanError> {
+    async fn assess_partition(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        config: &LogConfig,
+    ) -> Result<(Assessment, u64), CleanError> {
         if !partition.is_ready() {
             self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
         }
@@ -204,21 +211,24 @@ impl<R: Runtime> Compactor<R> {
         }
         check_not_rebuilding(partition)?;
         let generation = partition.with(|log| log.segments.generation()).ok_or(CleanError::Changed)?;
-        let found = self.assess_loaded(partition).await;
+        let found = self.assess_loaded(partition, config).await;
         check_unchanged(partition, generation)?;
         Ok((found?, generation))
     }
 
-    async fn assess_loaded(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Assessment, CleanError> {
-        let config = partition.spec.borrow().config.clone();
+    async fn assess_loaded(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        config: &LogConfig,
+    ) -> Result<Assessment, CleanError> {
         // A segment that is sealed during the reads below waits for the next assessment: nobody has checked its age.
-        let (mut sealed, active_base) = sealed_segments(partition, &config)?;
-        self.read_ages(partition, &mut sealed, &config).await?;
+        let (mut sealed, active_base) = sealed_segments(partition, config)?;
+        self.read_ages(partition, &mut sealed, config).await?;
         let checkpoint = self.checkpoint(partition).await?.compacted_end;
         let (log_start, ends) = partition.with(|log| (log.start(), log.ends())).ok_or(CleanError::Changed)?;
         let stable_end = ends.last_stable.min(ends.high_watermark).0;
         let view = LogView { log_start, checkpoint, stable_end, sealed: &sealed, active_base };
-        Ok(assess(&view, &rules(&config), self.rt.wall_ms()))
+        Ok(assess(&view, &rules(config), self.rt.wall_ms()))
     }
 
     /// Adds the timestamps on which the compaction lags depend. Reads those that are not in memory.

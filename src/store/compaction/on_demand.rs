@@ -11,6 +11,7 @@ use crate::types::{CompactionState, EndOffsets, ReadError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::compaction::Assessment;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
@@ -64,14 +65,15 @@ impl<R: Runtime> Compactor<R> {
     pub(super) async fn assess_with_request(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
+        config: &LogConfig,
     ) -> Result<(Assessment, u64), CleanError> {
         let asked = self.cleaner_queue.request_of(partition.id);
-        let Some(target) = asked else { return self.assess_partition(partition).await };
+        let Some(target) = asked else { return self.assess_partition(partition, config).await };
         if !partition.is_ready() {
             self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
         }
         let closed = self.close_before(partition, target).await?;
-        let (mut found, generation) = self.assess_partition(partition).await?;
+        let (mut found, generation) = self.assess_partition(partition, config).await?;
         let reached = found.first_dirty >= target || found.dirty_bytes == 0;
         if !reached {
             found.wanted = true;

@@ -70,11 +70,16 @@ impl<R: Runtime> Compactor<R> {
         // begins one.
         partition.with(|log| log.swap_segments(SegmentsLock::Swapping));
         let guard = self.files.invalidate(partition).await.map_err(|e| self.clean_failed(&e))?;
-        if let Err(error) = guard.write_atomic(&list, built.swap.encode().as_bytes()).await {
-            let error = self.lifecycle.directory_failed(error);
+        let listed = match guard.write_atomic(&list, built.swap.encode().as_bytes()).await {
+            Ok(()) if job.may_remove() => Ok(()),
+            // The settings have changed during these writes. No segment has been touched yet.
+            Ok(()) => Err(CleanError::Changed),
+            Err(error) => Err(self.clean_failed(&self.lifecycle.directory_failed(error))),
+        };
+        if let Err(error) = listed {
             self.until_done(partition, || async { ignore_missing(guard.remove(&list).await) }).await?;
             self.until_done(partition, || self.files.sync_dir(&dir)).await?;
-            return Err(self.clean_failed(&error));
+            return Err(error);
         }
         let generation = self.partitions.next_generation();
         partition.with(|log| {

@@ -792,3 +792,58 @@ fn a_compaction_that_has_begun_removes_nothing_that_new_settings_keep() {
         assert!(fatals.borrow().is_empty());
     }
 }
+
+/// The cleaner assesses all partitions that are due before it cleans one, and each may need reads.
+#[test]
+fn a_lag_that_is_raised_during_an_assessment_applies() {
+    const HOUR_MS: i64 = 3_600_000;
+    let (world, node) = world(12);
+    let fatals = Fatals::default();
+    let with_lag = |min_compaction_lag_ms| LogConfig { min_compaction_lag_ms, ..ten_batches_a_segment() };
+    world.block_on(async {
+        let store = open(&node, &fatals, 0, 0).await;
+        store.assign(spec(0, 0, LogConfig { compacted: false, ..ten_batches_a_segment() }));
+        for n in 0..12 {
+            store.append(id(0), of_one_key(n - 2 * HOUR_MS), LOCAL).await.expect("acked");
+        }
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    world.block_on(async {
+        node.disk_faults(|f| f.slow(DiskOp::Read, "00000000000000000000.timeindex", Duration::from_secs(5)));
+        let store = open_cleaning(&node, &fatals, [spec(0, 1, with_lag(HOUR_MS))]).await;
+        until_hit(&node).await;
+        store.reconfigure(id(0), std::sync::Arc::new(with_lag(3 * HOUR_MS)));
+        // Only the next assessment completes the request, so the cleaning that follows this one is over by then.
+        store.log(id(0)).compact_now().await.expect("requested");
+        until(&node, || store.cleaner_queue.request_of(id(0)).is_none()).await;
+        assert_eq!(survivors(&store, 0, 0, 100_000).await.len(), 12);
+    });
+    assert!(fatals.borrow().is_empty());
+}
+
+#[test]
+fn settings_that_change_while_a_swap_is_written_apply() {
+    let longer_lag = LogConfig { min_compaction_lag_ms: i64::MAX, ..ten_batches_a_segment() };
+    for config in [small_config(), longer_lag] {
+        let (world, node) = world(13);
+        let fatals = Fatals::default();
+        world.block_on(async {
+            let store = open(&node, &fatals, 0, 0).await;
+            store.configure_cleaner(CleanerOptions { backoff: Duration::from_millis(2), ..CleanerOptions::default() });
+            store.assign(spec(0, 0, LogConfig { compacted: false, ..ten_batches_a_segment() }));
+            for n in 0..12 {
+                store.append(id(0), of_one_key(n), LOCAL).await.expect("acked");
+            }
+            node.disk_faults(|f| f.slow(DiskOp::Write, Swap::FILE, Duration::from_secs(1)));
+            store.reconfigure(id(0), std::sync::Arc::new(ten_batches_a_segment()));
+            until_hit(&node).await;
+            store.reconfigure(id(0), std::sync::Arc::new(config));
+            store.cleaner_queue.has_left(id(0)).await;
+            assert_eq!(survivors(&store, 0, 0, 100_000).await.len(), 12);
+        });
+        let is_left = |path: &String| path.contains(Swap::FILE) || path.ends_with(Swap::SUFFIX);
+        assert!(!paths(&node).iter().any(is_left), "{:?}", paths(&node));
+        assert!(fatals.borrow().is_empty());
+    }
+}
