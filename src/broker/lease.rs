@@ -12,7 +12,8 @@ use std::cell::{Cell, OnceCell};
 /// Returns true if all replicas of a partition that could be elected still fetch it from this broker.
 type IsFollowed = Box<dyn Fn(PartitionId) -> bool>;
 
-/// The lease of one shard. It holds without a limit until the first renewal, and so always on a single node.
+/// The lease of one shard. It holds without a limit until the first renewal, and so always on a single node. In a
+/// cluster, that renewal follows the first heartbeat, with or without a response.
 #[derive(Default)]
 pub struct Lease {
     until: Cell<Option<Monotonic>>,

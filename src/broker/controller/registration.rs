@@ -64,8 +64,8 @@ pub(crate) struct OwnBroker<R: Runtime> {
     log_dirs: RefCell<Vec<PathBuf>>,
     /// What the heartbeats tell about the disk.
     disk: Cell<DiskState>,
-    /// When the last heartbeat was sent that the active controller has accepted.
-    heartbeat_accepted: Cell<Option<Monotonic>>,
+    /// See [`Self::lease_start`].
+    lease_start: Cell<Option<Monotonic>>,
     /// True once clients are sent elsewhere, because this broker stops.
     leaves: Cell<bool>,
     leaving: Notify,
@@ -85,7 +85,7 @@ impl<R: Runtime> OwnBroker<R> {
             submitter: Rc::clone(submitter),
             log_dirs: RefCell::new(vec![node.config.data_dir.clone()]),
             disk: Cell::default(),
-            heartbeat_accepted: Cell::new(None),
+            lease_start: Cell::new(None),
             leaves: Cell::new(false),
             leaving: Notify::default(),
         })
@@ -101,9 +101,10 @@ impl<R: Runtime> OwnBroker<R> {
         self.node.epoch()
     }
 
-    /// Returns when the last heartbeat was sent that the active controller has accepted.
-    pub(super) fn heartbeat_accepted(&self) -> Option<Monotonic> {
-        self.heartbeat_accepted.get()
+    /// Returns when the last heartbeat was sent that the active controller has accepted, or else the first one.
+    /// `None` before the first heartbeat, and so always on a node that is a cluster of its own.
+    pub(super) fn lease_start(&self) -> Option<Monotonic> {
+        self.lease_start.get()
     }
 
     /// Registers this node as a broker, with the address for other brokers and those for clients. Returns once this

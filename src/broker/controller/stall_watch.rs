@@ -115,7 +115,7 @@ impl<R: Runtime> StallWatch<R> {
             // While one core is stopped, the others get no new metadata.
             let lease = match self.symptom.get() {
                 Some(Symptom::StoppedCore(_)) => Some(Monotonic::default()),
-                _ => self.broker.heartbeat_accepted().map(|sent| sent.plus(session / 2)),
+                _ => self.broker.lease_start().map(|sent| sent.plus(session / 2)),
             };
             let cores = self.sample_cores(&mut open, lease, next).await;
             let report = check.check(replica.writer.times.sample(self.node.now()), &cores, self.node.now());

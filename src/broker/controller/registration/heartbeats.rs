@@ -22,6 +22,8 @@ impl<R: Runtime> OwnBroker<R> {
         }
         let interval = Duration::from_millis(self.node.config.integer("broker.heartbeat.interval.ms").unsigned_abs());
         let Some(epoch) = self.node.epoch() else { return };
+        // The first heartbeat can make this broker a leader even if no response ever arrives.
+        self.lease_start.set(Some(self.node.runtime.now()));
         let leaves = async {
             while !self.leaves.get() {
                 self.leaving.notified().await;
@@ -36,7 +38,7 @@ impl<R: Runtime> OwnBroker<R> {
                     Some(Ok(Outcome::Broker(Err(error)))) => return error,
                     Some(outcome) => {
                         if outcome.is_ok() {
-                            self.heartbeat_accepted.set(Some(sent));
+                            self.lease_start.set(Some(sent));
                         }
                         let is_replaced = async {
                             while self.node.image().term == term {

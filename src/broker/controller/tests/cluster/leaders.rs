@@ -521,3 +521,31 @@ fn a_move_between_cores_is_answered_once_the_broker_knows_of_it() {
     assert_eq!(submit(&cluster, 3, command), Outcome::Moved(Ok(())));
     assert_eq!(core(), to);
 }
+
+/// A broker cannot tell a lost heartbeat from a lost response. With a lease without a start, it would never pause retention.
+#[test]
+fn the_lease_of_a_broker_is_limited_without_a_response_to_its_first_heartbeat() {
+    let cluster = Cluster::new(1, 3, 1, 0);
+    cluster.agreed();
+    cluster.crash(3, CrashKind::Kill);
+    let Machine { node, config, .. } = &cluster.machines[3];
+    node.restart();
+    let (rt, config, running) = (node.runtime(), Arc::clone(config), Running::default());
+    let registered = Rc::clone(&running);
+    drop(rt.clone().spawn(TaskGroup::Requests, "process", async move {
+        let address = Endpoint { host: rt.ip().to_string(), port: BROKER_PORT };
+        let opened = Controller::open_with(rt, config, fatal(), helpers(), LOG_BYTES).await;
+        let controller = opened.expect("the directory is formatted");
+        let handle = controller.start().await.expect("the files are whole");
+        controller.broker().register(address, Vec::new()).await.expect("registers");
+        *registered.borrow_mut() = Some((controller, handle));
+    }));
+    cluster.until("the broker has registered", 30, || running.borrow().is_some());
+    let broker = Rc::clone(running.borrow().as_ref().expect("it has registered").0.broker());
+    cluster.cut_off(3, true);
+    drop(node.runtime().spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(&broker).send_heartbeats()));
+    cluster.until("the lease has a start", 1, || broker.lease_start().is_some());
+    let start = broker.lease_start();
+    cluster.world.run_for(Duration::from_secs(10));
+    assert_eq!(broker.lease_start(), start, "a heartbeat without a response renews nothing");
+}
