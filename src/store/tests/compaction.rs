@@ -804,11 +804,12 @@ fn a_lag_that_is_raised_during_an_assessment_applies() {
         let store = open(&node, &fatals, 0, 0).await;
         store.assign(spec(0, 0, LogConfig { compacted: false, ..ten_batches_a_segment() }));
         for n in 0..12 {
-            store.append(id(0), of_one_key(n - 2 * HOUR_MS), LOCAL).await.expect("acked");
+            store.append(id(0), of_one_key(n), LOCAL).await.expect("acked");
         }
         store.shutdown().await.expect("closes");
     });
     restart(&node);
+    node.jump_clock_ms(2 * HOUR_MS);
     world.block_on(async {
         node.disk_faults(|f| f.slow(DiskOp::Read, "00000000000000000000.timeindex", Duration::from_secs(5)));
         let store = open_cleaning(&node, &fatals, [spec(0, 1, with_lag(HOUR_MS))]).await;
