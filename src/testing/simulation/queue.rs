@@ -75,7 +75,8 @@ async fn produce(world: &Rc<World>, ledger: &RefCell<Ledger>) -> (BTreeMap<i64, 
     };
     let ((), redriven) = join(write, redrive::run(world, ledger, || world.finishing.get())).await;
     set_quota(quota.and(Some(AMPLE_QUOTA))).await;
-    let end = acknowledged.keys().last().map_or(0, |last| last + 1);
+    // A job whose write was not acknowledged may have been given up and redriven, too.
+    let end = acknowledged.keys().chain(ledger.borrow().redriven_at.keys()).max().map_or(0, |last| last + 1);
     world.retry(WHO, async || has_finished(world, 0, end).await).await;
     world.doing(WHO, "waiting for the consumers");
     ledger.borrow_mut().is_over = true;
