@@ -150,6 +150,29 @@ pub(crate) async fn read(
     Ok(batches)
 }
 
+/// As [`read`], with a new connection for each part. A fetch returns 1 segment at most, so a whole log may take longer
+/// than a SASL session lasts.
+async fn read_in_parts(
+    world: &World,
+    server: ServerNumber,
+    partition: &Partition,
+    (from, to): (i64, i64),
+) -> Result<Batches, Lost> {
+    const OFFSETS_EACH: i64 = 250;
+    let (mut next, mut batches) = (from, Batches::new());
+    while next < to {
+        let connection = Connection::open_to(world, WHO, server).await?;
+        batches.extend(read(world, &connection, partition, (next, to.min(next + OFFSETS_EACH))).await?);
+        let (first, batch) = batches.last_key_value().expect("a read waits for a batch");
+        next = last_offset(*first, batch) + 1;
+    }
+    Ok(batches)
+}
+
+fn last_offset(first: i64, batch: &Bytes) -> i64 {
+    first + i64::from((&batch[23..27]).get_i32())
+}
+
 /// Splits records into batches, each with its first and its last offset.
 fn split(mut records: Bytes) -> Result<Vec<(i64, i64, Bytes)>, String> {
     let mut batches = Vec::new();
@@ -160,7 +183,7 @@ fn split(mut records: Bytes) -> Result<Vec<(i64, i64, Bytes)>, String> {
         }
         let batch = records.split_to(size);
         let first = (&batch[..8]).get_i64();
-        batches.push((first, first + i64::from((&batch[23..27]).get_i32()), batch));
+        batches.push((first, last_offset(first, &batch), batch));
     }
     Ok(batches)
 }
@@ -228,8 +251,7 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
         let of_other = Connection::open_to(world, WHO, other).await?;
         // One that has led before may have deleted more.
         let range = (range.0.max(offset(&of_other, partition, EARLIEST_LOCAL).await?), range.1);
-        // New connections: all reads together may take longer than a SASL session lasts.
-        let from = async |server| read(world, &Connection::open_to(world, WHO, server).await?, partition, range).await;
+        let from = async |server| read_in_parts(world, server, partition, range).await;
         let (mut first, mut second) = (from(leader).await?, from(other).await?);
         let (first_newer, second_newer) = (first.split_off(&range.1), second.split_off(&range.1));
         if let Some(what) = difference(&first, &second, is_compacted) {
