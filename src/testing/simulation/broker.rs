@@ -518,6 +518,7 @@ impl Hosts {
     pub(crate) async fn pass(&mut self, time: Duration) {
         let until = self.world.handle.now().plus(time);
         while self.world.handle.now() < until {
+            self.world.note_removed_replicas();
             for host in &mut self.all {
                 host.check_exit();
                 if host.process.is_none() && self.world.handle.now() >= host.starts_at {

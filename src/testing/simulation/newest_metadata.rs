@@ -3,7 +3,7 @@
 
 use coreline::broker::server::MetadataHook;
 use coreline::controller::{ClusterImage, PartitionImage};
-use coreline::ids::LeaderEpoch;
+use coreline::ids::{BrokerId, LeaderEpoch};
 use coreline_io::Monotonic;
 use coreline_io::sim::polled_node;
 use std::collections::BTreeMap;
@@ -15,6 +15,8 @@ struct State {
     coordinator_elected_at: Option<Monotonic>,
     /// By topic: the leader epoch of the last unclean election in its first partition.
     unclean_elections: BTreeMap<String, LeaderEpoch>,
+    /// See [`NewestMetadata::take_removed_replicas`].
+    removed_replicas: Vec<(String, BrokerId)>,
 }
 
 /// Behind a lock only because a server wants a hook that it could call from other threads.
@@ -43,8 +45,12 @@ impl NewestMetadata {
                 }
                 let old = std::mem::replace(&mut state.image, Arc::clone(&image));
                 for (before, after) in image.changed_topics(&old) {
-                    if let Some((before, after)) = before.zip(after)
-                        && let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
+                    let Some((before, after)) = before.zip(after) else { continue };
+                    for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
+                        let removed = old.replicas.iter().filter(|id| !new.is_on(**id));
+                        state.removed_replicas.extend(removed.map(|id| (format!("{}-{index}", after.name), *id)));
+                    }
+                    if let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
                         && is_unclean(old, new)
                     {
                         state.unclean_elections.insert(after.name.to_string(), new.leader_epoch);
@@ -65,6 +71,11 @@ impl NewestMetadata {
     /// Returns the first partition of a topic.
     pub(crate) fn partition(&self, topic: &str) -> Option<PartitionImage> {
         self.state().image.topic(topic)?.partitions.first().cloned()
+    }
+
+    /// Returns the partitions that brokers have lost since the last call, by their names.
+    pub(crate) fn take_removed_replicas(&self) -> Vec<(String, BrokerId)> {
+        std::mem::take(&mut self.state().removed_replicas)
     }
 
     pub(crate) fn last_unclean_election(&self, topic: &str) -> Option<LeaderEpoch> {

@@ -202,7 +202,7 @@ impl Oracle {
     }
 
     /// Notes that a process may lose its replica of a partition. If it gets one again, that begins empty, and does not
-    /// know what the first one has told. Must be called before the replicas change.
+    /// know what the first one has told. Must be called before it gets one again.
     pub(crate) fn moving_away(&mut self, partition: String, teller: Teller) {
         self.moved_away.entry(partition).or_default().insert(teller);
     }

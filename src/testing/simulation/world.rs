@@ -157,6 +157,13 @@ impl World {
         (server, self.servers[server].processes.get())
     }
 
+    /// Tells the oracle of the replicas that were removed, also by the balancer, which announces nothing.
+    pub(crate) fn note_removed_replicas(&self) {
+        for (partition, broker) in self.metadata.take_removed_replicas() {
+            self.oracle.borrow_mut().moving_away(partition, self.teller(self.server_with_id(broker.0, None)));
+        }
+    }
+
     /// Notes that a fault begins which cuts a server off, or holds it up.
     pub(crate) fn cut_off(&self) {
         let (count, ended) = self.cut_off.get();
