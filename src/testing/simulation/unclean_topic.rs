@@ -32,8 +32,11 @@ pub(crate) async fn run(world: Rc<World>) -> BTreeMap<i64, u32> {
                 number,
                 before.filter(|p| p.leader.0 > 0).filter(is_current).map(|p| p.leader_epoch),
             ));
-            // With both replicas in sync after the last fault, no further election is unclean.
-            is_last = is_finishing && world.metadata.partition(TOPIC).is_some_and(|now| now.isr.len() > 1);
+            // With all replicas in sync after the last fault, no further election is unclean. A reassignment that was
+            // still under way at the end of a finale may leave only 1.
+            let now = world.metadata.partition(TOPIC).map(|now| (now.replicas, now.isr));
+            world.doing(TOPIC, format!("writing; replicas and ISR: {now:?}"));
+            is_last = is_finishing && now.is_some_and(|(replicas, isr)| isr.len() == replicas.len());
         }
         world.pause(&rng).await;
     }
