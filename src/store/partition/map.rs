@@ -126,7 +126,7 @@ impl Partitions {
 
     /// Returns the error for a partition that this shard does not have.
     pub(crate) fn unknown_partition(&self, id: PartitionId) -> AppendError {
-        if self.has_moved_away(id) {
+        if self.has_moved_away(id) || self.has_left(id) {
             return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"));
         }
         AppendError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))

@@ -237,7 +237,8 @@ impl Client {
         match store.log(id(self.n)).delete_local_records(Offset(to)).await {
             Ok(start) => self.model().start.set(start.0),
             // The partition is leaving this shard, or has left it.
-            Err(error) if error.code == ErrorCode::UnknownTopicOrPartition => {}
+            Err(error) if matches!(error.code, ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower) => {
+            }
             Err(error) => assert_eq!(error.code, ErrorCode::KafkaStorageError, "is not cut: {error}"),
         }
     }
@@ -261,6 +262,8 @@ impl Client {
             let late = old.append(id(n), batch_of(&[0], 8), LOCAL);
             let handed = old.hand_over(withdrawn).await.expect("is handed over");
             assert_eq!(late.await.map(drop).expect_err("nobody finds it").code, ErrorCode::UnknownTopicOrPartition);
+            let later = old.append(id(n), batch_of(&[0], 8), LOCAL).await;
+            assert_eq!(later.map(drop).expect_err("it has left").code, ErrorCode::NotLeaderOrFollower);
             if from == to || self.rng.one_in(4) {
                 assert!(old.log(id(n)).take_back());
             } else {
