@@ -25,10 +25,12 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     let has_replicas = world.scenario.replication().is_some_and(|r| r.factor > 1 && r.min_in_sync > 1);
     let is_replaced = has_replicas && !may_have_one_replica(world, &partition);
     if is_replaced {
-        let others_have_all = async || match replicas::others_have_all(world, at).await {
-            true => Ok(()),
-            false => Err("a partition has no other in-sync replica".to_owned()),
-        };
+        // The server that is asked may not have heard of the partition yet.
+        let others_have_all =
+            async || match replicas::others_have_all(world, at).await && is_in_sync_beside(world, at, &partition) {
+                true => Ok(()),
+                false => Err("a partition has no other in-sync replica".to_owned()),
+            };
         hosts.until(&format!("others have all that {} has", server_name(at)), others_have_all).await;
     }
     let (node, host) = (world.servers[at].machine.clone(), &mut hosts.all[at]);
@@ -118,6 +120,14 @@ fn has_replica(world: &World, at: ServerNumber, partition: &str) -> bool {
     let (topic, index) = parse_directory(partition).expect("the name of a partition");
     let image = world.metadata.image();
     image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.is_on(BrokerId(node_id(at))))
+}
+
+/// Returns true if another server has an in-sync replica of a partition, by the newest metadata.
+fn is_in_sync_beside(world: &World, at: ServerNumber, partition: &str) -> bool {
+    let (topic, index) = parse_directory(partition).expect("the name of a partition");
+    let image = world.metadata.image();
+    let found = image.topic(topic).and_then(|topic| topic.partition(index));
+    found.is_none_or(|found| found.replicas.len() == 1 || found.isr.iter().any(|id| id.0 != node_id(at)))
 }
 
 /// Returns true if a server has set the files of a partition aside as damaged.
