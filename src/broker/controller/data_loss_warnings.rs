@@ -1,9 +1,8 @@
 //! Names the partitions whose records are lost or in danger after a change of the metadata, and says what to do.
 
 use coreline_cluster::controller::elections::NO_LEADER;
-use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::partition_names::in_words;
-use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
+use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage, unclean_election_history};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeSet;
 
@@ -34,7 +33,7 @@ impl LostRecords {
         };
         let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).collect();
         let serves = |id: BrokerId| before.is_active(id) && !ended.contains(&id);
-        let is_recorded = before.features.level(REPLICATION_VERSION) >= 1;
+        let is_recorded = unclean_election_history::are_recorded(before);
         // A new feature level and the reversal of a mirror mark partitions without any election.
         let only_marks = records
             .iter()
@@ -123,6 +122,7 @@ fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: boo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::features::REPLICATION_VERSION;
     use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use uuid::Uuid;
 

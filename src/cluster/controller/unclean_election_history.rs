@@ -25,7 +25,9 @@ pub fn is_protected(image: &ClusterImage, partition: &PartitionImage, broker: Br
     partition.is_candidate(broker) || is_recorded && epoch >= partition.unclean_epoch
 }
 
-pub(super) fn are_recorded(image: &ClusterImage) -> bool {
+/// Returns true if the cluster has the feature level from which unclean elections are recorded.
+#[must_use]
+pub fn are_recorded(image: &ClusterImage) -> bool {
     image.features.level(REPLICATION_VERSION) >= 1
 }
 

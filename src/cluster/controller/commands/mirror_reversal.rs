@@ -2,10 +2,10 @@
 
 use super::mirror_lifecycle::Changes;
 use super::mirrored_topics::new_leader_epochs;
-use crate::controller::features::REPLICATION_VERSION;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{MirroredTopic, Rewind, SetAside, TopicState};
 use crate::controller::records::MetadataRecord;
+use crate::controller::unclean_election_history;
 use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
@@ -108,7 +108,7 @@ pub(super) fn rewind(image: &ClusterImage, link: &str, steps: &[RewindStep], cha
 /// truncate, and rejoin the ISR, however long they have been offline.
 fn led_alone(image: &ClusterImage, before: &PartitionImage) -> PartitionImage {
     let leader_epoch = LeaderEpoch(before.leader_epoch.0.saturating_add(1));
-    let is_recorded = image.features.level(REPLICATION_VERSION) >= 1;
+    let is_recorded = unclean_election_history::are_recorded(image);
     PartitionImage {
         leader_epoch,
         partition_epoch: before.partition_epoch.wrapping_add(1),

@@ -1,9 +1,9 @@
 //! Finds topics that are in the [trash](crate::controller::trash) or have been there, and applies the record that renames them.
 
 use super::{ClusterImage, PartitionImage, TopicChange, TopicImage, collision_key};
-use crate::controller::features::REPLICATION_VERSION;
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
+use crate::controller::unclean_election_history;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::ids::{PartitionIndex, TopicId};
 use coreline_formats::protocol::topic_name::id_of_hidden;
@@ -178,7 +178,7 @@ impl ClusterImage {
     /// Notes an unclean election in a topic in the trash, before the change is applied. No client would notice the loss.
     pub(super) fn note_losses(&mut self, id: TopicId, changed: &[(PartitionIndex, PartitionImage)]) {
         let Some(topic) = self.topic_by_id(id).filter(|topic| topic.is_trashed()) else { return };
-        let are_recorded = self.features.level(REPLICATION_VERSION) >= 1;
+        let are_recorded = unclean_election_history::are_recorded(self);
         let is_unclean = |(index, after): &(PartitionIndex, PartitionImage)| {
             topic.partition(index.0).is_some_and(|before| match are_recorded {
                 true => after.unclean_epoch > before.unclean_epoch,
