@@ -192,7 +192,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Rule::AtLeast(1),
         false,
         "The maximum time that a leader waits for new records before it responds to a follower. It must not exceed \
-         replica.lag.time.max.ms.",
+         replica.lag.time.max.ms. The wait is also limited to a quarter of broker.session.timeout.ms.",
     ),
     key(
         "replica.fetch.max.bytes",

@@ -41,7 +41,8 @@ pub(super) fn spawn<R: Runtime>(shard: &Rc<Shard<R>>, name: &'static str, task: 
 /// The settings that each request of a follower needs. They do not change while a node runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchSettings {
-    /// `replica.fetch.wait.max.ms`.
+    /// `replica.fetch.wait.max.ms`, but at most a quarter of a session. A fetch [proves leadership](crate::lease) for at most half
+    /// a session, and the next one of an idle follower must arrive before then.
     pub(super) wait_ms: i32,
     /// `replica.fetch.max.bytes`.
     pub(super) partition_bytes: i32,
@@ -53,7 +54,7 @@ impl FetchSettings {
     pub(super) fn of<R: Runtime>(shard: &Shard<R>) -> Self {
         let setting = |key: &str| i32::try_from(shard.config.integer(key)).unwrap_or(i32::MAX);
         Self {
-            wait_ms: setting("replica.fetch.wait.max.ms"),
+            wait_ms: setting("replica.fetch.wait.max.ms").min(setting("broker.session.timeout.ms") / 4).max(1),
             partition_bytes: setting("replica.fetch.max.bytes"),
             response_bytes: setting("replica.fetch.response.max.bytes"),
         }

@@ -87,9 +87,9 @@ impl<R: Runtime> Leader<R> {
             candidates: RefCell::default(),
             tells_offsets_at_once: shard.config.selects_nearest_replica(),
             thresholds,
-            // After a response, a follower may commit its records before it sends the next request. But a high stall threshold
-            // must not let a replaced leader go on for much longer than its lease.
-            followed_within: fetch_wait + (thresholds.silent() + thresholds.slow()).min(session / 2),
+            // After a response, a follower may commit its records before it sends the next request. But it can be elected
+            // right after a request, and the replaced leader must not go on for longer than with a lease.
+            followed_within: (fetch_wait + thresholds.silent() + thresholds.slow()).min(session / 2),
             follower_watch: FollowerWatch::new(thresholds),
         })
     }

@@ -43,7 +43,7 @@ mod throttles;
 pub use serve_follower_fetches::{News, Served};
 
 use crate::Shard;
-use common::{LeaderCore, own_partitions, spawn};
+use common::{FetchSettings, LeaderCore, own_partitions, spawn};
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
@@ -103,7 +103,7 @@ impl<R: Runtime> Replication<R> {
     #[must_use]
     pub fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
-        let fetch_wait = Duration::from_millis(shard.config.integer("replica.fetch.wait.max.ms").unsigned_abs());
+        let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
         let (throttles, sessions, isr_due) = (Rc::default(), Rc::default(), Rc::default());
         let truncations = Rc::<TruncationGuard>::default();

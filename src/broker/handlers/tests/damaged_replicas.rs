@@ -98,8 +98,12 @@ fn a_leader_that_cannot_read_old_records_gets_them_from_another_replica() {
 #[test]
 fn a_replica_gets_old_records_from_another_leader_if_the_first_one_has_damaged_them() {
     // Another one leads after ten minutes. Until then, most requests of followers only wait.
-    const SETTINGS: &[(&str, &str)] =
-        &[("log.retention.ms", "-1"), ("replica.lag.time.max.ms", "10000"), ("replica.fetch.wait.max.ms", "10000")];
+    const SETTINGS: &[(&str, &str)] = &[
+        ("log.retention.ms", "-1"),
+        ("replica.lag.time.max.ms", "10000"),
+        ("replica.fetch.wait.max.ms", "10000"),
+        ("broker.session.timeout.ms", "40000"),
+    ];
     let nodes = Node::start_cluster(10, NODES as usize, SETTINGS);
     for node in &nodes[..2] {
         put_segment(&node.node, 0, &["a", "b"]);

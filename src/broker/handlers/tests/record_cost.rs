@@ -31,7 +31,8 @@ fn responses_to_followers(node: &Node) -> u64 {
 #[test]
 fn a_replicated_record_takes_one_round_trip_and_one_read_for_each_follower() {
     for (seed, level) in [(1, 0), (2, 1), (3, 1), (4, 1)] {
-        let nodes = Node::start_cluster(seed, NODES as usize, &[("replica.fetch.wait.max.ms", "10000")]);
+        let long_waits = &[("replica.fetch.wait.max.ms", "10000"), ("broker.session.timeout.ms", "40000")];
+        let nodes = Node::start_cluster(seed, NODES as usize, long_waits);
         nodes[0].world.block_on(async {
             let mut clients = start_with(&nodes, [("t", vec![partition_on(&[1, 2, 3], 1, 0)])]).await;
             Node::decide(&nodes, &[MetadataRecord::FeatureLevelChanged { name: REPLICATION_VERSION.into(), level }]);

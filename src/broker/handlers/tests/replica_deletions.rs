@@ -109,7 +109,8 @@ fn consumers_are_not_sent_to_a_follower_that_has_deleted_what_they_want() {
 /// The client does not wait for replicas that cannot lead, and these learn it late.
 #[test]
 fn deleted_records_stay_away_from_replicas_that_get_in_sync() {
-    let nodes = Node::start_cluster(11, NODES as usize, &[("replica.fetch.wait.max.ms", "5000")]);
+    let long_waits = &[("replica.fetch.wait.max.ms", "5000"), ("broker.session.timeout.ms", "20000")];
+    let nodes = Node::start_cluster(11, NODES as usize, long_waits);
     nodes[0].world.block_on(async {
         let mut clients = start(&nodes, &["t"]).await;
         for _ in 0..3 {

@@ -7,7 +7,7 @@ use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
-use crate::small_cluster::{Cluster, TOPIC, lost, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline::error_code::ErrorCode;
 use coreline::protocol::codec::text;
@@ -62,6 +62,37 @@ fn it_refuses_writes_if_an_unclean_election_may_replace_it() {
 #[test]
 fn it_refuses_writes_if_only_an_operator_can_replace_it() {
     assert_eq!(after_a_cut(&[("min.insync.replicas", "1")]), (false, false));
+}
+
+/// A follower can be elected right after its last fetch, if the session of the leader has expired by then.
+#[test]
+fn a_fetch_proves_its_leadership_for_at_most_half_a_session() {
+    let plan = ClusterPlan { session_ms: 3000, ..ClusterPlan::of_three_with_a_controller(&SimRng::new(1)) };
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+        cluster.write(2).await;
+        let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        cluster.kill(&[CONTROLLER]);
+        cluster.hosts.pass(ms(5000)).await;
+        assert!(cluster.try_write(leader, ALL).await, "its followers vouch for it");
+        [next, last].into_iter().for_each(|other| cluster.cut(leader, other));
+        cluster.hosts.pass(ms(1510)).await;
+        assert!(!cluster.try_write(leader, 1).await);
+    });
+}
+
+/// `replica.fetch.wait.max.ms` is 500. Each write comes after half a session without records, and before that wait would end.
+#[test]
+fn idle_followers_prove_its_leadership_although_the_fetch_wait_exceeds_half_a_session() {
+    let plan = ClusterPlan { session_ms: 800, ..ClusterPlan::of_three_with_a_controller(&SimRng::new(1)) };
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+        cluster.write(2).await;
+        let leader = cluster.all_in_sync().await.leader.expect("it has a leader");
+        cluster.kill(&[CONTROLLER]);
+        for write in 0..10 {
+            assert!(cluster.try_write(leader, ALL).await, "write {write}");
+            cluster.hosts.pass(ms(450)).await;
+        }
+    });
 }
 
 /// The other replicas would take over its log start when it leads again.
