@@ -449,10 +449,13 @@ impl ClusterImage {
                     self.controllers.insert(*id, levels.clone());
                 }
             }
-            MetadataRecord::ShardsChanged { broker: Some(broker), shards } => {
-                self.broker_shards.insert(*broker, *shards);
+            MetadataRecord::ShardsChanged { broker, shards } => {
+                if let Some(member) = broker.filter(|id| !self.is_alone(*id)) {
+                    self.broker_shards.insert(member, *shards);
+                } else {
+                    self.shards = *shards;
+                }
             }
-            MetadataRecord::ShardsChanged { broker: None, shards } => self.shards = *shards,
             MetadataRecord::TopicCreated { id, name } => self.create_topic(*id, name),
             MetadataRecord::PartitionsCreated { topic, first, partitions } => {
                 self.add_partitions(*topic, *first, partitions.clone());
@@ -491,11 +494,15 @@ impl ClusterImage {
         }
     }
 
+    /// Returns true if a broker is registered as a cluster of its own.
+    fn is_alone(&self, id: BrokerId) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| broker.member.is_none())
+    }
+
     /// Takes the number of a broker's shards along when the broker joins a cluster, or becomes a cluster of its own
     /// again: its journals are still those of these shards.
     fn keep_shard_count(&mut self, id: BrokerId, is_member: bool) {
-        let was_alone = self.brokers.get(&id).is_some_and(|broker| broker.member.is_none());
-        if is_member && was_alone {
+        if is_member && self.is_alone(id) {
             self.broker_shards.entry(id).or_insert(self.shards);
         } else if !is_member && let Some(shards) = self.broker_shards.remove(&id) {
             self.shards = shards;

@@ -184,6 +184,9 @@ fn the_number_of_cores_stays_when_a_node_joins_others_or_leaves_them() {
     image.apply(&register(1, None));
     assert_eq!((image.shards_of(BrokerId(1)), image.shards), (8, 8));
     assert_eq!(ClusterImage::from_records(0, &image.to_records()), image);
+    image.apply(&MetadataRecord::ShardsChanged { broker: Some(BrokerId(1)), shards: 2 });
+    assert_eq!((image.shards_of(BrokerId(1)), image.shards), (2, 2));
+    assert_eq!(ClusterImage::from_records(0, &image.to_records()), image);
 }
 
 #[test]
