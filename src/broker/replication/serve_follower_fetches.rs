@@ -98,7 +98,9 @@ impl<R: Runtime> Server<R> {
 
     async fn answer(&self, serving: &Rc<Serving>, request: ReplicaFetchRequest) -> Served {
         let runtime = &self.shard.runtime;
-        let until = runtime.now().plus(Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)));
+        // A follower with other settings or an older version may ask for longer than its fetch proves this leadership.
+        let wait_ms = request.max_wait_ms.min(self.settings.wait_ms);
+        let until = runtime.now().plus(Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0)));
         let wants_all = request.max_bytes != ONLY_LIGHT;
         let wanted = if wants_all { usize::try_from(request.max_bytes).unwrap_or(0) } else { LIGHT_BYTES_MAX };
         let limits = Limits {

@@ -79,6 +79,30 @@ fn a_follower_is_told_how_much_it_lacks() {
     });
 }
 
+/// Without a controller, only the next fetch of an idle follower lets the leader go on.
+#[test]
+fn an_idle_follower_waits_no_longer_than_the_leaders_settings_allow() {
+    const CASES: [(&[(&str, &str)], u128); 3] = [
+        (&[], 500),
+        (&[("replica.fetch.wait.max.ms", "5000"), ("broker.session.timeout.ms", "40000")], 5000),
+        (&[("replica.fetch.wait.max.ms", "5000"), ("broker.session.timeout.ms", "12000")], 3000),
+    ];
+    for (settings, expected_ms) in CASES {
+        let nodes = Node::start_cluster(10, NODES as usize, settings);
+        nodes[0].world.block_on(async {
+            let _clients = start(&nodes, &["t"]).await;
+            let mut follower = nodes[0].connect().await;
+            // The first answer may say that the connection moves to another core.
+            while continue_at(&mut follower, 0).await == ErrorCode::NotCoordinator.code() {}
+            let begun = nodes[0].runtime().now();
+            let request = ReplicaFetchRequest { number: 1, max_wait_ms: LONG_MS, ..ReplicaFetchRequest::default() };
+            assert_eq!(follow(&mut follower, request).await.error_code, 0);
+            let waited_ms = nodes[0].runtime().now().since(begun).as_millis();
+            assert!((expected_ms..expected_ms + 200).contains(&waited_ms), "{waited_ms} ms with {settings:?}");
+        });
+    }
+}
+
 /// Its last records may be others than those of the leader.
 #[test]
 fn a_follower_whose_log_parts_from_the_leaders_has_acknowledged_nothing() {
