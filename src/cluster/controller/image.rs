@@ -9,7 +9,7 @@ use super::core_loads::CoreLoads;
 use super::credential_encryption::EncryptionImage;
 use super::departed_replicas::DepartedReplicas;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
-use super::mirrors::MirrorsImage;
+use super::mirrors::{MirrorChange, MirrorsImage};
 use super::moved_replicas::MovedReplicas;
 use super::object_store::ObjectStoreImage;
 use super::records::{ConfigResource, MetadataRecord};
@@ -481,6 +481,9 @@ impl ClusterImage {
             MetadataRecord::Terms(_) => {}
             MetadataRecord::Security(change) => self.security.apply(change),
             MetadataRecord::Balancing(change) => Arc::make_mut(&mut self.balancing).apply(change),
+            // The trash has no mirrored topics. Only a salvaged log, which has lost an undeletion, names one.
+            MetadataRecord::Mirror(MirrorChange::Topic(id, _))
+                if self.topic_by_id(*id).is_some_and(|topic| topic.is_trashed()) => {}
             MetadataRecord::Mirror(change) => self.mirrors.apply(change),
             MetadataRecord::ObjectStore(change) => self.object_store.apply(change),
             MetadataRecord::Departures(change) => self.departed.apply(change),

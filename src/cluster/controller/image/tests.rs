@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::controller::records::{encode_image, encode_records};
+use crate::controller::trash::Naming;
 use crate::controller::voters::Voter;
 use uuid::Uuid;
 
@@ -83,6 +84,22 @@ fn records_build_the_image_and_its_snapshot_restores_it() {
         assert_eq!(ClusterImage::from_snapshot(9, image.to_records()), image);
         assert_eq!(encode_image(&image), encode_records(&image.to_records()));
     }
+}
+
+#[test]
+fn a_topic_in_the_trash_is_not_mirrored_before_or_after_a_snapshot() {
+    let mut image = ClusterImage::from_records(0, &sample());
+    let id = image.topic("t").expect("the topic exists").id;
+    let mirror = MetadataRecord::Mirror(MirrorChange::Topic(id, Box::default()));
+    image.apply(&mirror);
+    assert!(image.mirrors.topic(id).is_some());
+    let trashed = Trashed { name: "t".into(), at_ms: 1, until_ms: 2, has_lost_records: false, was_mirrored: true };
+    let naming =
+        Naming { id, name: "hidden".into(), directory: "t".into(), trashed: Some(trashed), former_names: Vec::new() };
+    image.apply(&MetadataRecord::TopicRenamed(Box::new(naming)));
+    image.apply(&mirror);
+    assert_eq!(image.mirrors.topic(id), None);
+    assert_eq!(ClusterImage::from_snapshot(0, image.to_records()).to_records(), image.to_records());
 }
 
 #[test]
