@@ -428,12 +428,13 @@ fn kafka_share_states() -> Vec<Vec<u8>> {
 /// Loads a partition of `__consumer_offsets` into a coordinator, then fires its timers. The input has a key and a value
 /// for each record, each after its length; the length `0xffff` means a null.
 fn group_records(data: &[u8]) {
-    let mut coordinator = Coordinator::new(Default::default(), 1);
+    let [mut coordinator, mut successor] = std::array::from_fn(|_| Coordinator::new(Default::default(), 1));
     let mut rest = data;
     while let Some(key) = take_part(&mut rest) {
         let value = take_part(&mut rest).flatten();
         if let Some(key) = key {
             let _ = coordinator.replay(key, value, 0);
+            let _ = successor.replay(key, value, 0);
             if let Ok(Some(key)) = Key::decode(key) {
                 if let (Key::Streams { key, .. }, Some(value)) = (&key, value)
                     && let Ok(written) = key.reencode(value)
@@ -453,9 +454,9 @@ fn group_records(data: &[u8]) {
         now.monotonic_ms = coordinator.next_deadline().unwrap_or(i64::MAX / 2).max(now.monotonic_ms);
         coordinator.step(now, &NoTopics, Event::Tick, &mut effects);
     }
-    // The coordinator must be able to load the records that it writes.
+    // The next coordinator must be able to load the records that this one has appended to the partition.
     for record in effects.records {
-        coordinator.replay(&record.key, record.value.as_deref(), 0).expect("a record from the coordinator");
+        successor.replay(&record.key, record.value.as_deref(), 0).expect("a record from the coordinator");
     }
 }
 
