@@ -18,6 +18,7 @@ use coreline_config::tiering::is_enabled;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_io::Runtime;
 use futures_util::future::join_all;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const TASKS_IN_A_CALL: usize = 1024;
@@ -222,7 +223,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Extends all chains to the cut. Returns the partitions for which that has failed.
-    async fn copy(&self, attempt: u64, Cut { image, ends, .. }: &Cut) -> Gaps {
+    async fn copy(&self, attempt: u64, Cut { image, ends, gaps, .. }: &Cut) -> Gaps {
         let mut tasks: BTreeMap<BrokerId, VecDeque<Task>> = BTreeMap::new();
         let is_kept = self.keeps(image);
         self.known.borrow_mut().chains.retain(|id, _| image.partition(*id).is_some());
@@ -248,11 +249,13 @@ impl<R: Runtime> Driver<R> {
                 }
             }
         }
-        let copies = tasks.into_iter().map(|(broker, tasks)| self.copy_on(broker, attempt, tasks));
+        let has_gaps = Cell::new(!gaps.is_empty());
+        let copies = tasks.into_iter().map(|(broker, tasks)| self.copy_on(broker, attempt, tasks, &has_gaps));
         join_all(copies).await.into_iter().flatten().collect()
     }
 
-    async fn copy_on(&self, broker: BrokerId, attempt: u64, mut left: VecDeque<Task>) -> Gaps {
+    /// `has_gaps` is shared by all brokers: once it is set, the attempt cannot complete.
+    async fn copy_on(&self, broker: BrokerId, attempt: u64, mut left: VecDeque<Task>, has_gaps: &Cell<bool>) -> Gaps {
         let mut gaps = Gaps::new();
         while !left.is_empty() {
             let tasks: Vec<Task> = left.drain(..left.len().min(TASKS_IN_A_CALL)).collect();
@@ -273,6 +276,10 @@ impl<R: Runtime> Driver<R> {
             let given_up = if failure.is_some() { std::mem::take(&mut left) } else { VecDeque::new() };
             gaps.extend(tasks.into_values().chain(given_up).map(|task| (task.id, why.clone())));
             self.note_progress();
+            has_gaps.set(has_gaps.get() || !gaps.is_empty());
+            if !has_gaps.get() && !left.is_empty() {
+                self.note_long_copy(attempt);
+            }
         }
         gaps
     }

@@ -24,7 +24,7 @@ use coreline_jobs::Job;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +81,8 @@ pub struct Driver<R: Runtime> {
     pub(crate) latest_ms: Cell<Option<i64>>,
     /// The attempts since the last complete backup.
     failures: Cell<u32>,
+    /// The first few attempts since then that had much to copy.
+    long_attempts: RefCell<BTreeSet<u64>>,
     job: Job,
 }
 
@@ -93,8 +95,21 @@ impl<R: Runtime> std::fmt::Debug for Driver<R> {
 impl<R: Runtime> Driver<R> {
     /// Creates a driver, without a request.
     pub fn new(rt: R, archive: Archive, cluster: Rc<dyn Cluster>, schedule: Schedule, job: Job) -> Self {
-        let (known, findings, scans, last_listed, latest_ms, failures) = Default::default();
-        Self { rt, archive, cluster, schedule, known, findings, scans, last_listed, latest_ms, failures, job }
+        let (known, findings, scans, last_listed, latest_ms, failures, long_attempts) = Default::default();
+        Self {
+            rt,
+            archive,
+            cluster,
+            schedule,
+            known,
+            findings,
+            scans,
+            last_listed,
+            latest_ms,
+            failures,
+            long_attempts,
+            job,
+        }
     }
 
     /// Returns the age of the last complete backup, if this shard takes the backups. Without one, it counts from 1970.
@@ -116,8 +131,7 @@ impl<R: Runtime> Driver<R> {
                 self.known.take();
                 self.findings.take();
                 self.scans.take();
-                self.failures.set(0);
-                self.job.idle();
+                self.rest();
                 continue;
             }
             let (image, began) = (self.cluster.image(), self.rt.now());
@@ -132,8 +146,7 @@ impl<R: Runtime> Driver<R> {
             let error = match self.back_up(if is_lenient { Mode::Lenient } else { Mode::Strict }).await {
                 Ok(Outcome::Complete) => {
                     due = began.plus(interval);
-                    self.failures.set(0);
-                    self.job.idle();
+                    self.rest();
                     if logged.take().is_some() {
                         tracing::info!("backups work again");
                     }
@@ -164,17 +177,37 @@ impl<R: Runtime> Driver<R> {
 
     /// Notes that an attempt advances. After a failure only a complete backup counts, or failing attempts would hide it.
     pub(crate) fn note_progress(&self) {
-        match self.latest_ms.get() {
-            _ if self.failures.get() > 0 => {}
-            Some(_) => self.job.advanced(),
-            None => self.job.blocked(format!("{NO_BACKUP} yet"), "wait for the first one"),
+        if self.failures.get() == 0 {
+            self.job.advanced();
         }
+    }
+
+    /// Notes that an attempt has copied records, lacks none so far, and has more to copy. The first backup can take hours, and
+    /// often follows failures while the cluster starts, so there this counts after a failure, too. It does so for a few
+    /// attempts only, because each may copy everything again and then fail.
+    pub(crate) fn note_long_copy(&self, attempt: u64) {
+        let mut attempts = self.long_attempts.borrow_mut();
+        if attempts.len() < BRIEF_FAILURES as usize {
+            attempts.insert(attempt);
+        }
+        if self.latest_ms.get().is_none() && attempts.contains(&attempt) {
+            self.job.advanced();
+        }
+    }
+
+    /// Notes that no backup is overdue here.
+    fn rest(&self) {
+        self.failures.set(0);
+        self.long_attempts.take();
+        self.job.idle();
     }
 
     fn note_failure(&self, why: &BackupError) {
         let is_refused = matches!(why, BackupError::Store(ObjectError::Refused(_)));
         let next_step = if is_refused { CHECK_ACCESS } else { REMOVE_CAUSE };
+        let is_brief = !is_refused && self.failures.get() < BRIEF_FAILURES;
         match (self.latest_ms.get(), self.known.borrow().partial) {
+            (None, None) if is_brief => self.job.waits_for(format!("{NO_BACKUP}: {why}"), next_step),
             (None, _) => self.job.blocked(format!("{NO_BACKUP}: {why}"), next_step),
             (_, Some(_)) => self.job.blocked(format!("the newest backup is partial: {why}"), next_step),
             (_, None) if is_refused => self.job.blocked(why, next_step),

@@ -14,6 +14,7 @@ use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, SimObjects, Version};
 use coreline_io::sim::{SimOptions, SimWorld};
 use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_jobs::PATIENCE;
 use futures_util::future::join;
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -110,6 +111,78 @@ fn a_cluster_without_a_backup_says_so_and_writes_no_new_format_before_its_upgrad
         world.elect(id("plain", 0));
         world.rt.sleep(2 * SECOND).await;
         assert_eq!((world.problem(), world.whole(world.head().await.latest).await.details), (String::new(), None));
+    });
+}
+
+/// Starts a driver whose first backup takes 100 s: a chunk has 20 batches.
+fn begin_long_backup(world: &Rc<World>) {
+    for _ in 0..1000 {
+        world.append(id("lossy", 0), |offset, epoch| {
+            BatchBuilder::default().push(0, None, Some(&[0; 400])).build(offset, epoch)
+        });
+    }
+    world.upload_delay.set(2 * SECOND);
+    let driver = world.driver(0);
+    drop(world.rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
+}
+
+/// Checks that nothing is stuck until the first backup is complete, and that this takes longer than a job may stand still.
+async fn completes_without_problem(world: &World) {
+    for seconds in 0..600 {
+        world.rt.sleep(SECOND).await;
+        assert_eq!(world.problem(), "", "after {seconds} s");
+        if world.head().await.latest.is_some() {
+            return assert!(seconds > PATIENCE.as_secs(), "it took only {seconds} s");
+        }
+    }
+    panic!("the backup does not complete");
+}
+
+#[test]
+fn a_first_backup_that_advances_is_not_stuck() {
+    simulate(async |world| {
+        begin_long_backup(world);
+        completes_without_problem(world).await;
+    });
+}
+
+#[test]
+fn a_first_backup_that_advances_after_failures_is_not_stuck() {
+    simulate(async |world| {
+        world.take_offline(id("lossy", 0));
+        begin_long_backup(world);
+        world.rt.sleep(SECOND * 7 / 10).await;
+        assert_eq!(world.problem(), "", "a brief failure is normal");
+        world.rt.sleep(10 * SECOND).await;
+        assert_eq!(world.problem(), "no complete backup is known: lossy-0 cannot be copied: it has no leader");
+        world.elect(id("lossy", 0));
+        world.rt.sleep(10 * SECOND).await;
+        completes_without_problem(world).await;
+    });
+}
+
+#[test]
+fn a_first_backup_that_hangs_is_stuck() {
+    simulate(async |world| {
+        begin_long_backup(world);
+        world.rt.sleep(20 * SECOND).await;
+        world.upload_delay.set(10 * PATIENCE);
+        world.rt.sleep(PATIENCE + 10 * SECOND).await;
+        assert_eq!(world.problem(), "its current step has not finished");
+    });
+}
+
+#[test]
+fn a_first_backup_that_copies_everything_again_and_again_is_stuck() {
+    simulate(async |world| {
+        let elsewhere = Archive::new(Rc::new(SimObjects::new(world.rt.clone(), &Rc::default())));
+        Rc::get_mut(&mut world.workers.borrow_mut()[0]).expect("not in use").archive = elsewhere;
+        begin_long_backup(world);
+        world.rt.sleep(1000 * SECOND).await;
+        for _ in 0..30 {
+            assert!(world.problem().contains("a chunk is missing"), "{}", world.problem());
+            world.rt.sleep(10 * SECOND).await;
+        }
     });
 }
 
