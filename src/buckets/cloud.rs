@@ -2,18 +2,19 @@
 
 use crate::http::Connector;
 use crate::permanent_errors::Rejection;
-use crate::s3::{self, EntityTags};
+use crate::s3::{self, Checksums, EntityTags};
 use bytes::Bytes;
 use coreline_config::BrokerConfig;
 use coreline_config::tiering::{
-    ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, CREDENTIALS_FILE, ENDPOINT, PROXY, SECRET_KEY,
+    ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, PROXY, SECRET_KEY,
 };
 use coreline_io::give_way;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
-use object_store::{BackoffConfig, Error, GetOptions, ObjectStoreExt, PutMode, RetryConfig, UpdateVersion};
+use object_store::{BackoffConfig, Error, GetOptions, ObjectStoreExt, PutMode, PutPayload, RetryConfig, UpdateVersion};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,8 @@ pub(crate) struct Cloud {
     prefix: Path,
     /// Only for S3.
     tags: Option<Arc<EntityTags>>,
+    /// Only for S3, unless the settings disable checksums.
+    checksums: Option<Arc<Checksums>>,
     thread: tokio::runtime::Handle,
     /// Dropping this ends the thread.
     _end: oneshot::Sender<()>,
@@ -33,7 +36,7 @@ pub(crate) struct Cloud {
 
 /// Builds the client. Without credentials, `object_store` would ask the instance-metadata service, so that is refused here
 /// unless the settings allow it.
-fn client(config: &BrokerConfig, scheme: &str, bucket: &str) -> Result<Client, String> {
+fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Checksum>) -> Result<Client, String> {
     let setting = |key| crate::setting(config, key);
     let is_ambient = config.flag(Default::default(), AMBIENT);
     let (endpoint, keys) = (setting(ENDPOINT), setting(ACCESS_KEY).zip(setting(SECRET_KEY)));
@@ -58,6 +61,7 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str) -> Result<Client, S
     let built = match scheme {
         "s3" => {
             let s3 = s3::builder(config, bucket)?.with_allow_http(is_plain);
+            let s3 = checksum.into_iter().fold(s3, AmazonS3Builder::with_checksum_algorithm);
             s3.with_retry(retry).with_http_connector(connector).build().map(|store| Arc::new(store) as Client)
         }
         "gs" => {
@@ -106,7 +110,11 @@ impl Cloud {
             ));
         }
         let prefix = Path::parse(prefix).map_err(|error| format!("invalid prefix: {error}"))?;
-        let client = client(config, scheme, bucket)?;
+        let has_checksums = scheme == "s3" && config.flag(Default::default(), CHECKSUM);
+        // The signature needs this digest anyway.
+        let with_header = has_checksums.then(|| client(config, scheme, bucket, Some(Checksum::SHA256))).transpose()?;
+        let checksums = with_header.map(Checksums::new).map(Arc::new);
+        let client = client(config, scheme, bucket, None)?;
         let no_thread = |error| format!("cannot start a thread: {error}");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_thread)?;
         let (thread, (_end, ended)) = (runtime.handle().clone(), oneshot::channel());
@@ -118,7 +126,7 @@ impl Cloud {
                 runtime.block_on(ended)
             })
             .map_err(no_thread)?;
-        Ok(Self { client, prefix, tags: (scheme == "s3").then(Arc::default), thread, _end })
+        Ok(Self { client, prefix, tags: (scheme == "s3").then(Arc::default), checksums, thread, _end })
     }
 
     fn run<T: Send + 'static, F>(&self, key: &str, request: impl FnOnce(Client, Path) -> F) -> Response<T>
@@ -155,14 +163,20 @@ impl ObjectStore for Cloud {
                 PutMode::Update(UpdateVersion { e_tag: tag, version: generation })
             }
         };
-        let tags = self.tags.clone();
+        let (tags, checksums) = (self.tags.clone(), self.checksums.clone());
         self.run(key, async move |client, path| {
-            let payload = parts.into_iter().collect();
-            let put = match (tags, mode) {
-                (Some(tags), PutMode::Update(UpdateVersion { e_tag: Some(tag), .. })) => {
-                    tags.replace(&client, &path, payload, &tag).await?
+            let (tags, mode, path, payload) = (&tags, &mode, &path, &PutPayload::from_iter(parts));
+            let write = move |client: Client| async move {
+                match (tags, mode) {
+                    (Some(tags), PutMode::Update(UpdateVersion { e_tag: Some(tag), .. })) => {
+                        tags.replace(&client, path, payload.clone(), tag).await
+                    }
+                    _ => client.put_opts(path, payload.clone(), mode.clone().into()).await,
                 }
-                (_, mode) => client.put_opts(&path, payload, mode.into()).await?,
+            };
+            let put = match checksums {
+                Some(checksums) => checksums.write(client, write).await?,
+                None => write(client).await?,
             };
             Ok(Version { tag: put.e_tag, generation: put.version })
         })

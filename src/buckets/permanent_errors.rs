@@ -46,6 +46,13 @@ impl Rejection {
         Some(Self { is_lasting: !is_passing, message })
     }
 
+    /// Adds the rejection of a second attempt, if it says something else. `how` tells what was different in that attempt.
+    pub(crate) fn and(&self, how: &str, second: &Self) -> Self {
+        let message =
+            if self.message == second.message { self.to_string() } else { format!("{self}. {how}: {second}") };
+        Self { message, ..*self }
+    }
+
     /// Returns the rejection that has caused an error, if one has.
     pub(crate) fn behind<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
         std::iter::successors(Some(error), |error| (*error).source()).find_map(|error| error.downcast_ref())

@@ -1,16 +1,19 @@
-//! What is particular to S3: its settings, credentials that rotate, and servers that differ in their conditional writes.
+//! What is particular to S3: its settings, credentials that rotate, and servers that differ in checksums and conditional writes.
 
 use crate::cloud::Client;
+use crate::permanent_errors::Rejection;
 use crate::setting;
 use crate::turns::S3Crypto;
 use coreline_config::tiering::{
-    ACCESS_KEY, AMBIENT, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, REGION, SECRET_KEY, SESSION_TOKEN,
+    ACCESS_KEY, AMBIENT, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, REGION, SECRET_KEY, SESSION_TOKEN,
 };
 use coreline_config::{BrokerConfig, parse_properties};
-use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
+use object_store::aws::{AmazonS3Builder, AwsCredential};
 use object_store::path::Path;
 use object_store::{CredentialProvider, Error, ObjectStoreExt, PutMode, PutPayload, PutResult, UpdateVersion};
 use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -39,8 +42,6 @@ pub(crate) fn builder(config: &BrokerConfig, bucket: &str) -> Result<AmazonS3Bui
     // Without the setting, the region is that of the environment, or us-east-1.
     s3 = setting(REGION).into_iter().fold(s3, AmazonS3Builder::with_region);
     s3 = setting(KMS_KEY).into_iter().fold(s3, AmazonS3Builder::with_sse_kms_encryption);
-    // The signature needs this digest anyway.
-    s3 = flag(CHECKSUM).then_some(Checksum::SHA256).into_iter().fold(s3, AmazonS3Builder::with_checksum_algorithm);
     Ok(s3.with_crypto_provider(Arc::new(S3Crypto)).with_bucket_name(bucket).with_disable_bulk_delete(true))
 }
 
@@ -92,6 +93,51 @@ impl CredentialProvider for CredentialsFile {
         }
         Ok(Arc::clone(&last.1))
     }
+}
+
+/// Learns whether a server wants the header `x-amz-checksum-sha256`. Object Lock requires it, and some servers reject it, each
+/// with another error. So a rejected write is repeated the other way. The signature covers the same digest in both.
+pub(crate) struct Checksums {
+    /// The client that sends the header.
+    with_header: Client,
+    /// A write with the header has succeeded, so rejections have other causes.
+    is_accepted: AtomicBool,
+    /// The last successful write had no header. That is not final: Object Lock can be enabled later.
+    is_omitted: AtomicBool,
+}
+
+impl Checksums {
+    pub(crate) const fn new(with_header: Client) -> Self {
+        Self { with_header, is_accepted: AtomicBool::new(false), is_omitted: AtomicBool::new(false) }
+    }
+
+    /// Calls `put` with the client that the server accepts. `plain` sends no header.
+    pub(crate) async fn write<F>(&self, plain: Client, put: impl Fn(Client) -> F) -> Result<PutResult, Error>
+    where
+        F: Future<Output = Result<PutResult, Error>>,
+    {
+        let client = |omits| Arc::clone(if omits { &plain } else { &self.with_header });
+        let mut omits = self.is_omitted.load(Relaxed);
+        let mut result = put(client(omits)).await;
+        if let Some(first) = lasting_rejection(&result).filter(|_| omits || !self.is_accepted.load(Relaxed)) {
+            omits = !omits;
+            let again = put(client(omits)).await;
+            if let Some(second) = lasting_rejection(&again) {
+                // Either may be about the header, and hide the cause that the operator must remove.
+                let both = first.and(if omits { "Without a checksum" } else { "With a checksum" }, second);
+                return Err(Error::Generic { store: "S3", source: Box::new(both) });
+            }
+            result = again;
+        }
+        result.inspect(|_| {
+            self.is_omitted.store(omits, Relaxed);
+            self.is_accepted.store(!omits, Relaxed);
+        })
+    }
+}
+
+fn lasting_rejection(result: &Result<PutResult, Error>) -> Option<&Rejection> {
+    Rejection::behind(result.as_ref().err()?).filter(|rejection| rejection.is_lasting)
 }
 
 /// Learns how a server wants entity tags in `If-Match`. HTTP puts them in quotes, but Ceph RGW and DigitalOcean Spaces are

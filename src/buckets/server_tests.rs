@@ -95,7 +95,7 @@ fn lasting_errors_are_told_from_passing_ones() {
         (400, "<Code>RequestTimeout</Code>", false, "RequestTimeout"),
     ];
     for (status, body, is_lasting, expected) in table {
-        let server = Server::start(&[(status, body); 3]);
+        let server = Server::start(&vec![(status, body); 3 + usize::from(is_lasting)]);
         let store = server.client(&[]);
         for result in [put(&store, None), block_on(store.get("k", None)).map(drop), block_on(store.list("f")).map(drop)]
         {
@@ -137,6 +137,45 @@ fn writes_have_the_headers_that_the_settings_ask_for() {
         "security-token: token",
     ];
     assert!(expected.iter().all(|header| heads[0].contains(header) && !heads[1].contains(header)), "{heads:?}");
+}
+
+/// Returns for each request since the last call whether it had a checksum.
+fn checksums(server: &Server) -> Vec<bool> {
+    server.header("x-amz-checksum-sha256").iter().map(|value| value != "-").collect()
+}
+
+#[test]
+fn writes_omit_the_checksum_while_the_server_rejects_it() {
+    for rejection in [(400, ""), (403, "<Code>SignatureDoesNotMatch</Code>"), (501, "<Code>NotImplemented</Code>")] {
+        for tag in [None, Some("\"t\"")] {
+            let object_lock = (400, "<Code>InvalidRequest</Code>");
+            let server = Server::start(&[rejection, OK, OK, object_lock, OK, OK]);
+            let store = server.client(&[]);
+            for expected in [&[true, false][..], &[false], &[false, true], &[true]] {
+                put(&store, tag).expect("written");
+                assert_eq!(checksums(&server), expected, "{rejection:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_write_keeps_its_condition_without_the_checksum() {
+    let server = Server::start(&[(400, ""), FAILED]);
+    let written = block_on(server.client(&[]).put("k", vec!["value".into()], Condition::Absent));
+    assert_eq!(written.map(drop), Err(ObjectError::Conflict));
+    assert_eq!(server.header("if-none-match"), ["*", "*"]);
+}
+
+#[test]
+fn other_rejections_do_not_end_the_checksums() {
+    let denied = (403, "<Code>AccessDenied</Code>");
+    let server = Server::start(&[denied, (400, "<Code>InvalidRequest</Code>"), OK, denied, OK]);
+    let store = server.client(&[]);
+    let Err(ObjectError::Refused(message)) = put(&store, None) else { panic!("both attempts were rejected") };
+    assert!(message.contains("AccessDenied. Without a checksum") && message.contains("InvalidRequest"), "{message}");
+    assert_eq!([(); 3].map(|()| put(&store, None).is_ok()), [true, false, true]);
+    assert_eq!(checksums(&server), [true, false, true, true, true]);
 }
 
 #[test]

@@ -134,7 +134,7 @@ pub(super) const KEYS: &[Definition] = &[
         Kind::Boolean,
         Some("true"),
         Rule::Any,
-        "Whether writes to S3 have the header x-amz-checksum-sha256, which Object Lock requires. Disable it for a server that rejects the header.",
+        "Whether writes to S3 have the header x-amz-checksum-sha256, which Object Lock requires. A node omits the header by itself if the server rejects it.",
     ),
     key(
         PROXY,
