@@ -2,6 +2,7 @@
 
 rate     429 for a second write of an object within 1 s: the documented limit of Google Cloud Storage and Cloudflare R2
 lock     400 for a PUT without a checksum header: Amazon S3 with a default retention of Object Lock
+checksum 501 for a PUT with a checksum header: servers that do not implement it
 quotes   412 for an ETag in quotes, although it is the right one: reported of Ceph RGW and DigitalOcean Spaces
 region   301 for all requests: Amazon S3, if the bucket is not in us-east-1 and no region is set
 
@@ -46,6 +47,8 @@ class Server(BaseHTTPRequestHandler):
             return 206, old[first : last + 1], {"Content-Range": f"bytes {first}-{last}/{len(old)}"}
         if HABIT == "lock" and not any(name.lower().startswith(("content-md5", "x-amz-checksum-")) for name in head):
             return 400, b"", {}
+        if HABIT == "checksum" and "x-amz-checksum-sha256" in head:
+            return 501, b"<Error><Code>NotImplemented</Code></Error>", {}
         accepted = [tag(old).strip('"')] + [tag(old)] * (HABIT != "quotes") if old is not None else []
         if "If-None-Match" in head and accepted or "If-Match" in head and head["If-Match"] not in accepted:
             return 412, b"", {}
