@@ -29,6 +29,7 @@ pub mod answer;
 pub mod app;
 mod cluster_status;
 pub mod console;
+mod deprecated;
 mod endpoint;
 pub mod history;
 mod in_process_client;

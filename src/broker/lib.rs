@@ -28,6 +28,7 @@
 //! | `telemetry` | collects and forwards client metrics |
 //! | `long_work` | runs long computations on helper threads |
 //! | `logging_rate_limit` | rate limit for log messages |
+//! | `deprecated` | what earlier releases exported |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 //!
@@ -60,6 +61,7 @@ pub mod controller;
 mod controller_service;
 pub mod coordinator;
 pub mod cores;
+mod deprecated;
 pub mod diagnostics;
 pub mod disks;
 pub mod fatal;

@@ -31,6 +31,7 @@ pub mod access;
 pub mod acl_lockout;
 pub mod application;
 pub mod copied_acls_and_quotas;
+mod deprecated;
 pub mod driver;
 pub mod fetch_session;
 pub mod fetch_size_and_throttle;

@@ -117,6 +117,8 @@ use crate::shutdown::Shutdown;
 use crate::truncation::Truncation;
 
 pub use api::append::{Append, Committed};
+#[allow(deprecated)]
+pub use api::deprecated::Rewinder;
 pub use api::disk_failure_alarm::{Alarm, Patience, Trouble};
 pub use api::log::{PartitionLog, Routed, Routes};
 pub use api::metrics::{LogFacts, LogsById, Survey};

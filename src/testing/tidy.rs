@@ -58,6 +58,7 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("stalls", &[]),
             ("controller", &["stalls"]),
             ("replication", &["controller", "stalls"]),
+            ("deprecated", &["controller", "replication", "stalls"]),
         ],
     ),
     (
@@ -181,6 +182,7 @@ const BROKER_EDGES: Edges = &[
     ("controller_service", &["controller", "handlers", "metrics", "net"]),
     ("open_listeners", &["cores/core_brokers", "fatal", "net/listener"]),
     ("open_controller", &["controller", "controller_service", "metrics", "net", "open_listeners", "security"]),
+    ("deprecated", &["controller", "cores", "disks", "security"]),
     ("http_link", &["handlers", "metrics", "net", "peers", "security", "shard"]),
     (
         "server",

@@ -28,7 +28,7 @@ pub type SendConnection = Box<dyn Fn(ShardId, HandOff) -> LocalBoxFuture<'static
 
 /// Moves the connections of one shard.
 pub struct ConnectionMover {
-    here: ShardId,
+    pub(crate) here: ShardId,
     rules: SteeringRules,
     budget: RefCell<LeaveBudget>,
     /// `None` if connections are not placed by load.

@@ -233,6 +233,13 @@ impl Usage {
         Self(Some(Rc::new(counted)))
     }
 
+    /// Counts an amount whatever the quota is. The client waits afterwards if it exceeds the quota.
+    pub(crate) fn spend(&self, key: QuotaKey, now: Monotonic, amount: f64) {
+        if let Some(counted) = &self.0 {
+            counted.spend(key, now, amount);
+        }
+    }
+
     /// Returns true if the client has a quota.
     #[must_use]
     pub fn is_counted(&self) -> bool {

@@ -55,7 +55,7 @@ impl Follower {
 #[derive(Clone, Debug)]
 pub struct Leading {
     id: PartitionId,
-    me: BrokerId,
+    pub(crate) me: BrokerId,
     /// The leader epoch.
     epoch: LeaderEpoch,
     /// What a replica must have to join: the end of the log when the epoch began, or when a replica last left the ISR. -1
@@ -64,7 +64,7 @@ pub struct Leading {
     /// The leader's log start offset.
     log_start: i64,
     partition_epoch: i32,
-    isr: BrokerList,
+    pub(crate) isr: BrokerList,
     /// Which in-sync replicas are enough.
     rule: InSyncRule,
     /// Records may be committed: `isr` is enough, and no other replica is eligible.

@@ -144,7 +144,7 @@ impl SelfCheck {
     }
 
     fn symptom(&self) -> Option<Symptom> {
-        if let Some(core) = self.find_core(|silence| self.lasted(silence.missed) >= self.thresholds.stopped()) {
+        if let Some(core) = self.silent_core(self.thresholds.stopped()) {
             Some(Symptom::StoppedCore(core))
         } else if self.unfinished >= self.thresholds.hung() {
             Some(Symptom::HungDisk)
@@ -153,6 +153,11 @@ impl SelfCheck {
         } else {
             None
         }
+    }
+
+    /// Returns a core that has not responded for this long.
+    pub(crate) fn silent_core(&self, time: Duration) -> Option<u16> {
+        self.find_core(|silence| self.lasted(silence.missed) >= time)
     }
 
     fn lasted(&self, checks: u32) -> Duration {

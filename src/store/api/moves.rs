@@ -13,20 +13,22 @@ impl<R: Runtime> PartitionLog<'_, R> {
     /// Takes a partition back after its move has failed. It is loaded at its next use. Returns false if the partition
     /// had not left.
     pub fn take_back(self) -> bool {
-        self.with(|store, id| {
-            let Some(departed) = store.partitions.take_departed(id) else { return false };
-            // The move may have failed because the partition got other replicas. It was assigned again then: with its old
-            // role, it would not wait for them.
-            if store.partitions.get(id).is_none() {
-                let spec = departed.spec.borrow().clone();
-                store.assign(spec);
-            }
-            true
-        })
+        self.with(LogStore::take_back_departed)
     }
 }
 
 impl<R: Runtime> LogStore<R> {
+    pub(super) fn take_back_departed(&self, id: PartitionId) -> bool {
+        let Some(departed) = self.partitions.take_departed(id) else { return false };
+        // The move may have failed because the partition got other replicas. It was assigned again then: with its old
+        // role, it would not wait for them.
+        if self.partitions.get(id).is_none() {
+            let spec = departed.spec.borrow().clone();
+            self.assign(spec);
+        }
+        true
+    }
+
     /// Hides a partition from new requests. Work in progress continues. Returns `None` if requests cannot find the
     /// partition.
     pub fn withdraw(&self, id: PartitionId) -> Option<Withdrawn> {

@@ -1,7 +1,7 @@
 //! Helpers of the tests: open stores in a simulated world, build batches, read whole logs.
 
 use crate::*;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::LogConfig;
@@ -21,40 +21,6 @@ pub(super) const NOW: i64 = 1_767_225_600_000;
 
 /// The reasons that the fatal hook was called with.
 pub(super) type Fatals = Rc<RefCell<Vec<FatalReason>>>;
-
-/// Shorthands for the appends of tests.
-impl<R: Runtime> LogStore<R> {
-    pub(super) fn append(
-        self: &Rc<Self>,
-        id: PartitionId,
-        records: BytesMut,
-        origin: AppendOrigin,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
-        self.append_transactional(id, records, origin, TxnAppend::default())
-    }
-
-    pub(super) fn append_transactional(
-        self: &Rc<Self>,
-        id: PartitionId,
-        records: BytesMut,
-        origin: AppendOrigin,
-        txn: TxnAppend,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
-        let appending = self.log(id).append(Append::batch(records, origin, txn));
-        async move { appending.await.map(|(appended, _)| appended) }
-    }
-
-    /// Receives the batches of a leader, and waits until they are committed.
-    pub(super) fn append_fetched(
-        self: &Rc<Self>,
-        id: PartitionId,
-        leader_epoch: LeaderEpoch,
-        records: Bytes,
-    ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R> {
-        let store = Rc::clone(self);
-        async move { store.log(id).receive_fetched(leader_epoch, records, LeadingGap::Accept).await?.await }
-    }
-}
 
 pub(super) fn world(seed: u64) -> (SimWorld, SimNode) {
     world_with(seed, CrashKind::PowerLoss)

@@ -8,6 +8,7 @@
 //! | `cache` | the memory for flushed batches |
 //! | `commits` | what counts as committed in a log that has other replicas |
 //! | `compression` | batches that helper threads compress again |
+//! | `deprecated` | the methods of earlier releases |
 //! | `direct_writes` | which appends go past the journal |
 //! | `faults` | disks that fail, fill up, or lose files; a damaged journal, or end of a log |
 //! | `flush_pace` | how much flushes write between two group commits |
@@ -50,6 +51,7 @@ mod compaction;
 mod compaction_on_demand;
 mod compaction_rounds;
 mod compression;
+mod deprecated;
 mod direct_writes;
 mod fair_share;
 mod faults;
