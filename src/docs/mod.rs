@@ -40,6 +40,7 @@ pages! {
     fair_share: "fair-share.md",
     getting_started: "getting-started.md",
     install: "install.md",
+    known_issues: "known-issues.md",
     kubernetes: "kubernetes.md",
     log: "log.md",
     metadata: "metadata.md",
