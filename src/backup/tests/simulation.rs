@@ -316,8 +316,7 @@ fn simulate(seed: u64) -> usize {
 
 #[test]
 fn every_backup_restores_a_consistent_cluster() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let seeds = number("CORELINE_SEED").map_or(0..number("CORELINE_SEEDS").unwrap_or(24), |seed| seed..seed + 1);
+    let seeds = coreline_io::sim::seeds(24);
     let mut restored = 0;
     for seed in seeds.clone() {
         let result = std::panic::catch_unwind(|| simulate(seed));

@@ -1,7 +1,5 @@
 //! Three brokers with outdated metadata, on a store that fails in every way. Leaders change during uploads, deposed leaders go on
 //! writing, brokers crash, and the topic is switched off and on. No record may be lost, changed or brought back.
-//!
-//! `CORELINE_TIER_SEEDS=FIRST..END` chooses the seeds.
 
 use super::*;
 use crate::verify;
@@ -227,10 +225,5 @@ fn simulate(seed: u64) {
 
 #[test]
 fn no_fault_loses_or_changes_a_record() {
-    let seeds = std::env::var("CORELINE_TIER_SEEDS").unwrap_or_else(|_| "0..30".to_owned());
-    let (first, end) = seeds.split_once("..").expect("CORELINE_TIER_SEEDS=FIRST..END");
-    for seed in first.parse().expect("a number")..end.parse().expect("a number") {
-        let replay = format!("CORELINE_TIER_SEEDS={seed}..{} cargo test -p coreline-tiering no_fault", seed + 1);
-        assert!(std::panic::catch_unwind(|| simulate(seed)).is_ok(), "replay with: {replay}");
-    }
+    coreline_io::sim::run_seeds(30, simulate);
 }

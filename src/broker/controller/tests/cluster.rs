@@ -396,7 +396,7 @@ fn a_command_happens_once_whatever_fails() {
     let runs = run_seeds(1, |seed| {
         // The unit tests run only the first seed. Half as many clients take half the time.
         let clients = if seed == 0 { 1 } else { 2 };
-        let cluster = Cluster::new(seed, 3, seed as i32 % 2, clients);
+        let cluster = Cluster::new(seed, 3, (seed % 2) as i32, clients);
         cluster.agreed();
         for _ in 0..2 {
             (0..3).for_each(|_| cluster.fail());
