@@ -17,7 +17,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      # Not `scripts/test deny`, which passes if the database cannot be fetched.
+      # Not `scripts/lint`, which passes if the database cannot be fetched.
       - run: |
           micromamba create -q -y -p "$RUNNER_TEMP/deny" -c conda-forge cargo-deny=0.19.0
           "$RUNNER_TEMP/deny/bin/cargo-deny" check --config .cargo/deny.toml advisories bans sources

@@ -14,11 +14,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
+      # The number of commits chooses the share of the rotating tests.
       - uses: actions/checkout@v4
         with:
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
-      # Beforehand, because the steps that need them run at the same time, and apt runs only once at a time.
-      - run: scripts/apt-install shellcheck=shellcheck kcat=kcat openssl=openssl
       # As root, which the tests with file systems of their own need.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" scripts/test
+      - run: sudo env CI=true "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" scripts/test

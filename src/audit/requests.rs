@@ -201,7 +201,7 @@ mod tests {
     use coreline_formats::protocol::Api;
     use std::collections::BTreeSet;
 
-    /// `src/testing/cases/teams/every_change_is_audited.py` sends each API that the file lists as `change` to a cluster, and
+    /// `src/testing/system/security/cases/every_change_is_audited.py` sends each API that the file lists as `change` to a cluster, and
     /// looks for its event.
     #[test]
     fn each_api_is_listed_with_what_it_records() {

@@ -234,7 +234,7 @@ fn connect_to_controller(controllers: &str, options: &ConnectOptions) -> Result<
 }
 
 /// Sample values for tests.
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 pub mod samples {
     use super::*;
     use kafka_protocol::messages::describe_quorum_response as response;

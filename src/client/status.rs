@@ -380,7 +380,7 @@ fn lagging_groups(
 }
 
 /// Sample values for tests.
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 pub mod samples {
     use super::*;
     use crate::quorum::samples::three;

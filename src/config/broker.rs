@@ -464,7 +464,7 @@ pub(super) fn parse_durability(text: Option<&str>) -> Durability {
     if text == Some("written") { Durability::Written } else { Durability::Durable }
 }
 
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 impl BrokerConfig {
     /// Reads settings that are valid.
     #[must_use]

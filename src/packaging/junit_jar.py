@@ -6,7 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-HERE = Path(__file__).parent
+HERE = Path(__file__).resolve().parent
 # The version that the POM has in the repository.
 PLACEHOLDER = "<version>0-SNAPSHOT</version>"
 

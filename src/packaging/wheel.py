@@ -14,7 +14,7 @@ from pathlib import Path
 
 from licences import licences
 
-HERE = Path(__file__).parent
+HERE = Path(__file__).resolve().parent
 TOP = HERE.parents[1]
 
 ARCHITECTURES = {"Advanced Micro Devices X86-64": "x86_64", "AArch64": "aarch64"}

@@ -1,4 +1,4 @@
-"""Tests the build, the platform tag, the version and the licences of the wheel. scripts/tests/fixtures installs a real one."""
+"""Tests the build, the platform tag, the version and the licences of the wheel. test_fixtures.py installs a real one."""
 
 import os
 import struct

@@ -220,7 +220,7 @@ impl Keyring {
     }
 }
 
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 impl Keyring {
     /// Returns the keys that consist of one repeated character each.
     #[must_use]

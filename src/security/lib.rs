@@ -70,7 +70,7 @@ mod scram_server;
 pub mod secret;
 pub mod server_login;
 pub mod settings;
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 pub mod test_kerberos;
 pub mod time_quota;
 pub mod tls_config;

@@ -4,6 +4,8 @@
 //! Cargo enforces the dependencies between crates. The tables below describe those inside a crate.
 //! A new import between modules is a decision: add it here, in the same commit as the code that needs it.
 
+#[path = "tidy/features.rs"]
+mod features;
 #[path = "tidy/imports.rs"]
 mod imports;
 #[path = "tidy/links.rs"]
@@ -21,6 +23,9 @@ const TOP_LEVEL: &[&str] =
 
 /// Directories that builds and runs create.
 const IGNORED_TOP_LEVEL: &[&str] = &["target", "data", "proptest-regressions"];
+
+/// The same at any depth.
+const IGNORED: &[&str] = &["target", "node_modules", "corpus", "artifacts", ".pytest_cache"];
 
 const LINES_MAX: usize = 1000;
 
@@ -312,7 +317,7 @@ fn walk(dir: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).expect("a directory of the repository").flatten() {
         let path = entry.path();
         let name = entry.file_name();
-        if name == "target" || name == "node_modules" || name == "corpus" || name == "artifacts" {
+        if IGNORED.iter().any(|ignored| name == *ignored) {
             continue;
         }
         if path.is_dir() {
@@ -527,7 +532,7 @@ fn unsafe_code_stays_in_io_and_shards() {
     report(&problems);
 }
 
-/// Otherwise the library does not build without the feature `uring`, and `scripts/tests/sim` needs that build.
+/// Otherwise the library does not build without the feature `uring`. The fuzz targets need that build.
 #[test]
 fn only_the_start_of_a_node_needs_the_backends_of_a_real_machine() {
     let mut problems = Vec::new();

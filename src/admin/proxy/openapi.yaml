@@ -1,5 +1,5 @@
 # The routes of the REST proxy. GET /openapi.json serves this in JSON, with the aliases expanded. A unit test compares it with the
-# table in routes.rs, and scripts/tests/http-proxy generates requests from it.
+# table in routes.rs, and `scripts/test --long http_proxy` generates requests from it.
 openapi: "3.1.0"
 info:
   title: Coreline REST proxy

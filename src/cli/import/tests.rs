@@ -1,4 +1,4 @@
-//! Tests of the whole command with partitions that Kafka 4.2 wrote. `scripts/tests/conformance import` takes a whole
+//! Tests of the whole command with partitions that Kafka 4.2 wrote. `src/testing/system/conformance/import.sh` takes a whole
 //! directory.
 
 use super::kafka_metadata::tests::{partition, setting, topic};

@@ -1,6 +1,6 @@
 // Writes console.png next to this file: the overview page of `coreline demo`. It takes 3 minutes, so that the charts have points.
-//   scripts/tests/browser install
-//   NODE_PATH=target/browser/node_modules node src/docs/figures/console.js "$(command -v chromium)" target/release/coreline
+//   scripts/test browser    # installs Chromium and its driver
+//   NODE_PATH=target/tools/node/node_modules node src/docs/figures/console.js "$(command -v chromium)" target/release/coreline
 const { spawn } = require('node:child_process')
 const { once } = require('node:events')
 const { join } = require('node:path')

@@ -220,7 +220,7 @@ impl Walk<'_> {
 }
 
 /// Writes a body that follows a schema. Each text is `text`, each byte `byte`, and each array has one element.
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 pub fn put_example(
     buf: &mut bytes::BytesMut,
     schema: Schema,

@@ -18,7 +18,7 @@ pub mod key_refresh;
 pub mod key_set;
 pub(super) mod message;
 mod signed_token;
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 pub mod test_provider;
 pub mod token_request;
 pub mod unsecured_login;

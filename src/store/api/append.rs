@@ -127,7 +127,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 
     /// Returns how many appends wait until their records, or those of an earlier append, are validated.
-    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)] // For the tests of other crates.
     pub fn pending_appends(self) -> usize {
         self.with_tail(|store, id| {
             store.partitions.get_active(id).map_or(0, |partition| partition.pending_appends.len())

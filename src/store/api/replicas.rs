@@ -301,7 +301,7 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns the number of partitions with a low watermark.
-    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)] // For the tests of other crates.
     pub fn low_watermarks(&self) -> usize {
         self.replicas.low_watermarks()
     }

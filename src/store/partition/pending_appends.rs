@@ -76,7 +76,6 @@ impl PendingAppends {
         !self.0.is_some()
     }
 
-    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn len(&self) -> usize {
         self.0.get().map_or(0, |queue| queue.len())
     }

@@ -83,7 +83,6 @@ impl<R: Runtime> Replicas<R> {
     }
 
     /// See [`crate::LogStore::low_watermarks`].
-    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn low_watermarks(&self) -> usize {
         self.low_watermarks.borrow().len()
     }

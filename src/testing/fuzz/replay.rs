@@ -1,6 +1,6 @@
 //! Runs the fuzz targets without libFuzzer: on their seeds, on inputs that once failed, and on some mutations.
 //!
-//! This keeps the targets working. `scripts/tests/fuzz` searches for new failures.
+//! This keeps the targets working. `scripts/fuzz` searches for new failures.
 
 #[path = "src/audit.rs"]
 mod audit;

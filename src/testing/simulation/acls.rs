@@ -11,7 +11,7 @@ use crate::rights::{Way, look};
 use crate::small_cluster::lost;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use futures_util::future::{join, join_all};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,8 +8,10 @@ use crate::scenario::{Fault, TopicPlan};
 use crate::small_cluster::lost;
 use crate::topics::{Asked, LifeNumber, Listed};
 use crate::world::{World, fail};
-use coreline::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4, SHARE_VERSION, STREAMS_VERSION};
-use coreline::error_code::ErrorCode;
+use coreline_cluster::controller::features::{
+    FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4, SHARE_VERSION, STREAMS_VERSION,
+};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use futures_util::future::join;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;

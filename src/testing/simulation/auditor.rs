@@ -12,7 +12,7 @@ use crate::side_topic;
 use crate::topics::{LifeNumber, Listed, ServerNumber};
 use crate::transactions;
 use crate::world::{World, fail, server_name};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

@@ -11,11 +11,11 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_seeded_cluster};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
-use coreline::controller::PartitionImage;
-use coreline::controller::balancing::Mode;
-use coreline::error_code::ErrorCode;
-use coreline::ids::BrokerId;
-use coreline::protocol::balance::{
+use coreline_cluster::controller::PartitionImage;
+use coreline_cluster::controller::balancing::Mode;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, BrokerRow, DescribeBalanceRequest, DescribeBalanceResponse,
 };
 use coreline_io::Clock;

@@ -13,7 +13,7 @@ use crate::transaction_oracle::{RECORDS_MAX, TransactionOracle};
 use crate::transactions::{self, LOGS, TOPIC};
 use crate::world::{World, fail};
 use bytes::{Buf, BytesMut};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -9,7 +9,7 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::records;
 use crate::topics::ServerNumber;
 use crate::world::{Teller, World, fail, server_name};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};

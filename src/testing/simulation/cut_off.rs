@@ -19,7 +19,7 @@ use crate::records::{self, Codec, RecordId};
 use crate::scenario::pick;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::sim::SimNode;
 use coreline_io::{Clock, Monotonic};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};

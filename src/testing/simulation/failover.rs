@@ -2,8 +2,8 @@
 //! changes replication begins here:
 //!
 //! ```text
-//! cargo test --no-default-features --test simulation failover                         all of them
-//! cargo test --no-default-features --test simulation failover::a_leader_stops         one of them
+//! cargo test -p coreline-simulation failover                         all of them
+//! cargo test -p coreline-simulation failover::a_leader_stops         one of them
 //! CORELINE_LOG=debug cargo test … failover::a_leader_stops -- --nocapture             with the log of the servers
 //! ```
 
@@ -15,7 +15,7 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario, with_cluster, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::World;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, TopicName};

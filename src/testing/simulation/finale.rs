@@ -21,7 +21,7 @@ use crate::scenario::{Fault, Scenario, pick};
 use crate::shrinking;
 use crate::unreadable;
 use crate::world::World;
-use coreline::controller::voters::parse_directory_id;
+use coreline_cluster::controller::voters::parse_directory_id;
 use coreline_io::sim::SimRng;
 use std::rc::Rc;
 

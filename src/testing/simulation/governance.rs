@@ -11,7 +11,7 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::small_cluster::lost;
 use crate::world::{World, fail};
 use crate::{admin, racks, side_topic};
-use coreline::controller::credential_encryption::{Credential, credentials};
+use coreline_cluster::controller::credential_encryption::{Credential, credentials};
 use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use std::rc::Rc;

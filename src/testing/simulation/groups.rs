@@ -22,7 +22,7 @@ use crate::nemesis::CLOCK_SPEED_MAX;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::world::{World, fail};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::sim::SimRng;
 use coreline_io::{Clock, Monotonic};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

@@ -5,8 +5,8 @@ use crate::client::Connection;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::small_cluster::{Cluster, lost, with_cluster};
 use crate::topics::ServerNumber;
-use coreline::controller::features::FORMAT_VERSION;
-use coreline::protocol::describe_racks::DescribeRacksRequest;
+use coreline_cluster::controller::features::FORMAT_VERSION;
+use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use std::time::Duration;
 
 async fn led_by(cluster: &mut Cluster, server: ServerNumber) {

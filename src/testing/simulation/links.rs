@@ -7,7 +7,7 @@ use crate::client::{Connection, Lost};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::topics::ServerNumber;
 use crate::world::World;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
 use std::collections::BTreeMap;

@@ -12,7 +12,7 @@ use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, produce, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 

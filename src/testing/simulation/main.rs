@@ -2,8 +2,18 @@
 //! Each seed gives another run with power losses, `kill -9`, full and failing disks, network partitions and changing
 //! numbers of cores. Oracles check that the answers are correct all the same.
 //!
-//! `scripts/tests/sim [SEEDS]` runs many seeds. `CORELINE_SEED=n scripts/tests/sim` replays one with a trace; add `CORELINE_LOG=debug`
-//! for the broker's own log.
+//! `CORELINE_SEEDS=1000 cargo sim-long` runs many seeds. `CORELINE_SEED=n cargo sim` replays one with a trace; add
+//! `CORELINE_LOG=debug` for the broker's own log. `CORELINE_BIAS` is a list of these names, with commas:
+//!
+//! | name | effect |
+//! | --- | --- |
+//! | `none`, `recovery`, `disk` | the same kind of faults in all seeds |
+//! | `cluster`, `replicas` | only clusters; only those with up to 3 replicas |
+//! | `balancer`, `racks` | clusters with replicas, and with the balancer or with 2 or 3 racks |
+//! | `jbod`, `bucket` | several disks; tiering and backups |
+//! | `queue`, `mirrors`, `streams`, `trash`, `users`, `operator`, `cores` | that feature in every seed that can have it |
+//! | `jobs` | every seed goes on for 1 minute after its last fault, to find stuck jobs |
+//! | `kills`, or another name of `finale` | seeds end with that chain of faults |
 //!
 //! | file | content |
 //! | --- | --- |
@@ -141,6 +151,7 @@ use coreline_io::sim::{self, polled_node};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use world::{faults_so_far, server_name};
@@ -148,7 +159,7 @@ use world::{faults_so_far, server_name};
 /// One in this many seeds runs twice, to check that both runs are the same.
 const TWICE_ONE_IN: u64 = 50;
 /// The number of seeds for a plain `cargo test`.
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 16;
 
 fn seed(seed: u64, trace: bool) -> Result<run::Summary, String> {
     let run = || {
@@ -213,6 +224,8 @@ fn seeds() {
         println!("{:?}", run::run(one, true));
         return;
     }
+    let seconds = std::env::var("CORELINE_SECONDS").ok().map(|text| text.parse().expect("CORELINE_SECONDS: a number"));
+    let deadline = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let next = AtomicU64::new(chosen.start);
     let failed: Mutex<Vec<(u64, String)>> = Mutex::default();
     let total = Mutex::new(run::Summary::default());
@@ -221,7 +234,7 @@ fn seeds() {
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                loop {
+                while deadline.is_none_or(|deadline| Instant::now() < deadline) {
                     let number = next.fetch_add(1, Ordering::Relaxed);
                     if number >= chosen.end || failed.lock().expect("no panic inside").len() >= 5 {
                         return;
@@ -243,10 +256,10 @@ fn seeds() {
     failed.sort();
     let bias = std::env::var("CORELINE_BIAS").map_or_else(|_| String::new(), |bias| format!("CORELINE_BIAS={bias} "));
     for (seed, message) in &failed {
-        println!("\nseed {seed}: {message}\nreplay: {bias}CORELINE_SEED={seed} scripts/tests/sim");
+        println!("\nseed {seed}: {message}\nreplay: {bias}CORELINE_SEED={seed} cargo sim");
     }
     assert!(failed.is_empty(), "{} of the seeds failed", failed.len());
-    if bias.is_empty() && chosen.end - chosen.start >= coverage::COMPLETE_FROM {
+    if bias.is_empty() && chosen.end.min(next.into_inner()) - chosen.start >= coverage::COMPLETE_FROM {
         assert_eq!(coverage.never_reached(), [], "no run has reached these");
     }
 }

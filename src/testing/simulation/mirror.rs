@@ -17,8 +17,8 @@ use crate::run::{Stage, set_up};
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, produce_to, scenario};
 use crate::world::{PORT, Server, World};
-use coreline::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
-use coreline::protocol::mirror::{
+use coreline_cluster::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
+use coreline_formats::protocol::mirror::{
     Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, SecuritySettings, flag,
 };
 use coreline_io::Clock;

@@ -8,7 +8,7 @@ use crate::records::{self, RecordId};
 use crate::short_replicas::set_aside;
 use crate::small_cluster::{Cluster, TOPIC, lost};
 use crate::world::World;
-use coreline::protocol::mirror::{Action, AlterMirrorRequest, flag};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_io::sim::run_seeds;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};

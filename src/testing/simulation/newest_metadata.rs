@@ -1,9 +1,9 @@
 //! The newest metadata that any server has. No client could know it at once, and the checks use it only to tell when the broker
 //! may do what it otherwise must not: after an election of a coordinator, or an unclean one.
 
-use coreline::broker::server::MetadataHook;
-use coreline::controller::{ClusterImage, PartitionImage};
-use coreline::ids::{BrokerId, LeaderEpoch};
+use coreline_broker::server::MetadataHook;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::ids::{BrokerId, LeaderEpoch};
 use coreline_io::Monotonic;
 use coreline_io::sim::polled_node;
 use std::collections::BTreeMap;

@@ -12,9 +12,9 @@ use crate::scenario::{Fault, Scenario, pick};
 use crate::topics::ServerNumber;
 use crate::unclean_topic;
 use crate::world::{World, server_name};
-use coreline::broker::fatal::ExitReason;
-use coreline::controller::PartitionImage;
-use coreline::ids::BrokerId;
+use coreline_broker::fatal::ExitReason;
+use coreline_cluster::controller::PartitionImage;
+use coreline_formats::ids::BrokerId;
 use coreline_io::sim::SimRng;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use crate::small_cluster::lost;
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use bytes::Bytes;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

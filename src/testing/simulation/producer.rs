@@ -9,7 +9,7 @@ use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::ProducerPlan;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use futures_util::future::LocalBoxFuture;

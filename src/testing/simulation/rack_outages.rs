@@ -15,8 +15,8 @@ use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, scenario, with_cl
 use crate::stuck_jobs::reports;
 use crate::topics::ServerNumber;
 use crate::world::World;
-use coreline::controller::features::FORMAT_VERSION;
-use coreline::error_code::ErrorCode;
+use coreline_cluster::controller::features::FORMAT_VERSION;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -13,7 +13,7 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::World;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;

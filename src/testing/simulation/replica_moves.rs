@@ -12,7 +12,7 @@ use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_seeded_clus
 use crate::topics::ServerNumber;
 use crate::world::World;
 use crate::{features, mirror, side_topic};
-use coreline::protocol::move_partition::MovePartitionRequest;
+use coreline_formats::protocol::move_partition::MovePartitionRequest;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng, seeds};
 use coreline_io::{TaskGroup, Tasks};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -15,7 +15,7 @@ use crate::scenario::Fault;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::{Buf, Bytes};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -15,7 +15,9 @@ use crate::side_topic::{self, Writer};
 use crate::small_cluster::{self, lost};
 use crate::world::{Server, World, fail};
 use crate::{admin, deleted_keys, transactions};
-use coreline::protocol::mirror::{Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, TopicRow, flag};
+use coreline_formats::protocol::mirror::{
+    Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, TopicRow, flag,
+};
 use coreline_io::sim::SimWorld;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

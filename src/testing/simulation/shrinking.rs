@@ -13,7 +13,7 @@ use crate::replicas::{self, Partition};
 use crate::small_cluster::lost;
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, TopicName};

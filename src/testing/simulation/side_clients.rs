@@ -5,7 +5,7 @@ use crate::world::World;
 use crate::{
     acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, topic_cores, trash, unclean_topic,
 };
-use coreline::ids::LeaderEpoch;
+use coreline_formats::ids::LeaderEpoch;
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
 use std::collections::BTreeMap;

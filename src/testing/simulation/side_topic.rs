@@ -15,9 +15,9 @@ use crate::world::{World, fail};
 use crate::{
     archive, deleted_keys, older_controller, racks, second_cluster, share_consumer, small_cluster, trash, unclean_topic,
 };
-use coreline::error_code::ErrorCode;
-use coreline::ids::{LeaderEpoch, Offset};
-use coreline::log::batch::{self, BatchBuilder};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_io::Clock;
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,

@@ -12,7 +12,7 @@ use crate::run::{Stage, set_up, within};
 use crate::scenario::{Bias, CleanerPlan, Scenario};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::{SimNode, SimRng};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};

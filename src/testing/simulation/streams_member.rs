@@ -7,10 +7,10 @@ use crate::groups::{Member, TOPIC, group_id, rebalance_ms};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::world::fail;
 use bytes::{Bytes, BytesMut};
-use coreline::protocol::ApiKey;
-use coreline::protocol::share::client::Body;
-use coreline::protocol::streams_group::{HeartbeatRequest, Subtopology, TaskIds, Topology};
-use coreline::protocol::wire::{DecodeError, Reader};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::share::client::Body;
+use coreline_formats::protocol::streams_group::{HeartbeatRequest, Subtopology, TaskIds, Topology};
+use coreline_formats::protocol::wire::{DecodeError, Reader};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 const SUBTOPOLOGY: &str = "0";

@@ -9,7 +9,7 @@ use crate::scenario::Fault;
 use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
-use coreline::protocol::describe_health::{DescribeHealthRequest, ProblemRow, STUCK};
+use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, STUCK};
 use coreline_io::objects::ObjectFaults;
 use coreline_jobs::PATIENCE;
 

@@ -13,9 +13,9 @@ use crate::small_cluster::{ALL, Cluster, lost, produce_to, scenario, with_cluste
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use crate::{records, side_topic, stuck_jobs};
-use coreline::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
-use coreline::controller::topic_cores::MAX_CORES;
-use coreline::protocol::move_partition::MovePartitionRequest;
+use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
+use coreline_cluster::controller::topic_cores::MAX_CORES;
+use coreline_formats::protocol::move_partition::MovePartitionRequest;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use coreline_jobs::PATIENCE;

@@ -23,7 +23,7 @@ use crate::topics::ServerNumber;
 use crate::transaction_oracle::{RECORDS_MAX, TransactionOracle};
 use crate::world::{World, fail};
 use bytes::{Bytes, BytesMut};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::sim::SimRng;
 use coreline_io::{Clock, TaskGroup, Tasks};
 use futures_util::future::LocalBoxFuture;

@@ -4,8 +4,8 @@
 use crate::coverage::Reach;
 use crate::side_topic::{self, Writer};
 use crate::world::World;
-use coreline::controller::PartitionImage;
-use coreline::ids::LeaderEpoch;
+use coreline_cluster::controller::PartitionImage;
+use coreline_formats::ids::LeaderEpoch;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

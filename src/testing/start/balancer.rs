@@ -1,4 +1,4 @@
-//! The commands of the balancer, on three real nodes. `scripts/tests/balance` runs them under load.
+//! The commands of the balancer, on three real nodes. `scripts/test --long test_balance` runs them under load.
 
 use super::features::tool;
 use super::harness::{Cluster, NODES, eventually};

@@ -202,7 +202,7 @@ pub(super) fn free_port() -> u16 {
     free_ports(&[0])
 }
 
-/// Reserves the ports at these offsets from the one that it returns, as `src/testing/nodes/ports.py` does and explains.
+/// Reserves the ports at these offsets from the one that it returns, as `src/testing/harness/nodes/ports.py` does and explains.
 pub(super) fn free_ports(offsets: &[u16]) -> u16 {
     const FIRST: u32 = 12_000;
     const COUNT: u32 = 8_000;

@@ -119,7 +119,7 @@ fn a_stopped_core_fails_the_liveness_check() {
             shards.entry(processor).or_insert(field("Pid:").to_owned());
         }
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/testing/cluster/stop_thread.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/testing/harness/faults/stop_thread.py");
     let thread = shards.values().nth(1).expect("two shards");
     let mut tracer = Command::new("python3")
         .args([script, thread])

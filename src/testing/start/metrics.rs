@@ -192,7 +192,7 @@ fn tools_that_accept_anything_get_the_text_format() {
     assert!(head.contains("Content-Type: text/plain; version=0.0.4"), "{head}");
     assert!(body.contains("\n# TYPE coreline_batches_total counter\ncoreline_batches_total{"), "{body}");
     // `scripts/test` sets it.
-    if let Some(promtool) = std::env::var_os("PROMTOOL") {
+    if let Some(promtool) = std::env::var_os("PROMTOOL").filter(|path| !path.is_empty()) {
         assert_eq!(complaints(&promtool, &body), Vec::<String>::new());
         assert!(!complaints(&promtool, "# TYPE lag_ms gauge\nlag_ms 1\n").is_empty(), "it would say something");
     }

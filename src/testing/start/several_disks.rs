@@ -1,4 +1,4 @@
-//! A node with several log directories, and the commands for them. `scripts/tests/disks` has real faults.
+//! A node with several log directories, and the commands for them. `scripts/test --long test_disks` has real faults.
 
 use crate::features::tool;
 use crate::harness::eventually;

@@ -2,7 +2,7 @@
 //! from Kafka 4.2.
 //!
 //! `testdata/answers.txt` has the decisions of Kafka's own coordinator, printed by
-//! `src/testing/conformance/TransactionAnswers.java`. The first column is the state; `-timeout` means that the broker
+//! `src/testing/clients/java/kafka/TransactionAnswers.java`. The first column is the state; `-timeout` means that the broker
 //! has aborted the transaction, `-recovered` that the producer got its epoch from an InitProducerId with its previous
 //! epoch. The second column is the version of the client that started and ended the transaction. The third is the
 //! request: `init-as` is an InitProducerId with the producer's id and epoch, `-1` and `-2` are versions of EndTxn. The

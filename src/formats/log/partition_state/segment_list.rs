@@ -137,7 +137,7 @@ impl Encoder {
 }
 
 /// Encodes the file at once.
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)] // For the tests of other crates.
 #[must_use]
 pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -> Vec<u8> {
     let mut file = Encoder::with_capacity(0);

@@ -1,6 +1,6 @@
 # The manual describes these values in src/docs/kubernetes.md.
 
-# Required: the container image, such as registry.example.org/coreline:0.4.0.
+# Required: the container image, such as registry.example.org/coreline:0.5.0.
 image: ""
 imagePullSecrets: []
 

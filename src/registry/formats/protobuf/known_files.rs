@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 /// The file with Confluent's options for tags and documentation.
 pub(super) const CONFLUENT_META: &str = "confluent/meta.proto";
 
-/// The files that come with `protoc`, each after a line with its name. `scripts/tests/serializers record` writes them.
+/// The files that come with `protoc`, each after a line with its name. `src/testing/system/serializers/record.py` writes them.
 const STANDARD_FILES: &str = include_str!("standard_files.txt");
 
 /// Returns the text of a file that schemas may import without a reference.

@@ -1,5 +1,5 @@
 //! A new schema is accepted exactly if `protoc` or Apache Avro accepts it. Their verdicts are recorded in `testdata`, and
-//! `scripts/tests/serializers oracles` asks the programs themselves.
+//! `scripts/test --long test_oracles` asks the programs themselves.
 //!
 //! | line | meaning |
 //! | --- | --- |
@@ -23,7 +23,7 @@ fn table(text: &str) -> (Vec<Referenced>, Vec<(String, bool)>) {
             ("=", _) => beginning = rest,
             ("<", Some((name, text))) => references.push(Referenced { name: name.to_owned(), text: text.into() }),
             ("+" | "-", _) => schemas.push((format!("{beginning}{rest}").replace('¶', "\n"), sign == "+")),
-            _ => panic!("run `scripts/tests/serializers record` for{rest}"),
+            _ => panic!("run `scripts/python src/testing/system/serializers/record.py` for{rest}"),
         }
     }
     (references, schemas)
@@ -51,7 +51,7 @@ fn schemas_get_the_verdicts_of_protoc_and_apache_avro() {
     }
 }
 
-/// `scripts/tests/serializers record OLD` has written what release 0.2.0 (08069890) stores of the tables' schemas.
+/// `src/testing/system/serializers/record.py` has written what release 0.2.0 (08069890) stores of the tables' schemas.
 #[test]
 fn what_release_0_2_0_stored_is_loaded_even_if_it_is_invalid() {
     let (references, _) = table(PROTOBUF);

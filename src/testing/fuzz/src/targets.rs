@@ -44,7 +44,7 @@ use std::sync::Arc;
 /// A fuzz target.
 #[derive(Clone, Copy)]
 pub(crate) struct Target {
-    /// The name for `scripts/tests/fuzz`.
+    /// The name for `scripts/fuzz`.
     pub(crate) name: &'static str,
     /// Runs the target on an input. A panic is a failure.
     pub(crate) run: fn(&[u8]),

@@ -6,7 +6,7 @@ use crate::nemesis::ms;
 use crate::records::{self, RecordId};
 use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, scenario, with_cluster_of};
-use coreline::controller::format::NewFile;
+use coreline_cluster::controller::format::NewFile;
 use coreline_io::sim::SimRng;
 
 const COMPACTED: [(&str, &str); 4] = [

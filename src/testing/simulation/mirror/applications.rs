@@ -5,7 +5,7 @@ use crate::client::Connection;
 use crate::groups::text;
 use crate::mirror_reversal::{commit, has_offset};
 use crate::small_cluster::{Cluster, TOPIC};
-use coreline::protocol::mirror::{Action, AlterMirrorRequest};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
 use coreline_io::sim::run_seeds;
 use coreline_mirror::options::Options;
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};

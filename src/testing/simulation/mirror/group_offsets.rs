@@ -7,7 +7,7 @@ use crate::mirror_reversal::{commit, coordinator, has_offset};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::small_cluster::{Cluster, TOPIC, lost};
 use crate::world::World;
-use coreline::protocol::mirror::Action;
+use coreline_formats::protocol::mirror::Action;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };

@@ -11,7 +11,7 @@ use crate::records::{self, Codec, RecordId};
 use crate::replicas::{self, CONSUMER};
 use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario};
 use crate::world::World;
-use coreline::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, flag};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, flag};
 use coreline_io::Clock;
 use futures_util::future::select;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

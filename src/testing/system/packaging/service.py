@@ -1,0 +1,73 @@
+"""Does for coreline.service what systemd does: starts it by the lines of its unit, and stops it."""
+
+import os
+import resource
+import shlex
+import socket
+import subprocess
+from pathlib import Path
+
+from system.packaging.places import PATIENCE, Place
+
+UNIT = "usr/lib/systemd/system/coreline.service"
+
+
+class Service:
+    """The service of a machine on which systemd does not run."""
+
+    def __init__(self, machine: Place):
+        self.machine = machine
+        self.process: subprocess.Popen | None = None
+
+    def asked(self) -> list[str]:
+        """Returns what systemctl was asked to do with the service since the last call."""
+        calls = self.machine.root / "run/systemctl.calls"
+        lines = calls.read_text().splitlines() if calls.exists() else []
+        calls.unlink(missing_ok=True)
+        words = [word for line in lines if "coreline.service" in line for word in line.split()]
+        return [word for word in words if word in ("start", "stop", "restart")]
+
+    def obey(self) -> list[str]:
+        """Does what systemctl was asked for, and returns that."""
+        asked = self.asked()
+        for word in asked:
+            if word != "start":
+                self.stop()
+            if word != "stop":
+                self.start()
+        return asked
+
+    def start(self) -> None:
+        """Returns when the node says that it is ready."""
+        lines = dict(line.split("=", 1) for line in (self.machine.root / UNIT).read_text().splitlines() if "=" in line and line[0] != "#")
+        assert lines["Type"] == "notify"
+        assert "PrivateTmp" not in lines, "systemd would remove the data of a node in /tmp when it stops the service"
+        # The user exists on the machine only.
+        users = [line.split(":") for line in (self.machine.root / "etc/passwd").read_text().splitlines()]
+        user, group = next((int(parts[2]), int(parts[3])) for parts in users if parts[0] == lines["User"])
+        assert user != 0
+        limits = {resource.RLIMIT_MEMLOCK: 2**20 * int(lines["LimitMEMLOCK"].removesuffix("M")), resource.RLIMIT_NOFILE: int(lines["LimitNOFILE"])}
+        place = Place(self.machine.root, user, group, lines["WorkingDirectory"], self.machine.environment, limits)
+        # The names of sockets are short: this one is bound from its own directory.
+        os.chdir(self.machine.root / "run")
+        Path("notify").unlink(missing_ok=True)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+            manager.bind("notify")
+            Path("notify").chmod(0o666)
+            manager.settimeout(1)
+            log = self.machine.root / "run/coreline.log"
+            self.process = place.start(shlex.split(lines["ExecStart"]), log, NOTIFY_SOCKET="/run/notify")
+            for _ in range(PATIENCE):
+                try:
+                    assert manager.recv(4096).startswith(b"READY=1\n")
+                    return
+                except TimeoutError:
+                    assert self.process.poll() is None, f"exit code {self.process.returncode}\n{log.read_text()}"
+        raise AssertionError(f"not ready after {PATIENCE} seconds\n{log.read_text()}")
+
+    def stop(self) -> None:
+        if self.process:
+            self.process.terminate()
+            code = self.process.wait(PATIENCE)
+            assert code == 0, f"exit code {code}\n{(self.machine.root / 'run/coreline.log').read_text()}"
+            self.process = None

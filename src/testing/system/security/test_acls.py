@@ -1,0 +1,53 @@
+"""ACLs on a real node: a user may do only what an ACL allows and none denies."""
+
+import pytest
+
+from harness.nodes import Failure
+
+MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+
+pytestmark = pytest.mark.settings(
+    "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+    "sasl.enabled.mechanisms=PLAIN",
+    f'listener.name.sasl_plaintext.plain.sasl.jaas.config={MODULE} user_admin="example" user_alice="example" user_bob="example";',
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:admin",
+)
+
+
+def user(node, name):
+    """Returns a function that runs commands as this user."""
+    file = node.config.with_name(f"{name}.properties")
+    file.write_text(f'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={MODULE} username="{name}" password="example";\n')
+    return lambda command, input="": node.run(*command.split(), "--command-config", file, input=input)
+
+
+def denied():
+    return pytest.raises(Failure, match="TOPIC_AUTHORIZATION_FAILED")
+
+
+def test_an_acl_allows_only_its_user_topic_and_operation(node):
+    admin, alice, bob = (user(node, name) for name in ("admin", "alice", "bob"))
+    admin("topic create orders")
+    admin("topic create orders-old")
+    admin("acl add --allow-principal User:alice --operation Write --topic orders")
+    alice("produce orders", input="allowed\n")
+    with denied():
+        bob("produce orders", input="another user\n")
+    with denied():
+        alice("produce orders-old", input="another topic\n")
+    with denied():
+        alice("consume orders --exit")
+    assert admin("consume orders --exit") == "allowed\n"
+
+
+def test_a_denial_takes_precedence_until_it_is_removed(node):
+    admin, alice = user(node, "admin"), user(node, "alice")
+    admin("topic create orders")
+    admin("acl add --allow-principal User:alice --operation All --topic ord --resource-pattern-type prefixed")
+    admin("acl add --deny-principal User:alice --operation Write --topic orders")
+    with denied():
+        alice("produce orders", input="denied\n")
+    admin("acl remove --deny-principal User:alice --operation Write --topic orders")
+    alice("produce orders", input="allowed\n")
+    assert alice("consume orders --exit") == "allowed\n"
