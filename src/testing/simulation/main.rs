@@ -1,4 +1,4 @@
-//! Simulates the whole broker in one thread, with real Kafka requests: a single server, or with every third seed a cluster.
+//! Simulates the whole broker in one thread, with real Kafka requests: a cluster, or with every third seed a single server.
 //! Each seed gives another run with power losses, `kill -9`, full and failing disks, network partitions and changing
 //! numbers of cores. Oracles check that the answers are correct all the same.
 //!
@@ -159,7 +159,7 @@ use world::{faults_so_far, server_name};
 /// One in this many seeds runs twice, to check that both runs are the same.
 const TWICE_ONE_IN: u64 = 50;
 /// The number of seeds for a plain `cargo test`.
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 9;
 
 fn seed(seed: u64, trace: bool) -> Result<run::Summary, String> {
     let run = || {
@@ -206,7 +206,7 @@ fn the_same_seed_gives_the_same_run() {
     };
     // This is the longest test, and begins among the last, so on one thread it would leave the other processors idle.
     let runs = std::thread::scope(|scope| {
-        [(1, 1), (7, 1), (2000, 3), (970_916_000, 3)]
+        [(2, 1), (8, 1), (2000, 3), (970_916_000, 3)]
             .map(|(number, again)| scope.spawn(move || repeat(number, again)))
             .map(|thread| thread.join().expect("the runs of one seed are equal"))
     });

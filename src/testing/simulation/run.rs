@@ -42,13 +42,14 @@ const FINISH_MAX: Duration = Duration::from_secs(60);
 const EVENT_TIMES_ONE_IN: u64 = 10;
 /// Makes that generator differ from the one for other choices.
 const OF_EVENT_TIMES: u64 = 0x7469_6d65;
-/// One in this many seeds runs a cluster.
-const CLUSTERS_ONE_IN: u64 = 3;
-/// In one of this many clusters, partitions have one replica each.
-const SINGLE_REPLICAS_ONE_IN: u64 = 4;
+/// The last of each so many seeds runs a single server, and the others run clusters.
+const SINGLE_SERVERS_ONE_IN: u64 = 3;
+/// In one of this many clusters, partitions have one replica each. Some clusters have only one broker, so that half of all
+/// seeds have several replicas.
+const SINGLE_REPLICAS_ONE_IN: u64 = 8;
 
 /// One in this many seeds goes on until jobs that do not advance would be reported. Only clusters do, so it is a multiple of 3.
-const OUTWAITS_ONE_IN: u64 = 10 * CLUSTERS_ONE_IN;
+const OUTWAITS_ONE_IN: u64 = 10 * SINGLE_SERVERS_ONE_IN;
 
 /// Totals of one run, or of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -99,7 +100,7 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
 fn without_finale(seed: u64, choice: Choice) -> Scenario {
     let rng = SimRng::new(seed);
     let scenario = Scenario::new(&rng, choice.faults);
-    if !choice.clusters && !seed.is_multiple_of(CLUSTERS_ONE_IN) {
+    if !choice.clusters && (seed + 1).is_multiple_of(SINGLE_SERVERS_ONE_IN) {
         return scenario;
     }
     let scenario = scenario.in_cluster(&rng, choice.faults);
@@ -376,4 +377,11 @@ pub(crate) async fn within<T>(handle: &SimHandle, time: Duration, future: impl F
         Either::Left((value, _)) => Some(value),
         Either::Right(_) => None,
     }
+}
+
+#[test]
+fn half_of_the_seeds_have_replicas() {
+    let plans = (0..3000).filter_map(|seed| without_finale(seed, Choice::default()).cluster);
+    let replicated = plans.filter(|plan| plan.replication.is_some()).count();
+    assert!((1425..1575).contains(&replicated), "{replicated} of 3000");
 }
