@@ -109,6 +109,11 @@ class KafkaNode(Node):
 
     def spawn(self) -> None:
         self.process = self.java(self.QUICK if os.environ.get("KAFKA_QUICK") == "1" else ("-Xms1g", *self.USUAL), "kafka.Kafka", self.config)
+        self.pid = self.process.pid
+
+    def format(self, cluster_id: str) -> None:
+        if self.java(self.QUICK, "kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", self.config).wait() != 0:
+            raise Failure(f"Kafka's storage tool has failed\n{self.tail()}")
 
 
 class Kafka(System):
@@ -120,5 +125,4 @@ class Kafka(System):
     def format(self, *ids: int) -> None:
         for node in (self[n] for n in ids):
             assert isinstance(node, KafkaNode)
-            if node.java(node.QUICK, "kafka.tools.StorageTool", "format", "-t", self.cluster_id, "-c", node.config).wait() != 0:
-                raise Failure(f"Kafka's storage tool has failed\n{node.tail()}")
+            node.format(self.cluster_id)

@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, Signals
 from typing import Protocol, TypeVar
@@ -145,3 +146,13 @@ class Node:
     def process_status(self, name: str) -> int:
         """Returns a field of /proc/PID/status, such as VmHWM. Sizes are in KiB."""
         return int(Path(f"/proc/{self.pid}/status").read_text().split(f"\n{name}:")[1].split()[0])
+
+    def process_io(self, name: str) -> int:
+        """Returns a field of /proc/PID/io, such as read_bytes, which counts the bytes from devices."""
+        return int(dict(line.split(": ") for line in Path(f"/proc/{self.pid}/io").read_text().splitlines())[name])
+
+    def evict(self, topic: str = "*") -> None:
+        """Drops the clean pages of a topic's segments from the page cache."""
+        for path in self.data.glob(f"**/{topic}-*/*.log"):
+            with suppress(FileNotFoundError), path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

@@ -30,6 +30,13 @@ def test_three_nodes(programs, flags):
     programs.run("scripts/bench/cluster", *flags, "--quick")
 
 
+@pytest.mark.jvm
+@pytest.mark.long(minutes=5)
+@pytest.mark.parametrize("flags", [[], ["--tls"]], ids=["plaintext", "tls"])
+def test_reads(programs, flags):
+    assert "| c cold, 100 partitions | MB/s |" in programs.output("scripts/bench/reads", *flags, "--quick")
+
+
 @pytest.mark.long(minutes=3)
 def test_shards(programs):
     """A node with 2, 16 and 64 shards."""
