@@ -96,6 +96,13 @@ class Cluster(nodes.Cluster):
         self.start(*self.ids, seconds=seconds)
         until("all nodes are ready", lambda: all(self.health(i, "ready") == 200 for i in self.ids), seconds)
 
+    def restart_cold(self, i):
+        """Restarts a node, so that its records are neither in its own memory nor in the page cache."""
+        self.stop(i)
+        self.start(i)
+        until(f"node {i} is ready", lambda: self.health(i, "ready") == 200 and self.is_healthy())
+        self[i].evict()
+
     def join(self, i, *settings):
         """Adds a broker with the one command of cluster.md, which has no file. Does not wait for it."""
         own = {"node.id": i, "listeners": f"PLAINTEXT://{self.address(i)}", "coreline.metrics.listener": self.address(i, 2)}
