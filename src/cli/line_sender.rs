@@ -6,12 +6,13 @@ use coreline_client::in_words::counted;
 use coreline_client::record_sender::{LineError, Sender};
 use coreline_connection::NewRecord;
 use coreline_shards::signals;
-use std::io::IsTerminal;
+use std::io::{BufReader, IsTerminal};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-/// The number of lines that may wait in memory to be sent.
-const LINES_AHEAD: usize = 1024;
+/// The bytes that are read from the input at once, and the number of such blocks that may wait in memory.
+const BLOCK_BYTES: usize = 64 << 10;
+const BLOCKS_AHEAD: usize = 8;
 /// How often to look whether brokers have answered, while nobody types.
 const LOOK_FOR_ANSWERS: Duration = Duration::from_millis(20);
 /// How often to look for signals, while there is nothing else to do.
@@ -22,14 +23,28 @@ pub(super) const LINE_BYTES_MAX: u64 = 256 << 20;
 /// A partition, if the line names one, and the record.
 pub(super) type Parsed = (Option<i32>, NewRecord);
 
+/// Lines that have arrived together. One message between threads for each line would cost more than sending it.
+#[derive(Default)]
+struct Block {
+    text: Vec<u8>,
+    lines: Vec<std::ops::Range<usize>>,
+}
+
 /// Reads standard input on a thread of its own, because its reads have no timeout. The thread ends with the process.
-fn read_stdin(lone_cr: LoneCr) -> Receiver<std::io::Result<Vec<u8>>> {
-    let (lines, received) = sync_channel(LINES_AHEAD);
+fn read_stdin(lone_cr: LoneCr) -> Receiver<std::io::Result<Block>> {
+    let (blocks, received) = sync_channel(BLOCKS_AHEAD);
     std::thread::spawn(move || {
-        let mut input = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, lone_cr);
-        while let Some(line) = input.next().transpose() {
-            let is_last = line.is_err();
-            if lines.send(line).is_err() || is_last {
+        let stdin = BufReader::with_capacity(BLOCK_BYTES, std::io::stdin().lock());
+        let (mut input, mut block) = (Lines::new(stdin, LINE_BYTES_MAX, lone_cr), Block::default());
+        // Only a read can end or fail, and the block is empty before each read.
+        while let Some(line) = input.next_borrowed().transpose() {
+            let line = match line {
+                Ok(line) => line,
+                Err(error) => return drop(blocks.send(Err(error))),
+            };
+            block.lines.push(block.text.len()..block.text.len() + line.len());
+            block.text.extend_from_slice(line);
+            if !input.is_next_buffered() && blocks.send(Ok(std::mem::take(&mut block))).is_err() {
                 return;
             }
         }
@@ -110,25 +125,26 @@ fn send_all(
         let wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
         let longest = if sender.is_sending() { LOOK_FOR_ANSWERS } else { LOOK_FOR_SIGNALS };
         match received.recv_timeout(wait.min(longest)) {
-            Ok(line) => {
-                number += 1;
-                let line = line.map_err(|cause| at(number, format!("read failed: {cause}")))?;
-                if let Some((partition, record)) = parse(number, &line).map_err(|why| at(number, why))? {
-                    sender.add(number, partition, record)?;
+            Ok(block) => {
+                let Block { text, lines } = block.map_err(|cause| at(number + 1, format!("read failed: {cause}")))?;
+                for line in lines.into_iter().take_while(|_| !signals::is_stop_asked()) {
+                    number += 1;
+                    if let Some((partition, record)) = parse(number, &text[line]).map_err(|why| at(number, why))? {
+                        sender.add(number, partition, record)?;
+                    }
+                    prompt();
+                    if linger.is_zero() {
+                        sender.flush_all()?;
+                    }
                 }
                 due = if sender.has_pending() { due.or(Some(Instant::now() + linger)) } else { None };
-                prompt();
             }
             Err(RecvTimeoutError::Timeout) => sender.proceed()?,
             Err(RecvTimeoutError::Disconnected) => break,
         }
         // Steady input would never reach the timeout, and batches that fill slowly would wait too long.
         if due.is_some_and(|due| due <= Instant::now()) {
-            if linger.is_zero() {
-                sender.flush_all()?;
-            } else {
-                sender.send_all()?;
-            }
+            sender.send_all()?;
             due = None;
         }
         if let Some(progress) = &mut progress {

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// A batch is sent when it has this size.
-const BATCH_BYTES: usize = 64 << 10;
+const BATCH_BYTES: usize = 256 << 10;
 /// The longest time that a record waits for its batch to fill.
 const LINGER: Duration = Duration::from_millis(50);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);

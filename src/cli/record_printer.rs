@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 /// The longest wait for records. A signal or a closed output is noticed between two waits.
 const WAIT: Duration = Duration::from_millis(250);
+/// The capacity of a pipe.
+const OUTPUT_BYTES: usize = 64 << 10;
 
 /// Where records come from.
 pub(super) enum Source {
@@ -125,7 +127,7 @@ pub(super) fn print_records(
     write: WriteRecord<'_>,
     count: &mut u64,
 ) -> Result<(), String> {
-    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut out = std::io::BufWriter::with_capacity(OUTPUT_BYTES, std::io::stdout().lock());
     let printed = print_until_stopped(source, limits, stop, &mut out, write, count);
     let closed = source.close();
     printed.and(closed)

@@ -84,6 +84,13 @@ pub(super) struct Lines<R> {
     taken: usize,
 }
 
+impl<R: Read> Lines<io::BufReader<R>> {
+    /// Returns true if the next line is known to need no wait for input.
+    pub(super) fn is_next_buffered(&self) -> bool {
+        self.encoding == Some(Encoding::Bytes) && self.input.buffer().contains(&b'\n')
+    }
+}
+
 impl<R: BufRead> Lines<R> {
     /// Lines of more than `bytes_max` are split, so that input without line ends does not fill the memory. The search for
     /// the first LF ends there, too.
@@ -94,6 +101,11 @@ impl<R: BufRead> Lines<R> {
 
     /// Returns the next line; `None` at the end of the input.
     pub(super) fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.next_borrowed()?.map(<[u8]>::to_vec))
+    }
+
+    /// As [`Self::next`], without a copy.
+    pub(super) fn next_borrowed(&mut self) -> io::Result<Option<&[u8]>> {
         if self.taken == self.chunk.len() {
             (self.chunk, self.taken) = (self.read_chunk()?, 0);
             if self.chunk.is_empty() {
@@ -101,7 +113,11 @@ impl<R: BufRead> Lines<R> {
             }
         }
         let cr_ends_line = *self.cr_ends_line.get_or_insert(!self.chunk.ends_with(b"\n"));
-        let find_end = |rest: &[u8]| rest.iter().position(|byte| *byte == b'\n' || (cr_ends_line && *byte == b'\r'));
+        // A chunk ends at its first LF, so only a CR needs a search.
+        let find_end = |rest: &[u8]| {
+            let cr = (cr_ends_line && rest.contains(&b'\r')).then(|| rest.iter().position(|byte| *byte == b'\r'));
+            cr.flatten().or_else(|| rest.strip_suffix(b"\n").map(<[u8]>::len))
+        };
         let mut end = find_end(&self.chunk[self.taken..]);
         if end.is_none() && self.taken > 0 {
             // The chunk has reached its limit in the middle of a short line.
@@ -112,7 +128,7 @@ impl<R: BufRead> Lines<R> {
         let (line, after) = self.chunk[self.taken..].split_at(end.unwrap_or(self.chunk.len() - self.taken));
         self.taken += line.len() + if after == b"\r\n" { 2 } else { after.len().min(1) };
         let line = if after == b"\n" { line.strip_suffix(b"\r").unwrap_or(line) } else { line };
-        Ok(Some(line.to_vec()))
+        Ok(Some(line))
     }
 
     /// Reads up to and including the next LF. Returns nothing at the end of the input.
