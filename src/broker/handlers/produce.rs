@@ -9,6 +9,7 @@ use super::support::current_leaders::tell_producer;
 use super::support::out_of_order_sequence::GapCheck;
 use super::support::producer_weight::Weight;
 use super::support::schema_writes::{SchemaBatches, record_after};
+use super::support::small_map::SmallMap;
 use crate::Shard;
 use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::{
@@ -40,7 +41,6 @@ use coreline_security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
 use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted, VerificationGuard};
 use futures_util::future::LocalBoxFuture;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ pub(super) type Batches = Vec<(PartitionId, BytesMut, Option<VerificationGuard>)
 /// The records of a request by their target.
 #[derive(Default)]
 pub(super) struct RoutedBatches {
-    pub(super) by_target: BTreeMap<Target, TargetBatches>,
+    pub(super) by_target: SmallMap<Target, TargetBatches>,
     /// The memory of the batches that wait for other replicas. It is free again once they are committed on this broker.
     memory: Option<Rc<Reservation>>,
     /// What a client writes to the topics of the schema registry.
@@ -138,7 +138,7 @@ impl RoutedBatches {
                 let topic = image.topic_by_id(batch.0.topic);
                 let partition = topic.and_then(|topic| topic.partition(batch.0.index.0));
                 let shard = partition.map_or(before.shard, |partition| node.core_of(partition));
-                let target = routed.by_target.entry(Target { shard, ..before }).or_default();
+                let target = routed.by_target.get_or_default(Target { shard, ..before });
                 target.places.push(place);
                 target.batches.push(batch);
             }
@@ -209,7 +209,7 @@ impl<R: Runtime> ProduceHandler<R> {
         // Held until all shards have their batches.
         let (mut routed, _permit) = self.enter_gate(routed).await;
         routed.take_memory(memory);
-        for (target, batches) in &routed.by_target {
+        for (target, batches) in routed.by_target.iter() {
             session.borrow_mut().touched.add(target.shard, batches.places.len());
         }
         let gaps = GapCheck::new(session, routed.by_target.keys().any(|target| target.waits).then_some(index));
@@ -235,8 +235,9 @@ impl<R: Runtime> ProduceHandler<R> {
     async fn enter_gate(&self, mut routed: RoutedBatches) -> (RoutedBatches, GatePermit) {
         let gate = &self.shard.gate;
         loop {
-            let mut ids = routed.by_target.values().flat_map(|target| target.batches.iter().map(|(id, ..)| *id));
-            let Some(moving) = ids.find(|id| gate.is_closed(*id)) else { return (routed, gate.enter()) };
+            let ids = routed.by_target.values().flat_map(|target| target.batches.iter().map(|(id, ..)| *id));
+            let moving = { ids }.find(|id| gate.is_closed(*id));
+            let Some(moving) = moving else { return (routed, gate.enter()) };
             gate.wait_until_open(moving).await;
             routed = routed.reroute(&self.shard, &self.shard.image());
         }
@@ -286,7 +287,7 @@ impl<R: Runtime> ProduceHandler<R> {
                         if has_schemas {
                             routed.schemas.insert((t, p), records.to_vec());
                         }
-                        let target = routed.by_target.entry(target).or_default();
+                        let target = routed.by_target.get_or_default(target);
                         target.places.push((t, p));
                         target.batches.push((id, records, None));
                         (ErrorCode::None, None)
@@ -352,22 +353,24 @@ impl<R: Runtime> ProduceHandler<R> {
         let runtime = &self.shard.runtime;
         let mut now = runtime.now();
         timeline.mark(Stage::Parse, now.nanos);
-        let mut permits = BTreeMap::new();
+        let mut permits = Vec::new();
         for target in routed.by_target.keys().filter(|target| target.shard != self.shard.id) {
-            permits.insert(*target, self.reserve(*target).await);
+            // In a box: otherwise the future of each request would have space for it.
+            permits.push(Box::pin(self.reserve(*target)).await);
         }
         if !permits.is_empty() {
             now = runtime.now();
             timeline.mark(Stage::Hop, now.nanos);
         }
         let (now_ms, by_target) = (runtime.wall_ms(), std::mem::take(&mut routed.by_target));
+        let mut permits = permits.into_iter();
         let send = |(target, TargetBatches { places, batches }): (Target, TargetBatches)| -> PendingAppend {
             let (request, until_committed) = (rule.request(target, now_ms, batches), routed.until_committed(target));
-            let Some(permit) = permits.remove(&target) else {
+            if target.shard == self.shard.id {
                 let appending = append(&self.shard, request, now, until_committed);
                 return (places, Box::pin(async move { Some((appending.await, None)) }));
-            };
-            (places, self.send(permit, request, until_committed))
+            }
+            (places, self.send(permits.next().expect("one for each other shard"), request, until_committed))
         };
         by_target.into_iter().map(send).collect()
     }

@@ -27,6 +27,7 @@ pub(crate) mod request_codec;
 pub(super) mod response_of;
 pub(super) mod schema_writes;
 pub(super) mod slow_decoding;
+pub(super) mod small_map;
 pub(super) mod store_changes;
 pub(super) mod transaction_client;
 pub(super) mod waiting_fetch_memory;

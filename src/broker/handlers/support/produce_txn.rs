@@ -101,7 +101,7 @@ impl<R: Runtime> ProduceHandler<R> {
     /// Returns the batches whose transaction is not open in their partition, and the batches that are refused.
     async fn find_unverified(&self, version: i16, routed: &RoutedBatches) -> (Unverified, Refused) {
         let mut batches = Vec::new();
-        for (target, of_target) in &routed.by_target {
+        for (target, of_target) in routed.by_target.iter() {
             for (at, (id, batch, _)) in of_target.batches.iter().enumerate() {
                 let producer = producer_of(batch, version >= V2);
                 batches.extend(producer.map(|producer| TxnBatch { target: *target, at, id: *id, producer }));
