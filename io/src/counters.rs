@@ -41,6 +41,8 @@ counters! {
     lent_copied_bytes,
     /// Bytes that are lent at the moment; not a total.
     lent_bytes,
+    /// Bytes of large reads that sockets have taken by reference.
+    spliced_bytes,
     /// Connections accepted.
     accepted,
     /// Times the shard took events from its epoll set.

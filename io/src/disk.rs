@@ -5,6 +5,9 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+/// The memory that the result of [`File::read_large_at`] takes: a huge page.
+pub const LARGE_READ_BYTES: usize = 2 << 20;
+
 /// How to open a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpenOptions {
@@ -51,6 +54,12 @@ pub trait File: 'static {
     /// The bytes may be sent to another core. A small slice keeps its whole buffer in memory: copy what you keep for
     /// long.
     fn read_at(&self, offset: u64, len: usize) -> impl Future<Output = IoResult<Bytes>>;
+
+    /// Reads like [`File::read_at`], into memory that [`Stream::lend_all`](crate::Stream::lend_all) sends without a copy. The
+    /// blocks of the range must fit into [`LARGE_READ_BYTES`]. The device gets one request of about `step` bytes at a time.
+    fn read_large_at(&self, offset: u64, len: usize, _step: usize) -> impl Future<Output = IoResult<Bytes>> {
+        self.read_at(offset, len)
+    }
 
     /// Writes `parts` back to back at `offset`. Offset and total length must be multiples of [`crate::BLOCK`] (asserted).
     ///
@@ -143,6 +152,10 @@ pub trait Disk {
     /// call can replace many syncs, but it also waits for data of other processes. After an error, act as for
     /// [`File::sync_data`].
     fn sync_file_system(&self, path: &Path) -> impl Future<Output = IoResult<()>>;
+    /// Returns an upper bound for the bytes in the page cache that [`Disk::sync_file_system`] would write; 0 if it is unknown.
+    fn dirty_bytes(&self) -> u64 {
+        0
+    }
     /// Takes an exclusive lock on the file `path`, or fails with `Locked`.
     fn try_lock(&self, path: &Path) -> IoResult<Self::Lock>;
     /// Keeps this shard away from a failed disk, while the process goes on with others: operations below `dir` that begin

@@ -37,7 +37,7 @@ pub use allocations::CountingAllocator;
 pub use append_buf::AppendBuf;
 pub use blocking::Blocking;
 pub use counters::Counters;
-pub use disk::{DirContents, DirEntry, Disk, File, OpenOptions, PickFiles};
+pub use disk::{DirContents, DirEntry, Disk, File, LARGE_READ_BYTES, OpenOptions, PickFiles};
 pub use error::{IoError, IoErrorKind, IoResult, WriteSyncError};
 pub use give_way::{TURN_PIECE, be_punctual, give_way, take_turns};
 pub use net::{ListenOptions, Listener, Net, Stream};

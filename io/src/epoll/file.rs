@@ -144,6 +144,18 @@ impl File for EpollFile {
         Ok(bytes)
     }
 
+    async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
+        let runtime = &self.runtime.0;
+        let helped = self.runtime.helped();
+        let read = runtime.other_disks.large_reads(self.disk.as_ref()).read(self.shared(), offset, len, step).await;
+        drop(helped);
+        let Some(read) = read else { return self.read_at(offset, len).await };
+        let bytes = read.map_err(|cause| IoError::new("read", cause).on(&self.path).at(offset))?;
+        add(&runtime.counters.reads, 1);
+        add(&runtime.counters.read_bytes, bytes.len());
+        Ok(bytes)
+    }
+
     async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         let total = checked_len(offset, parts);
         if let [whole] = parts

@@ -121,6 +121,13 @@ impl Disk for LinuxRuntime {
         self.call("syncfs", path, file_calls::sync_file_system).await
     }
 
+    fn dirty_bytes(&self) -> u64 {
+        // The kernel answers from counters, without a disk or a lock.
+        let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let kib = text.lines().find_map(|line| line.strip_prefix("Dirty:")?.split_whitespace().next()?.parse().ok());
+        kib.map_or(0, |kib: u64| kib << 10)
+    }
+
     fn try_lock(&self, path: &Path) -> IoResult<LinuxLock> {
         file_calls::try_lock(path)
     }

@@ -39,6 +39,11 @@ impl File for LinuxFile {
         with_file!(self, file => file.read_at(offset, len).await)
     }
 
+    async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
+        self.unless_fenced().await;
+        with_file!(self, file => file.read_large_at(offset, len, step).await)
+    }
+
     async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         self.unless_fenced().await;
         with_file!(self, file => file.write_at(offset, parts).await)

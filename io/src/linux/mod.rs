@@ -6,6 +6,7 @@
 //! | timers | an ordered map (`timers.rs`) | the same |
 //! | files | io_uring | helper threads |
 //! | durable writes | a thread of the shard (`durable.rs`) | the same |
+//! | large reads | threads of the shard (`large_reads.rs`) | the same |
 //! | sockets | non-blocking calls and an epoll set (`streams.rs`, `sockets.rs`) | the same |
 //!
 //! The epoll backend is for hosts and containers that forbid io_uring. [`check_io_uring`] tells whether this one does.
@@ -21,10 +22,13 @@ mod gathered_write;
 mod host;
 mod huge_code;
 mod idle_polling;
+mod large_reads;
 mod options;
 mod other_disks;
+mod pages;
 mod runtime;
 mod sockets;
+mod splice;
 mod stalls;
 mod streams;
 mod timers;

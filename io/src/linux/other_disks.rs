@@ -4,6 +4,7 @@
 //! disks never wait behind it. They start with the shard's first call on the disk: most shards of a large node use only one.
 
 use super::durable::DurableWrites;
+use super::large_reads::LargeReads;
 use crate::blocking::Blocking;
 use crate::sync::Semaphore;
 use std::cell::{Cell, OnceCell};
@@ -29,6 +30,7 @@ pub(crate) struct OtherDisk {
     threads: OnceCell<Option<DiskThreads>>,
     /// Limits concurrent opens: each open file needs two descriptors for a moment.
     pub(crate) opening: Rc<Semaphore>,
+    large_reads: LargeReads,
     is_fenced: Cell<bool>,
 }
 
@@ -52,7 +54,11 @@ pub(crate) async fn unless_fenced(disk: Option<&Rc<OtherDisk>>) {
 
 /// See the [module](self).
 #[derive(Debug)]
-pub(crate) struct OtherDisks(Vec<Rc<OtherDisk>>);
+pub(crate) struct OtherDisks {
+    disks: Vec<Rc<OtherDisk>>,
+    /// For all other paths.
+    large_reads: LargeReads,
+}
 
 impl OtherDisks {
     /// Each disk gets `helpers` threads for blocking calls, besides those for durable writes.
@@ -62,14 +68,20 @@ impl OtherDisks {
             helpers,
             threads: OnceCell::new(),
             opening: Semaphore::new(OPENS_IN_FLIGHT_MAX),
+            large_reads: LargeReads::default(),
             is_fenced: Cell::new(false),
         };
-        Self(roots.iter().map(disk).map(Rc::new).collect())
+        Self { disks: roots.iter().map(disk).map(Rc::new).collect(), large_reads: LargeReads::default() }
+    }
+
+    /// Returns the threads for large reads on a disk; `None` stands for that of the data directory.
+    pub(crate) fn large_reads<'a>(&'a self, disk: Option<&'a Rc<OtherDisk>>) -> &'a LargeReads {
+        disk.map_or(&self.large_reads, |disk| &disk.large_reads)
     }
 
     /// Returns the disk that holds `path`; `None` for all paths outside of these disks.
     pub(crate) fn of(&self, path: &Path) -> Option<&Rc<OtherDisk>> {
-        self.0.iter().find(|disk| path.starts_with(&disk.root))
+        self.disks.iter().find(|disk| path.starts_with(&disk.root))
     }
 
     pub(crate) fn fence(&self, path: &Path) {

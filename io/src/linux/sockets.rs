@@ -11,6 +11,7 @@
 //! connections have megabytes to move.
 
 use super::event::WakeEvent;
+use super::splice::Splicer;
 use super::turns::{pause_if_due, turn_bytes};
 use super::zero_copy::{Loans, ZeroCopy};
 use crate::counters::{CounterCells, add};
@@ -61,6 +62,7 @@ pub(crate) struct Sockets {
     /// The buffer of [`Self::check`].
     events: RefCell<Vec<libc::epoll_event>>,
     zero_copy: ZeroCopy,
+    splicer: Splicer,
 }
 
 #[derive(Default)]
@@ -151,7 +153,17 @@ impl Sockets {
         let epoll = unsafe { OwnedFd::from_raw_fd(epoll) };
         let (slots, turn_bytes, line, events) =
             (RefCell::default(), Cell::new(0), Semaphore::new(1), event_buffer().into());
-        let sockets = Rc::new(Self { epoll, slots, counters, turns, turn_bytes, line, events, zero_copy });
+        let sockets = Rc::new(Self {
+            epoll,
+            slots,
+            counters,
+            turns,
+            turn_bytes,
+            line,
+            events,
+            zero_copy,
+            splicer: Splicer::default(),
+        });
         // The event is not a socket: its token belongs to no slot.
         sockets.add(event.as_raw_fd(), libc::EPOLLIN | libc::EPOLLET, u64::MAX)?;
         Ok(sockets)
@@ -416,6 +428,11 @@ impl Registered {
     pub(super) fn should_lend(&self, bytes: usize, parts: usize) -> bool {
         self.counters().lent_bytes.get() + bytes as u64 <= self.sockets.zero_copy.lent_bytes_max as u64
             && self.state.loans.borrow_mut().are_worth_it(self.raw_fd(), bytes, parts)
+    }
+
+    /// Returns the shard's pipe, unless sends without a copy are switched off.
+    pub(super) fn splicer(&self) -> Option<&Splicer> {
+        (self.sockets.zero_copy.lent_bytes_max > 0).then_some(&self.sockets.splicer)
     }
 
     /// Keeps the first `sent` bytes of `parts` until the kernel is done with them.

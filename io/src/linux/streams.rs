@@ -2,6 +2,7 @@
 
 use super::runtime::LinuxRuntime;
 use super::sockets::{Registered, Sockets};
+use super::splice;
 use super::turns::{SHORT_TURN_BYTES, turn_bytes};
 use super::zero_copy::Loans;
 use crate::counters::add;
@@ -28,6 +29,8 @@ pub struct LinuxStream {
     peer: SocketAddr,
     /// The current value of `SO_RCVLOWAT`.
     low_water: Cell<usize>,
+    /// True once the socket is known to be non-blocking, which only a splice needs.
+    is_nonblocking: Cell<bool>,
 }
 
 /// A listening socket.
@@ -51,7 +54,12 @@ impl LinuxStream {
     }
 
     fn attach(sockets: &Rc<Sockets>, LinuxParcel { fd, loans, peer }: LinuxParcel) -> IoResult<Self> {
-        Ok(Self { socket: sockets.register(fd, loans)?, peer, low_water: Cell::new(1) })
+        Ok(Self {
+            socket: sockets.register(fd, loans)?,
+            peer,
+            low_water: Cell::new(1),
+            is_nonblocking: Cell::new(false),
+        })
     }
 
     /// Makes the socket readable once the kernel holds `bytes` unread bytes; at once if it already does.
@@ -109,12 +117,16 @@ impl LinuxStream {
     /// Sends all parts. With `may_lend`, large ones may be lent to the kernel.
     async fn send_all(&self, parts: &mut VecDeque<Bytes>, may_lend: bool) -> IoResult<()> {
         advance(parts, 0);
+        // The number of parts at the last splice. While it stays, the first one is the rest of the spliced part.
+        let mut spliced_at = 0;
         while !parts.is_empty() {
             self.socket.writable().await;
             let (bytes, count) = next_send(parts);
             self.socket.sockets().wait_for_turn(bytes).await;
-            let lends = may_lend && self.socket.should_lend(bytes, count);
-            match if lends { self.lend(parts, bytes) } else { self.send(parts, bytes, 0) } {
+            let is_large = may_lend && bytes >= SHORT_TURN_BYTES;
+            let lent = is_large.then(|| self.lend(parts, bytes, count)).flatten();
+            let lent = lent.or_else(|| is_large.then(|| self.splice(parts, bytes, count, &mut spliced_at)).flatten());
+            match lent.unwrap_or_else(|| self.send(parts, bytes, 0)) {
                 Ok(sent) => {
                     advance(parts, sent);
                     if !parts.is_empty() {
@@ -129,17 +141,43 @@ impl LinuxStream {
         Ok(())
     }
 
-    /// As [`Self::send`], without a copy if the kernel allows it.
-    fn lend(&self, parts: &VecDeque<Bytes>, bytes: usize) -> io::Result<usize> {
-        match self.send(parts, bytes, libc::MSG_ZEROCOPY) {
-            Ok(sent) => {
-                self.socket.lent(parts, sent);
-                Ok(sent)
-            }
-            // The limit on locked memory, or that on the socket's pending completions (`net.core.optmem_max`).
-            Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => self.send(parts, bytes, 0),
-            Err(error) => Err(error),
+    /// As [`Self::send`], with `MSG_ZEROCOPY`. Returns `None` if that does not pay for `count` parts, or the kernel refuses.
+    fn lend(&self, parts: &VecDeque<Bytes>, bytes: usize, count: usize) -> Option<io::Result<usize>> {
+        if !self.socket.should_lend(bytes, count) {
+            return None;
         }
+        match self.send(parts, bytes, libc::MSG_ZEROCOPY) {
+            // The limit on locked memory, or that on the socket's pending completions (`net.core.optmem_max`).
+            Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => None,
+            sent => Some(sent.inspect(|sent| self.socket.lent(parts, *sent))),
+        }
+    }
+
+    /// Splices the first part, or copies those before the next one that can be spliced. Returns `None` if none of `count` can.
+    fn splice(
+        &self,
+        parts: &VecDeque<Bytes>,
+        bytes: usize,
+        count: usize,
+        spliced_at: &mut usize,
+    ) -> Option<io::Result<usize>> {
+        let splicer = self.socket.splicer()?;
+        if *spliced_at != parts.len() {
+            let before = parts.iter().take(count).position(|part| splice::is_suitable(part))?;
+            if before > 0 {
+                return Some(self.send(parts, parts.iter().take(before).map(Bytes::len).sum(), libc::MSG_MORE));
+            }
+        }
+        if !self.is_nonblocking.get() {
+            SockRef::from(&self.socket.fd()).set_nonblocking(true).ok()?;
+            self.is_nonblocking.set(true);
+        }
+        *spliced_at = parts.len();
+        let sent = splicer.send(self.socket.raw_fd(), &parts[0][..bytes.min(parts[0].len())])?;
+        Some(sent.and_then(|sent| {
+            add(&self.socket.counters().spliced_bytes, sent);
+            self.sent(sent.cast_signed())
+        }))
     }
 
     /// Sends up to `bytes` of the first parts with one call; returns the number of bytes sent.

@@ -279,6 +279,20 @@ impl File for UringFile {
         Ok(bytes)
     }
 
+    async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
+        // Without a free descriptor, the ring does it.
+        let Ok(file) = self.duplicate() else { return self.read_at(offset, len).await };
+        let runtime = &self.runtime.0;
+        let helped = runtime.idle.in_helper();
+        let read = runtime.other_disks.large_reads(self.disk.as_ref()).read(file.into(), offset, len, step).await;
+        drop(helped);
+        let Some(read) = read else { return self.read_at(offset, len).await };
+        let bytes = read.map_err(|cause| IoError::new("read", cause).on(&self.path).at(offset))?;
+        add(&runtime.counters.reads, 1);
+        add(&runtime.counters.read_bytes, bytes.len());
+        Ok(bytes)
+    }
+
     async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         let _under_way = self.runtime.0.idle.in_ring();
         let total = checked_len(offset, parts);

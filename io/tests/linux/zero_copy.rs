@@ -1,10 +1,10 @@
 //! Sends without a copy. Over loopback the kernel copies a lent buffer only when the peer has room for it, so a peer that does
 //! not read keeps it lent, as a network card would.
 
-use super::{on_executor_with, pattern};
+use super::{directory, on_executor_with, pattern};
 use bytes::{Bytes, BytesMut};
-use coreline_io::linux::{LinuxOptions, LinuxRuntime, LinuxStream, ZeroCopy};
-use coreline_io::{Clock, ListenOptions, Listener, Meter, Net, Stream};
+use coreline_io::linux::{LinuxFile, LinuxOptions, LinuxRuntime, LinuxStream, ZeroCopy};
+use coreline_io::{Clock, Disk, File, LARGE_READ_BYTES, ListenOptions, Listener, Meter, Net, OpenOptions, Stream};
 use futures_util::future::join;
 use futures_util::poll;
 use std::collections::VecDeque;
@@ -172,5 +172,59 @@ fn a_shard_lends_no_more_than_its_limit() {
         let (_, sent) = send_until_stalled(runtime, &server, &cache).await;
         assert!(sent > 1 << 20 && runtime.counters().lent_bytes <= 1 << 20, "{sent}: {:?}", runtime.counters());
         assert_eq!(read_and_check(&client, sent).await, sent);
+    });
+}
+
+/// Too little for `MSG_ZEROCOPY`.
+const SPLICES: ZeroCopy = ZeroCopy { lent_bytes_max: 1, even_if_copied: false };
+
+async fn file_with(runtime: &LinuxRuntime, contents: &[u8]) -> LinuxFile {
+    let dir = directory();
+    std::fs::write(dir.path().join("f"), contents).expect("written");
+    runtime.open(&dir.path().join("f"), OpenOptions::default()).await.expect("opened")
+}
+
+#[test]
+fn large_reads_need_no_alignment_and_stop_at_the_end() {
+    on_executor_with(LinuxOptions::default(), async |runtime| {
+        let all = pattern(3_000_001, 1);
+        let file = file_with(&runtime, &all).await;
+        for (offset, len) in [(0, LARGE_READ_BYTES), (4097, 1_000_000), (2_999_000, 70_000), (3_000_002, 5), (7, 0)] {
+            for step in [100_000, LARGE_READ_BYTES] {
+                let read = file.read_large_at(offset as u64, len, step).await.expect("read");
+                assert!(read == all[offset.min(all.len())..all.len().min(offset + len)], "{len} bytes at {offset}");
+            }
+        }
+    });
+}
+
+#[test]
+fn spliced_bytes_do_not_change_when_their_page_is_freed() {
+    with_pair(SPLICES, async |runtime, server, client| {
+        let (first, other) = (file_with(runtime, &pattern(PART, 1)).await, file_with(runtime, &pattern(PART, 3)).await);
+        let mut parts = VecDeque::from([first.read_large_at(0, PART, PART).await.expect("read")]);
+        let _sent_or_stalled = poll!(pin!(server.lend_all(&mut parts)));
+        drop(parts);
+        let sent = runtime.counters().spliced_bytes as usize;
+        other.read_large_at(0, PART, PART).await.expect("read");
+        assert!(sent > 0 && read_and_check(&client, sent).await == sent, "{sent} bytes");
+    });
+}
+
+#[test]
+fn a_full_socket_gets_spliced_and_copied_parts_in_order() {
+    with_pair(SPLICES, async |runtime, server, client| {
+        let all = Bytes::from(pattern(16 << 20, 1));
+        let (file, mut parts) = (file_with(runtime, &all).await, VecDeque::new());
+        for at in (0..all.len()).step_by(1 << 20) {
+            parts.push_back(all.slice(at..at + 30));
+            parts.push_back(file.read_large_at(at as u64 + 30, (1 << 20) - 30, PART).await.expect("read"));
+        }
+        let mut sending = pin!(server.lend_all(&mut parts));
+        for _ in 0..128 {
+            assert!(poll!(sending.as_mut()).is_pending(), "the socket's buffers hold less");
+        }
+        let (sent, read) = join(sending, read_and_check(&client, all.len())).await;
+        assert!(sent.is_ok() && read == all.len() && runtime.counters().spliced_bytes > 15 << 20);
     });
 }
