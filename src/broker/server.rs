@@ -377,6 +377,7 @@ async fn accept<R: Runtime>(
     let memory = RequestMemory::sharing(config.request_bytes_of_shard(ctx.shards), node.over_limit.clone());
     let latencies = Rc::clone(&handlers.shard().latencies);
     let meters = Rc::clone(&handlers.shard().meters);
+    meters.response_bytes.get_or_init(|| memory.response_bytes());
     let (request_bytes_max, security) = (config.request_bytes_max, Arc::clone(&node.security));
     let limits = ConnectionLimits { request_bytes_max, memory, latencies, meters, security };
     let idle = config.connection_idle_ms.map(Duration::from_millis);

@@ -417,7 +417,6 @@ fn new_node(
             // Linux 5.8.
             options.shared_sync_partitions = usize::MAX;
         }
-        options.maps_memory_ahead = true;
         options.give_back_memory = Some(give_back_freed_memory);
         options.spare_memory = Some(Arc::new(move || {
             usable_memory::free_memory().map_or(0, |free| spare_memory(free, usable_bytes, shards))

@@ -4,9 +4,9 @@ use super::CommonArgs;
 use super::table::table;
 use super::terminal;
 use crate::units::duration;
-use coreline_client::each_node::brokers;
-use coreline_client::in_words::printable;
-use coreline_client::traffic::{Label, Order, Row, Traffic, View};
+use coreline_client::each_node::{NodeClient, brokers};
+use coreline_client::in_words::{printable, time};
+use coreline_client::traffic::{FetchTimes, Label, Order, Row, Traffic, View};
 use serde_json::{Map, Value, json};
 use std::fmt::Write as _;
 use std::io::IsTerminal;
@@ -58,23 +58,32 @@ pub fn run(args: &TopArgs) -> Result<String, String> {
     }
     // The setting applies to all brokers, so the load of some says too little.
     let advises = with_topics && args.broker.is_empty();
+    let fetches = |nodes: &mut [NodeClient], traffic: &Traffic| {
+        let responds = |id| traffic.problems().all(|(silent, _)| silent != id);
+        views.contains(&View::Disk).then(|| FetchTimes::of(nodes, responds))
+    };
     if args.common.json {
         let mut all = to_json(&traffic, views, args.sort, args.limit.unwrap_or(usize::MAX));
         if advises {
             all["core_advice"] = traffic.core_advice().to_json();
         }
+        if let Some(fetches) = fetches(&mut nodes, &traffic) {
+            all["fetches"] = fetches.iter().map(fetches_to_json).collect();
+        }
         return Ok(format!("{all}\n"));
     }
     let limit = args.limit.unwrap_or(if views.len() == 1 { 25 } else { 5 });
-    let text = |traffic: &Traffic| {
+    let text = |nodes: &mut [NodeClient], traffic: &Traffic| {
         let advice = if advises { traffic.core_advice().lines() } else { Vec::new() };
         let advice = if advice.is_empty() { String::new() } else { format!("\n{}\n", advice.join("\n")) };
-        to_text(traffic, views, args.sort, limit) + &advice
+        to_text(traffic, views, args.sort, limit)
+            + &fetches_to_text(&fetches(nodes, traffic).unwrap_or_default())
+            + &advice
     };
     if args.once || !std::io::stdout().is_terminal() {
-        return Ok(text(&traffic));
+        return Ok(text(&mut nodes, &traffic));
     }
-    while terminal::redraw(&text(&traffic)) {
+    while terminal::redraw(&text(&mut nodes, &traffic)) {
         if traffic.problems().next().is_some() {
             // A broker may have been fenced, or may be back.
             nodes = brokers(&access, &args.broker).unwrap_or(nodes);
@@ -82,6 +91,23 @@ pub fn run(args: &TopArgs) -> Result<String, String> {
         traffic.measure_again(&mut nodes, with_topics, interval);
     }
     Ok(String::new())
+}
+
+fn fetches_to_json(of: &FetchTimes) -> Value {
+    json!({ "broker": of.broker, "fetches": of.all, "from_disk": of.from_disk,
+        "budget_wait_us": of.budget_nanos / 1000, "device_wait_us": of.device_nanos / 1000 })
+}
+
+fn fetches_to_text(all: &[FetchTimes]) -> String {
+    let cells = |of: &FetchTimes| {
+        let counts = [of.broker.into(), of.all, of.from_disk].map(|count| count.to_string());
+        counts.into_iter().chain([of.budget_nanos, of.device_nanos].map(time)).collect()
+    };
+    let headings = ["Broker", "Fetches", "From disk", "Wait for budget", "Wait for device"];
+    if all.is_empty() {
+        return String::new();
+    }
+    format!("\n{}", table(&headings, 1.., &all.iter().map(cells).collect::<Vec<_>>()))
 }
 
 fn problems(traffic: &Traffic) -> String {

@@ -880,7 +880,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some("auto"),
         Rule::OneOf(&["auto", "always", "off"]),
         false,
-        "Whether large plaintext responses are sent with MSG_ZEROCOPY. With auto, a connection stops using it if the kernel reports that it had to copy, as it does for clients on the same machine.",
+        "Whether large plaintext responses are sent with MSG_ZEROCOPY or vmsplice. With auto, a connection stops using MSG_ZEROCOPY if the kernel reports that it had to copy, as it does for clients on the same machine.",
     ),
     key(
         "coreline.cache.bytes",
@@ -888,7 +888,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some("67108864"),
         Rule::AtLeast(1 << 20),
         false,
-        "The size of each shard's cache of recent records, which serves consumers with little lag. If not set, it is computed at startup and grows when consumers lag further behind (see tuning.md). Memory above 64 MiB is released when other processes need it.",
+        "The size of each shard's cache of recent records, which serves consumers with little lag. If not set, it is computed at startup, and records from disk that several readers need may take more (see tuning.md). Memory above 64 MiB is released when other processes need it.",
     ),
     key(
         "coreline.unflushed.bytes",

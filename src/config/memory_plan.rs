@@ -8,13 +8,14 @@ use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
-/// Limits of one shard. More memory does not make a core faster. The cache begins small, because a producer pays for each
-/// byte of memory that was not in use lately, and grows where consumers need it.
+/// Limits of one shard. More memory does not make a core faster. The cache of new records is small, because a producer pays
+/// for each byte of memory that was not in use lately.
 const REQUESTS_MAX: u64 = 128 * MIB;
 const CACHE_MAX: u64 = 64 * MIB;
 const UNFLUSHED_MAX: u64 = 128 * MIB;
 const MIRROR_MAX: u64 = 16 * MIB;
-pub(super) const REPLICA_FETCH_MAX: u64 = 64 * MIB;
+/// The memory for replication without a plan. A plan sets no limit: the number of connections decides how much of it is used.
+pub(super) const REPLICA_FETCH_DEFAULT: u64 = 64 * MIB;
 /// Limit on `log.cleaner.dedupe.buffer.size`, and on the number of such buffers that all shards share.
 const DEDUPE_MAX: u64 = 128 * MIB;
 const DEDUPE_BUFFERS_MAX: u64 = 4;
@@ -51,8 +52,8 @@ pub struct MemoryPlan {
     pub requests: u64,
     /// `coreline.cache.bytes`, for each shard.
     pub cache: u64,
-    /// The size to which the cache of each shard may grow. Where memory is scarce, it does not: it gives back only what it
-    /// has above 64 MiB.
+    /// The size to which the cache of each shard may grow with the records that readers get from the disk. Where memory is scarce, it
+    /// does not.
     pub cache_grown: u64,
     /// `coreline.unflushed.bytes`, for each shard.
     pub unflushed: u64,
@@ -87,7 +88,7 @@ impl MemoryPlan {
             unflushed: part(UNFLUSHED_MIN, UNFLUSHED_MAX),
             dedupe: (usable / 16).min(DEDUPE_MAX),
             dedupe_buffers: (usable / 16 / DEDUPE_MAX).clamp(1, DEDUPE_BUFFERS_MAX.min(shards)),
-            replica_fetch: (usable / 16 / shards / MIB * MIB).clamp(REPLICA_FETCH_MIN, REPLICA_FETCH_MAX),
+            replica_fetch: (usable / 16 / shards / MIB * MIB).max(REPLICA_FETCH_MIN),
             large_schema: (usable / 3 / MIB * MIB).min(LARGE_SCHEMA_MAX),
         }
     }
@@ -218,7 +219,8 @@ mod tests {
             ("controller.quorum.bootstrap.servers", "a:9093"),
         ];
         // usable bytes, shards → MiB for each direction of replication, dedupe buffers
-        let table = [(256 * MIB, 1, (16, 1)), (24 * GIB, 2, (64, 2)), (8 * GIB, 64, (8, 4)), (256 * GIB, 128, (64, 4))];
+        let table =
+            [(256 * MIB, 1, (16, 1)), (24 * GIB, 2, (768, 2)), (8 * GIB, 64, (8, 4)), (256 * GIB, 128, (128, 4))];
         for (usable, shards, expected) in table {
             let (mut alone, mut member) = (BrokerConfig::default(), BrokerConfig::of(&member));
             [&mut alone, &mut member].into_iter().for_each(|c| c.plan_memory(MemoryPlan::new(usable, shards)));

@@ -4,3 +4,4 @@ pub mod backoff;
 mod deprecated;
 pub mod fair_share;
 pub mod rate_limiter;
+pub mod read_window;

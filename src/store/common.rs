@@ -3,6 +3,7 @@
 use crate::counters::Counters;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
+use crate::read_budget::ReadBudget;
 use crate::types::StoreOptions;
 use coreline_io::Runtime;
 use std::rc::Rc;
@@ -14,12 +15,20 @@ pub(crate) struct Common<R: Runtime> {
     pub(crate) lifecycle: Rc<Lifecycle<R>>,
     pub(crate) partitions: Rc<Partitions>,
     pub(crate) counters: Rc<Counters>,
+    pub(crate) budget: Rc<ReadBudget<R>>,
 }
 
 impl<R: Runtime> Common<R> {
     pub(crate) fn new(rt: R, options: StoreOptions) -> Self {
         let options = Rc::new(options);
         let lifecycle = Rc::new(Lifecycle::new(rt.clone(), Rc::clone(&options)));
-        Self { rt, options, lifecycle, partitions: Rc::default(), counters: Rc::default() }
+        Self {
+            budget: ReadBudget::new(rt.clone()),
+            rt,
+            options,
+            lifecycle,
+            partitions: Rc::default(),
+            counters: Rc::default(),
+        }
     }
 }

@@ -10,6 +10,7 @@
 //! | 1 | `frame_reader`, `request_queue` | | helpers for files of frames and for grouped requests |
 //! | 1 | `counters`, `partition_load` | `Counters`, `Activity` | metrics; recent load of each partition |
 //! | 1 | `partition` | `Partitions`, `Log`, `Turns` | the state of each log in memory; no I/O |
+//! | 1 | `read_budget` | `ReadBudget` | shares the disk between commits and bulk reads |
 //! | 1 | `lifecycle`, `common` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
 //! | 2 | `corrupt_replicas` | `Damage` | reports of corrupt replicas and failed reads |
@@ -63,6 +64,7 @@ mod journal;
 mod lifecycle;
 mod partition;
 mod partition_load;
+mod read_budget;
 mod reads;
 mod recovery;
 mod removals;
@@ -127,6 +129,7 @@ use coreline_io::Runtime;
 pub use hand_over::{Departed, Withdrawn};
 pub use partition::carried_state::Handed;
 pub use partition::tail::OWNED_BYTES_MIN;
+pub use reads::shared_reads::DiskWaits;
 pub use recovery::older_version::remove_outdated_notes;
 pub use recovery::power_loss::{may_lack_unsynced, note_start_of_machine};
 pub use replicas::Diverged;

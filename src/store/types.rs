@@ -88,9 +88,9 @@ pub struct StoreOptions {
     pub unflushed_bytes_max: usize,
     /// Maximum size of flushed batches that stay in memory for readers near the end of the log.
     pub cache_bytes_max: usize,
-    /// The maximum may grow to this size when readers have to read flushed batches from the disk again.
+    /// Maximum size of those batches together with what was read from segments, if it is more than `cache_bytes_max`.
     pub cache_bytes_grown: usize,
-    /// True if a thread of the store takes the page faults of that growth. Threads would make a simulation random.
+    /// Has no effect: the threads that read from segments take their own page faults.
     pub maps_memory_ahead: bool,
     /// If set, a cache above 64 MiB grows and shrinks with the free memory.
     pub spare_memory: Option<SpareMemory>,

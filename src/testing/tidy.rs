@@ -225,6 +225,7 @@ const STORE_LAYERS: &[&str] = &[
     "counters",
     "partition_load",
     "partition",
+    "read_budget",
     "lifecycle",
     "common",
     "disk_reserve",

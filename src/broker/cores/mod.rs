@@ -5,6 +5,7 @@
 //! | `messages` | the messages between cores: plain data |
 //! | `resolve` | finds the partition that a request names, and the core that owns the partition |
 //! | `partition_requests` | asks the core that owns a partition, and answers other cores |
+//! | `partition_reads` | reads the partitions of a fetch on their core |
 //! | `pauses` | lets other tasks run while a request with many elements is handled |
 //! | `remote_appends` | appends on other cores that wait for other replicas |
 //! | `txn_markers` | writes transaction markers into partitions of all cores |
@@ -22,6 +23,7 @@ pub mod core_brokers;
 pub mod messages;
 pub mod partition_gate;
 pub mod partition_moves;
+pub(crate) mod partition_reads;
 pub mod partition_requests;
 pub(crate) mod pauses;
 pub(crate) mod remote_appends;

@@ -2,9 +2,10 @@
 //! to other shards go through the mesh.
 
 use super::messages::{
-    AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply,
+    AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, FeatureMessage, OffsetLookup, PartitionReply,
     PartitionRequest, Reply, Request,
 };
+use super::partition_reads::{ShardRead, read_here};
 use super::pauses::Pauses;
 use crate::Shard;
 use crate::disks::Stores;
@@ -16,12 +17,11 @@ use coreline_monitoring::latency::Stage;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{ReplyTo, ShardId};
 use coreline_store::{
-    Append, AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult,
-    TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted,
+    Append, AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, TxnAppend, TxnMarker,
+    TxnProducer, TxnState, UntilCommitted,
 };
 use futures_util::future::{Either, join_all, ready, select};
 use futures_util::{FutureExt, StreamExt, stream};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
@@ -34,12 +34,6 @@ const CONCURRENT_MAX: usize = 512;
 const GIVING_WAY_MAX: usize = 4;
 /// The same for searches by time. Each may read the indexes of full segments, which take megabytes.
 const SEARCHES_MAX: usize = 16;
-
-/// How many partitions a fetch reads before it lets others run. Most fetches have fewer, and are not interrupted.
-const READ_WITHOUT_PAUSE: usize = 32;
-
-/// The size limit of what a fetch reads while memory is short. The first batch is read whatever its size.
-const SMALL_READ: usize = 256 << 10;
 
 /// Queues the batches in order before it returns. The future waits until they are acknowledged. `until_committed` is
 /// for batches that other replicas must have, too: it is dropped once all of them are committed here, or refused.
@@ -194,10 +188,7 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         PartitionRequest::Append(request) => {
             PartitionReply::Appended(append(shard, request, shard.runtime.now(), None).await)
         }
-        PartitionRequest::Read { reads, max_bytes } => {
-            let (results, took) = read_here(shard, reads, max_bytes).await;
-            PartitionReply::Read { results, took }
-        }
+        PartitionRequest::Read { reads, max_bytes } => read_here(shard, reads, max_bytes).await.into_reply(shard),
         PartitionRequest::FindOffsets { lookups, gives_way } => {
             let max = found_at_once(&lookups, gives_way);
             let find = |lookup| find_offset(store, lookup);
@@ -271,78 +262,6 @@ async fn find_offset<R: Runtime>(store: &Stores<R>, lookup: OffsetLookup) -> Res
         return Ok(None);
     }
     Ok(found)
-}
-
-/// The records that one read of many partitions has gathered. They take memory until they are sent, if they come from the
-/// disk.
-struct Gathered<'a> {
-    /// The bytes of all such reads of the shard.
-    all: &'a Cell<usize>,
-    own: usize,
-}
-
-impl Gathered<'_> {
-    fn add(&mut self, bytes: usize) {
-        self.all.set(self.all.get() + bytes);
-        self.own += bytes;
-    }
-}
-
-impl Drop for Gathered<'_> {
-    fn drop(&mut self) {
-        self.all.set(self.all.get() - self.own);
-    }
-}
-
-/// Reads partitions in order, until the response is full. It is small while other reads hold as much memory as requests may
-/// use: after a restart, thousands of consumers may be behind at once. Also returns how long that took.
-pub(crate) async fn read_here<R: Runtime>(
-    shard: &Shard<R>,
-    reads: Vec<PartitionRead>,
-    max_bytes: usize,
-) -> (Vec<Result<ReadResult, ReadError>>, Duration) {
-    let (store, began) = (&shard.store, shard.runtime.now());
-    let mut gathered = Gathered { all: &shard.meters.gathered_bytes, own: 0 };
-    let gathered_max = shard.config.request_bytes_of_shard(shard.shards);
-    let mut results = Vec::with_capacity(reads.len());
-    let (mut left, mut all_empty) = (max_bytes, true);
-    // The reads are sequential, but partitions are loaded together, and tiered records downloaded together.
-    if reads.len() > 1 {
-        let pauses = Pauses::new(&shard.runtime);
-        for read in &reads {
-            store.log(read.id).start_read(read.request.offset);
-            pauses.step().await;
-        }
-    }
-    let downloaded_by = store.fetch_deadline();
-    for PartitionRead { id, request } in reads {
-        if results.len() >= READ_WITHOUT_PAUSE {
-            // Most partitions are in memory, or have nothing new, so that no read waits.
-            shard.runtime.yield_if_due().await;
-        }
-        if gathered.all.get() >= gathered_max {
-            left = if all_empty { left.min(SMALL_READ) } else { 0 };
-        }
-        let limited = ReadRequest { max_bytes: request.max_bytes.min(left), at_least_one: all_empty, ..request };
-        let mut result =
-            store.log(id).read_until(limited, Some(if all_empty { downloaded_by } else { Monotonic::default() })).await;
-        if result.as_ref().is_err_and(|error| error.code == ErrorCode::OffsetOutOfRange) && shard.is_in_doubt(id) {
-            // Another leader may have that offset. The consumer would reset its position, and skip records.
-            result = Err(ReadError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
-        }
-        if let Ok(found) = &mut result {
-            let len: usize = found.records.iter().map(bytes::Bytes::len).sum();
-            // The next batch has found no room. Other partitions get none either: to find out whether one of their
-            // batches fits could take a read from the disk for each of thousands.
-            let is_full = request.max_bytes.min(found.available) > left;
-            left = if is_full { 0 } else { left.saturating_sub(len) };
-            found.behind |= is_full;
-            all_empty &= len == 0;
-            gathered.add(len);
-        }
-        results.push(result);
-    }
-    (results, shard.runtime.now().since(began))
 }
 
 /// Returns the error for a partition whose shard does not answer, because the node stops.
@@ -450,6 +369,7 @@ async fn send<R: Runtime>(shard: &Shard<R>, to: ShardId, request: PartitionReque
             }
             Some(reply)
         }
+        Ok(Reply::Feature(read)) => Some(read.open::<ShardRead>().into_reply(shard)),
         Ok(other) => unreachable!("expected a reply about partitions, got {other:?}"),
         Err(_) => None,
     }
@@ -474,6 +394,15 @@ pub(crate) fn serve<R: Runtime>(
             quota.count_since(arrived.nanos, || runtime.now().nanos);
             runtime.spawn(TaskGroup::Requests, "remote-append", async move {
                 reply_to.send(Reply::Partitions { reply: PartitionReply::Appended(appending.await), took: None });
+                drop(permit);
+            })
+        }
+        PartitionRequest::Read { reads, max_bytes } => {
+            let shard = Rc::clone(shard);
+            runtime.spawn(TaskGroup::Requests, "remote-read", async move {
+                let read = quota.measure(|| shard.runtime.now().nanos, pin!(read_here(&shard, reads, max_bytes))).await;
+                // `PartitionReply` is released, and has no place for the waits.
+                reply_to.send(Reply::Feature(FeatureMessage::new(read)));
                 drop(permit);
             })
         }

@@ -169,6 +169,7 @@ impl<R: Runtime> ShardDisks<R> {
             unflushed_bytes_max: all.unflushed_bytes_max / shares,
             cache_bytes_max: all.cache_bytes_max / shares,
             cache_bytes_grown: all.cache_bytes_grown / shares,
+            spare_memory: all.spare_memory.clone().map(|ask| Arc::new(move || ask().div_euclid(shares as i64)) as _),
             open_files_max: all.open_files_max.div_ceil(shares),
             ..self.disks.store_options(&self.rt, disk, all, on_failure)
         };

@@ -326,7 +326,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         let request = ReadRequest { offset, max_bytes, at_least_one: true, isolation, current_leader_epoch };
         Box::pin(async move {
             let shard = self.shard()?;
-            let read = shard.store.log(id).read_local_once(request).await.map_err(local_error)?;
+            let read = shard.store.log(id).read_local(request).await.map_err(local_error)?;
             let mut records = Vec::with_capacity(read.records.iter().map(Bytes::len).sum());
             for piece in read.records.iter().flat_map(|part| part.chunks(PIECE_BYTES)) {
                 records.extend_from_slice(piece);

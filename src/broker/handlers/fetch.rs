@@ -8,7 +8,8 @@ use super::support::waiting_fetch_memory::LongPolls;
 use crate::Shard;
 use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
 use crate::cores::partition_gate::GatePermit;
-use crate::cores::partition_requests::{read_here, scatter, stopping};
+use crate::cores::partition_reads::read_here;
+use crate::cores::partition_requests::{scatter, stopping};
 use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Resolved, known_epoch, led_partition, replica_of};
 use crate::metrics::TopicFetches;
@@ -47,8 +48,8 @@ const SESSION_EVICTION_MS: i64 = 120_000;
 /// The size limit of a response while many bytes are being sent to slow clients. The first batch is always sent whole.
 const SMALL_RESPONSE: i32 = 256 << 10;
 
-/// What each core may read for a response at least, however many cores are asked. Less in tests, which read little.
-const OF_A_CORE_MIN: usize = if cfg!(test) { 64 << 10 } else { 8 << 20 };
+/// A larger limit of a partition does not raise what each core may read for a response. Less in tests, which read little.
+const PARTITION_BYTES_MAX: usize = if cfg!(test) { 32 << 10 } else { 4 << 20 };
 
 /// How many fetches of a shard may read on other shards at the same time. Old records may take long, and producers and new
 /// metadata need the rest of the credits for calls.
@@ -84,8 +85,11 @@ impl Limits {
 
     /// Returns how much each core may read if so many are asked at the same time. If all partitions are behind, the
     /// cores would otherwise read a whole response each, and all but one of them in vain.
-    fn of_each(&self, cores: usize) -> usize {
-        (self.max_bytes / cores.max(1)).max(self.min_bytes).max(OF_A_CORE_MIN).min(self.max_bytes)
+    ///
+    /// Each has room for 2 partitions with a limit of `partition_bytes`, so that a small batch does not keep a large one out.
+    fn of_each(&self, cores: usize, partition_bytes: usize) -> usize {
+        let least = self.min_bytes.max(2 * partition_bytes.min(PARTITION_BYTES_MAX));
+        (self.max_bytes / cores.max(1)).max(least).min(self.max_bytes)
     }
 }
 
@@ -251,7 +255,7 @@ impl<R: Runtime> FetchHandler<R> {
         }
         let in_session = self.sessions.borrow().partitions(fetch.session_id);
         let long_poll = self.long_polls.begin(&mut fetch, in_session);
-        let response = self.fetch(context, fetch, &mut timeline).await;
+        let response = self.fetch(context, fetch, &mut timeline, request_timeline).await;
         // Records are separate parts of the frame.
         let is_empty = response.as_ref().is_ok_and(|frame| frame.parts.len() == 1);
         long_poll.end(&self.shard.runtime, is_empty).await;
@@ -265,6 +269,7 @@ impl<R: Runtime> FetchHandler<R> {
         context: &RequestContext,
         mut fetch: FetchRequest,
         timeline: &mut Timeline,
+        request_timeline: &RequestTimeline,
     ) -> Result<ResponseFrame, Close> {
         let request = &context.request;
         let limits = self.limits(context, &fetch);
@@ -282,7 +287,7 @@ impl<R: Runtime> FetchHandler<R> {
             context.session.borrow_mut().touched.add(shard, 1);
         }
         pauses.after(items.len()).await;
-        self.read_until_enough(&mut items, image_index, limits, timeline).await;
+        self.read_until_enough(&mut items, image_index, limits, timeline, request_timeline).await;
         pauses.after(items.len()).await;
         if rack.is_empty() || !self.shard.config.selects_nearest_replica() {
             let out_of_range = items.iter_mut().filter(|item| matches!(item.result, Err(ErrorCode::OffsetOutOfRange)));
@@ -477,6 +482,7 @@ impl<R: Runtime> FetchHandler<R> {
         mut image_index: u64,
         limits: Limits,
         timeline: &mut Timeline,
+        request_timeline: &RequestTimeline,
     ) {
         let (runtime, pauses) = (&self.shard.runtime, &Pauses::new(&self.shard.runtime));
         let mut now = runtime.now();
@@ -492,6 +498,11 @@ impl<R: Runtime> FetchHandler<R> {
             let took = self.read(items, &due, only_changed, limits, pauses).await;
             drop(entered);
             pauses.after(items.len()).await;
+            let [budget, device] = request_timeline.take_disk_waits();
+            if !device.is_zero() {
+                timeline.mark(Stage::Journal, now.plus(budget).nanos);
+                timeline.mark(Stage::Device, now.plus(budget + device).nanos);
+            }
             timeline.mark(Stage::Read, now.plus(took).nanos);
             now = runtime.now();
             timeline.mark(if due.iter().all(|id| *id == self.shard.id) { Stage::Read } else { Stage::Hop }, now.nanos);
@@ -612,12 +623,15 @@ impl<R: Runtime> FetchHandler<R> {
             }
             pauses.step().await;
         }
-        let max_bytes = limits.of_each(due.len());
+        let partition_bytes = reads.iter().map(|(_, read)| read.request.max_bytes).max();
+        let max_bytes = limits.of_each(due.len(), partition_bytes.unwrap_or(0));
         let (results, took) = if self.is_remote(due) {
             Box::pin(self.read_on_shards(reads, max_bytes)).await
         } else {
             // The usual case, once a connection has moved to the core of its partitions. Its future is small.
-            read_here(&self.shard, reads.into_iter().map(|(_, read)| read).collect(), max_bytes).await
+            let read = read_here(&self.shard, reads.into_iter().map(|(_, read)| read).collect(), max_bytes).await;
+            self.shard.current_request.waited_for_disk(read.waits);
+            (read.results, read.took)
         };
         for (place, result) in places.into_iter().zip(results) {
             items[place].set(result);

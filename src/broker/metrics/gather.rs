@@ -208,7 +208,11 @@ fn copied_bytes<R: Runtime>(shard: &Shard<R>, survey: &Survey, counters: &Counte
 fn runtime<R: Runtime>(shard: &Shard<R>, counters: &Counters, samples: &mut Samples) {
     samples.whole(Family::ReceivedBytes, counters.recv_bytes);
     samples.whole(Family::SentBytes, counters.send_bytes);
-    for (result, bytes) in [("direct", counters.lent_direct_bytes), ("copied", counters.lent_copied_bytes)] {
+    for (result, bytes) in [
+        ("direct", counters.lent_direct_bytes),
+        ("copied", counters.lent_copied_bytes),
+        ("spliced", counters.spliced_bytes),
+    ] {
         samples.put(Family::ZeroCopyBytes, &[("result", result)], Value::Whole(bytes));
     }
     samples.whole(Family::LentBytes, counters.lent_bytes);

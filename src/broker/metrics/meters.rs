@@ -9,7 +9,7 @@ use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_io::Monotonic;
 use coreline_monitoring::traffic::{Client, ClientTable, Slot, Summary};
 use coreline_security::quota::QuotaKey;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -64,8 +64,10 @@ pub struct Meters {
     pub frame_copied_bytes: Cell<u64>,
     /// Bytes of batches that were copied so that they do not keep their requests in memory.
     pub batch_copied_bytes: Cell<u64>,
-    /// Bytes of records that Fetch requests have read, while they go on to read.
+    /// Bytes that Fetch requests have reserved for the records which they are reading.
     pub gathered_bytes: Cell<usize>,
+    /// Bytes of the responses that are being sent; set when the listeners start.
+    pub(crate) response_bytes: OnceCell<Rc<Cell<usize>>>,
     /// Bytes of records sent to followers.
     pub replicated_bytes: Cell<u64>,
     /// Rebalances of groups.

@@ -71,7 +71,7 @@ struct Counts {
     /// Bytes of requests with a buffer of their own.
     large: Cell<usize>,
     /// Bytes of responses with records, and of other large ones, that are being sent.
-    responses: Cell<usize>,
+    responses: Rc<Cell<usize>>,
     /// Large requests that wait for memory.
     waiting: Cell<usize>,
     /// Notified when `waiting` becomes more than 0.
@@ -101,7 +101,7 @@ impl RequestMemory {
             half_read_max: total - reserve,
             small: Cell::default(),
             large: Cell::default(),
-            responses: Cell::default(),
+            responses: Rc::default(),
             waiting: Cell::default(),
             wanted: Notify::default(),
             freed: Notify::default(),
@@ -142,6 +142,11 @@ impl RequestMemory {
     pub fn count_response(&self, bytes: usize) -> CountedResponse {
         self.0.responses.set(self.0.responses.get() + bytes);
         CountedResponse { memory: Rc::clone(&self.0), bytes }
+    }
+
+    /// Returns the count of the bytes in responses that are being sent.
+    pub(crate) fn response_bytes(&self) -> Rc<Cell<usize>> {
+        Rc::clone(&self.0.responses)
     }
 
     /// Returns true if a request waits for memory that another request may hold.

@@ -7,6 +7,7 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_security::Principal;
 use coreline_shards::activity::{self, Work};
+use coreline_store::DiskWaits;
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
@@ -14,6 +15,7 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The client that sent a request.
 #[derive(Clone, Debug)]
@@ -40,6 +42,8 @@ impl From<RequestClient> for Actor {
 #[derive(Debug)]
 pub struct RequestTimeline {
     timeline: Cell<Timeline>,
+    /// How long a fetch has waited for the read budget and for the device, on the shard where that took longest.
+    disk_waits: Cell<[Duration; 2]>,
     /// The stage that the handler's own work counts as.
     pub work: Stage,
     /// The client that waits for the response.
@@ -50,7 +54,7 @@ impl RequestTimeline {
     /// Creates the timeline of a request whose handler begins. It continues `timeline`.
     #[must_use]
     pub fn new(timeline: Timeline, work: Stage, client: RequestClient) -> Rc<Self> {
-        Rc::new(Self { timeline: Cell::new(timeline), work, client })
+        Rc::new(Self { timeline: Cell::new(timeline), disk_waits: Cell::default(), work, client })
     }
 
     /// Runs the handler so that the log can name the request if it holds the core. Fetch is left out: it is frequent, and
@@ -82,6 +86,11 @@ impl RequestTimeline {
         self.timeline.set(timeline);
     }
 
+    /// Returns the waits for the read budget and for the device since the last call.
+    pub(crate) fn take_disk_waits(&self) -> [Duration; 2] {
+        self.disk_waits.take()
+    }
+
     /// Ends `stage` now. The clock is read only if stages are recorded.
     pub fn mark(&self, stage: Stage, now: impl FnOnce() -> Monotonic) {
         self.update(|timeline, _| timeline.mark_now(stage, || now().nanos));
@@ -109,6 +118,17 @@ impl CurrentRequest {
             polled
         })
         .await
+    }
+
+    /// Notes the waits of one shard's read for the fetch that is being polled.
+    pub(crate) fn waited_for_disk(&self, waits: DiskWaits) {
+        let (budget, device) = (waits.budget.get(), waits.device.get());
+        if !device.is_zero()
+            && let Some(request) = &*self.0.borrow()
+            && budget + device > request.disk_waits.get().iter().sum::<Duration>()
+        {
+            request.disk_waits.set([budget, device]);
+        }
     }
 
     /// Returns the timeline of the request whose handler is being polled, or `None` outside of handlers.

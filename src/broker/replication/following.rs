@@ -3,6 +3,7 @@
 //! are far behind and in sync have a third one, see `backlog`.
 
 mod backlog;
+mod batch_memory;
 mod catching_up;
 mod keeping_up;
 
@@ -505,6 +506,7 @@ impl<R: Runtime> Follower<R> {
         }
         fetcher.connecting.idle();
         let (mut commits, mut work) = (Vec::with_capacity(response.partitions.len()), 0);
+        let is_kept = batch_memory::is_worth_keeping(&response.partitions);
         for news in response.partitions {
             if work >= UNINTERRUPTED_BYTES {
                 work = 0;
@@ -533,7 +535,10 @@ impl<R: Runtime> Follower<R> {
             }
             let added = match news.records.is_empty() {
                 true => Ok(None),
-                false => self.shard.store.log(id).receive_fetched(epoch, news.records.clone(), gap).await.map(Some),
+                false => {
+                    let is_kept = is_kept && batch_memory::bulk_bytes(&news.records) > 0;
+                    self.shard.store.log(id).receive_in_place(epoch, news.records.clone(), is_kept, gap).await.map(Some)
+                }
             };
             match added {
                 Ok(commit) => {

@@ -1,7 +1,9 @@
 //! The load of a cluster by client, user, topic, core and disk, for `coreline top` and the console.
 
+mod fetch_times;
 mod views;
 
+pub use fetch_times::FetchTimes;
 pub use views::{Column, Label, Order, Row, Unit, View};
 
 use super::core_advice::CoreAdvice;

@@ -1,8 +1,8 @@
 //! The partitions in which a follower is far behind one core of a leader. They have a connection of their own, so that
 //! producers of the others do not wait for old records.
 //!
-//! The follower decides how much it takes: a few partitions at a time, the most urgent ones first, and after each
-//! answer it rests for as long as the answer has taken. So clients of both brokers have half of the time to themselves.
+//! The follower decides how much it takes: a few partitions at a time, the most urgent ones first. Beside light clients,
+//! it rests after each answer for as long as that has taken, so that they have half of the time to themselves.
 //! It does not rest while producers wait for it, nor while the logs of the leader grow by more than half of what it
 //! takes in: otherwise it would never be done.
 

@@ -12,6 +12,8 @@ const TIME_PER_REQUEST: Duration = Duration::from_millis(1);
 const LONG_FROM: Duration = Duration::from_millis(2);
 /// The most requests of a round. The follower's next position, and a partition that joins, wait for all of them.
 const REQUESTS_MAX: usize = 32;
+/// The requests of a round that streams on a short link.
+const STREAMED: usize = 4;
 /// The number of rounds from one probe to the next. A leader that is busy makes a link look longer than it is.
 const PROBED_EVERY: u64 = 32;
 /// The rounds before the first probe. Most connections end earlier.
@@ -47,11 +49,23 @@ impl Link {
         self.shortest.filter(|shortest| self.rounds > FIRST_PROBE && *shortest >= LONG_FROM).unwrap_or_default()
     }
 
+    /// As [`Self::requests`], and enough on a short link, too, that the leader reads while the follower writes.
+    #[must_use]
+    pub fn streamed_requests(&self, bytes: usize, bytes_max: usize) -> usize {
+        // The size of the leader's batches is not known before the first response.
+        let streamed = if self.rounds == 0 { 1 } else { self.fitting(bytes, bytes_max).min(STREAMED) };
+        self.requests(bytes, bytes_max).max(streamed)
+    }
+
+    fn fitting(&self, bytes: usize, bytes_max: usize) -> usize {
+        2 * bytes_max / bytes.max(self.response_bytes).max(1)
+    }
+
     /// Returns how many requests for `bytes` each the next round has. Their responses stay within twice `bytes_max`, which is
     /// the [share of this connection](super::response_size::of_follower).
     #[must_use]
     pub fn requests(&self, bytes: usize, bytes_max: usize) -> usize {
-        let fitting = 2 * bytes_max / bytes.max(self.response_bytes).max(1);
+        let fitting = self.fitting(bytes, bytes_max);
         let filling = usize::try_from(self.round_trip().as_micros() / TIME_PER_REQUEST.as_micros());
         filling.unwrap_or(usize::MAX).min(fitting).clamp(1, REQUESTS_MAX)
     }

@@ -9,7 +9,7 @@ use crate::config_providers::unreplaced;
 use crate::group::validate_broker;
 use crate::http_listener::{self, HttpListener, knows_clients, read_certificate};
 use crate::listeners::{Endpoint, Listener, ListenerSettings, Listeners, read_listeners};
-use crate::memory_plan::REPLICA_FETCH_MAX;
+use crate::memory_plan::REPLICA_FETCH_DEFAULT;
 use crate::oidc::OidcSettings;
 use crate::quorum::{QuorumConfig, QuorumSettings, read_quorum};
 use crate::reload::Reloads;
@@ -162,7 +162,7 @@ impl Reader<'_> {
             large_schema_bytes: None,
             dedupe_bytes_planned: None,
             dedupe_buffers_planned: 1,
-            replica_fetch_bytes: REPLICA_FETCH_MAX as usize,
+            replica_fetch_bytes: REPLICA_FETCH_DEFAULT as usize,
             open_files: self.size("coreline.open.files"),
             huge_code: self.text("coreline.huge.code").as_deref() == Some("on"),
             latency: self.text("coreline.latency").as_deref() == Some("on"),

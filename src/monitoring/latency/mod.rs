@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! received ─queue─ ─parse─ ┬─ Produce: (hop) (intake) journal device (replicas) (hop) ──────────────┬─ready─ ─send─
-//!                          ├─ Fetch:   read (hop), wait if there are too few records, read ─────────┤
+//!                          ├─ Fetch:   (journal) (device) read (hop), wait for records, again ──────┤
 //!                          └─ others:  handle (hop) handle (journal) (device) (replicas) (hop) handle ┘
 //! (…): not always
 //! ```
@@ -29,16 +29,16 @@ pub enum Stage {
     Hop = 2,
     /// Preparing the append: loading the partition, validating and recompressing batches.
     Intake = 3,
-    /// Appended, but the write of the group commit has not begun yet.
+    /// Appended, but the write of the group commit has not begun yet. Fetch: waiting for the read budget, which protects commits.
     Journal = 4,
-    /// Writing and flushing the group commit.
+    /// Writing and flushing the group commit. Fetch: reading from the device.
     Device = 5,
     /// Waiting until all in-sync replicas have committed the records: for `acks=all`, and for records of coordinators.
     Replicas = 6,
     /// The work of all APIs except Produce and Fetch, on any shard, including coordinators. The commit of their records
     /// counts as [`Stage::Journal`], [`Stage::Device`] and [`Stage::Replicas`].
     Handle = 7,
-    /// Fetch: reading records from memory or the device.
+    /// Fetch: reading records from memory, and finding them in segments.
     Read = 8,
     /// Intended waiting: Fetch for records, JoinGroup and SyncGroup for other members.
     Wait = 9,

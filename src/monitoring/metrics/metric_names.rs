@@ -192,7 +192,7 @@ families! {
     SentBytes Counter "coreline_sent_bytes" ["shard"]
         "Bytes sent to sockets.";
     ZeroCopyBytes Counter "coreline_zero_copy_sent_bytes" ["shard" "result"]
-        "Bytes sent with MSG_ZEROCOPY, by whether the network card read them in place (direct) or the kernel copied them after all (copied).";
+        "Bytes sent with MSG_ZEROCOPY, by whether the network card read them in place (direct) or the kernel copied them after all (copied), and bytes sent with splice (spliced).";
     LentBytes Gauge "coreline_zero_copy_lent_bytes" ["shard"]
         "Bytes sent with MSG_ZEROCOPY whose buffers the kernel has not released yet.";
     DiskFixedSeconds Gauge "coreline_disk_model_fixed_seconds" []
@@ -294,7 +294,7 @@ families! {
     UnflushedBytes Gauge "coreline_unflushed_bytes" ["shard"]
         "Acknowledged bytes that are in the journal but not yet flushed to a segment.";
     CacheBytes Gauge "coreline_cache_bytes" ["shard"]
-        "Bytes of recent records that remain cached for consumers after they were flushed to segments.";
+        "Bytes of recent records that remain cached for consumers after they were flushed to segments, and of older records that were read from disk.";
     OpenFiles Gauge "coreline_open_files" ["shard"]
         "Open segment and index files.";
     ColdBytes Counter "coreline_cold_read_bytes" ["shard"]
@@ -375,7 +375,7 @@ families! {
     IoBackend Gauge "coreline_io_backend" ["shard" "backend"]
         "Always 1. The label names the file I/O backend of the core: io_uring, or epoll, which uses more CPU.";
     CopiedBytes Counter "coreline_copied_bytes" ["shard" "where"]
-        "Bytes copied in user space, by reason. frame: requests that arrived in pieces. batch: batches that are a small part of their request. chunk: small batches that are combined in memory. write: buffers for writes. read: reads that returned several pieces.";
+        "Bytes copied in user space, by reason. frame: requests that arrived in pieces. batch: batches that are a small part of their request. chunk: small batches that are combined in memory, and large ones that a follower separates from their response. write: buffers for writes. read: reads that returned several pieces.";
     Allocations Counter "coreline_allocations" ["shard"]
         "Memory allocations on the core's thread.";
     ResidentBytes Gauge "process_resident_memory_bytes" []

@@ -271,7 +271,7 @@ impl<R: Runtime> LogStore<R> {
 
     #[deprecated(note = "use `log(id).bytes_from`")]
     pub fn bytes_from(&self, id: PartitionId, offset: Offset) -> u64 {
-        self.partitions.bytes_from(id, offset)
+        self.reader.bytes_from(id, offset)
     }
 
     #[deprecated(note = "use `log(id).check_txn_batch`")]
@@ -351,7 +351,7 @@ impl<R: Runtime> LogStore<R> {
     ) -> impl Future<
         Output = Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError>,
     > + use<R> {
-        Rc::clone(&self.replicas).receive_fetched(id, leader_epoch, records, gap)
+        Rc::clone(&self.replicas).receive_fetched(id, leader_epoch, records, false, gap)
     }
 
     #[deprecated(note = "use `log(id).refuse_waiting`")]

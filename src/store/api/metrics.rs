@@ -184,7 +184,7 @@ impl<R: Runtime> LogStore<R> {
         StoreStats {
             not_durable_bytes: self.journal.pending().unsynced(),
             unflushed_bytes: self.journal.pending().unflushed() as u64,
-            cache_bytes: self.cache.batches().bytes() as u64,
+            cache_bytes: (self.cache.batches().bytes() + self.reader.cached_bytes()) as u64,
             open_files: self.files.open_len() as u64,
             uncleanable_partitions: self.cleaner_queue.uncleanable_len() as u64,
             ..self.counters.stats()

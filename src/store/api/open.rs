@@ -241,7 +241,7 @@ impl<R: Runtime> LogStore<R> {
             drop(rt.spawn(TaskGroup::Background, "remove leftovers", directories.clone().remove_leftovers()));
         }
 
-        let Common { rt, options, lifecycle, partitions, counters } = common;
+        let Common { rt, options, lifecycle, partitions, counters, .. } = common;
         Ok(Rc::new(Self {
             rt,
             options,

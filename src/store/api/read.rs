@@ -2,7 +2,7 @@
 
 use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
-use crate::reads::read::CacheUse;
+use crate::DiskWaits;
 use crate::types::{EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_io::Runtime;
@@ -14,8 +14,17 @@ impl<R: Runtime> PartitionLog<'_, R> {
     /// # Errors
     /// `OFFSET_OUT_OF_RANGE`, `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, `UNKNOWN_TOPIC_OR_PARTITION`,
     /// `NOT_LEADER_OR_FOLLOWER`, `KAFKA_STORAGE_ERROR`.
+    #[expect(clippy::manual_async_fn, reason = "the signature is released")]
     pub fn read_local(self, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
-        self.read_for(request, CacheUse::MayGrow)
+        async move { self.read_local_timed(request, &DiskWaits::default()).await }
+    }
+
+    /// Begins to read from the disk what [`Self::read_local`] will need, so that the partitions of a fetch are read in parallel.
+    /// Returns an estimate of the result's size, or `None` if its records are not in a segment only.
+    pub fn prepare_read(self, request: ReadRequest) -> Option<usize> {
+        let (store, alarm) = self.store()?;
+        alarm.map_or(Ok(()), |alarm| alarm.check(Patience::UntilHung)).ok()?;
+        store.reader.prepare(self.id, request)
     }
 
     /// Returns what [`Self::read_local`] would return, if that needs no wait and is no error: the reader is at the end of the
@@ -27,13 +36,17 @@ impl<R: Runtime> PartitionLog<'_, R> {
         store.reader.read_now(self.id, request).inspect(|result| store.activity.was_read(self.id, result))
     }
 
-    pub(super) fn read_for(
+    /// As [`Self::read_local`], and adds to `waits`.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read_local_timed(
         self,
         request: ReadRequest,
-        cache_use: CacheUse,
+        waits: &DiskWaits,
     ) -> impl Future<Output = Result<ReadResult, ReadError>> {
         self.wait(Patience::UntilHung, move |store, id| async move {
-            let result = store.reader.read_partition(id, &request, cache_use).await?;
+            let result = store.reader.read_partition(id, &request, waits).await?;
             store.activity.was_read(id, &result);
             Ok(result)
         })

@@ -27,7 +27,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     /// may be an estimate.
     #[must_use]
     pub fn bytes_from(self, offset: Offset) -> u64 {
-        self.with(|store, id| store.partitions.bytes_from(id, offset))
+        self.with(|store, id| store.reader.bytes_from(id, offset))
     }
 
     /// Keeps a corrupt partition from being loaded until its files are set aside, or until this is called with `false`.
@@ -191,8 +191,22 @@ impl<R: Runtime> PartitionLog<'_, R> {
         records: Bytes,
         gap: LeadingGap,
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError> {
+        self.receive_in_place(leader_epoch, records, false, gap).await
+    }
+
+    /// As [`Self::receive_fetched`]. With `is_kept`, large batches are not copied, and keep the whole buffer of `records` in memory.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn receive_in_place(
+        self,
+        leader_epoch: LeaderEpoch,
+        records: Bytes,
+        is_kept: bool,
+        gap: LeadingGap,
+    ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError> {
         let (store, alarm) = self.store().ok_or_else(|| self.refusal())?;
-        let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(self.id, leader_epoch, records, gap));
+        let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(self.id, leader_epoch, records, is_kept, gap));
         let commit = match alarm {
             None => receiving.await?,
             Some(alarm) => alarm.watch(Patience::UntilOffline, receiving).await??,

@@ -1,7 +1,6 @@
 //! Adapts the memory for flushed batches to what the machine has left, so that other programs never lack it.
 //!
-//! Consumers that are a little behind, and all that begin with recent records, then read from memory instead of the
-//! disk. The kernel does the same for programs that use its page cache.
+//! It matters only if `coreline.cache.bytes` is set above its default.
 //!
 //! ```text
 //! cache above 64 MiB ─▶ ask for the spare memory ─┬─ some: the cache may grow by it ─▶ ask again in a second
@@ -28,7 +27,6 @@ impl<R: Runtime> BatchCache<R> {
     pub(crate) fn keep_in_memory(self: &Rc<Self>, partition: &Rc<Partition>, runs: Vec<RunRef>) {
         let cache = &self.batches;
         cache.keep(partition, runs);
-        self.prepare_growth();
         let Some(spare_memory) = &self.options.spare_memory else { return };
         if cache.bytes() <= CACHE_SMALL || cache.adapting.replace(true) {
             return;
@@ -60,10 +58,6 @@ impl<R: Runtime> BatchCache<R> {
                 highest = cache.bytes();
             }
             let (is_short, is_small) = (spare < 0, cache.bytes() <= CACHE_SMALL);
-            if is_short {
-                cache.forget_growth();
-                self.next_step.mapped.set(None);
-            }
             if is_small && !is_short {
                 return;
             }

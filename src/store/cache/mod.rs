@@ -3,17 +3,14 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `flushed_batches` | which batches stay, and which are evicted |
-//! | `growth` | maps the memory for a growing cache on a helper thread |
 //! | `adaptive_size` | adapts the size to the machine's free memory |
 //! | `freed_memory` | frees batches in the background, and returns memory to the operating system |
 
 mod adaptive_size;
 pub(crate) mod flushed_batches;
 mod freed_memory;
-mod growth;
 
 use crate::cache::flushed_batches::FlushedBatches;
-use crate::cache::growth::NextStep;
 use crate::common::Common;
 use crate::lifecycle::Lifecycle;
 use crate::types::StoreOptions;
@@ -26,7 +23,6 @@ pub(crate) struct BatchCache<R: Runtime> {
     options: Rc<StoreOptions>,
     lifecycle: Rc<Lifecycle<R>>,
     batches: FlushedBatches,
-    next_step: NextStep,
 }
 
 impl<R: Runtime> BatchCache<R> {
@@ -35,8 +31,7 @@ impl<R: Runtime> BatchCache<R> {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),
             lifecycle: Rc::clone(&common.lifecycle),
-            batches: FlushedBatches::new(common.options.cache_bytes_max, common.options.cache_bytes_grown),
-            next_step: NextStep::default(),
+            batches: FlushedBatches::new(common.options.cache_bytes_max),
         })
     }
 

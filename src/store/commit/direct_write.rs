@@ -75,6 +75,7 @@ impl<R: Runtime> Committer<R> {
         }
         let progress = match result {
             Ok(()) => {
+                self.budget.committed(began, done);
                 if !sync {
                     self.note_direct_unsynced(partition, end, bytes);
                 }

@@ -356,6 +356,7 @@ impl<R: Runtime> Committer<R> {
             s.journal_bytes += len;
         });
         self.counters.count_commit(times.done.nanos.saturating_sub(times.began.nanos));
+        self.budget.committed(times.began, times.done);
         self.note_commit_time(times.began, times.done);
         self.lifecycle.disk_has_space();
         self.group_done(group);

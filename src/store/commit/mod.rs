@@ -41,6 +41,7 @@ use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition_load::Activity;
+use crate::read_budget::ReadBudget;
 use crate::segments::SegmentWriter;
 use crate::types::{OfferHook, StoreOptions};
 use coreline_cluster::stalls::write_times::WriteTimes;
@@ -57,6 +58,7 @@ pub(crate) struct Committer<R: Runtime> {
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
+    budget: Rc<ReadBudget<R>>,
     activity: Rc<Activity>,
     reserve: Rc<Reserve>,
     cleaner_queue: Rc<CleanerQueue>,
@@ -97,6 +99,7 @@ impl<R: Runtime> Committer<R> {
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
             counters: Rc::clone(&common.counters),
+            budget: Rc::clone(&common.budget),
             activity: Rc::clone(activity),
             reserve: Rc::clone(reserve),
             cleaner_queue: Rc::clone(cleaner_queue),

@@ -376,7 +376,7 @@ impl<R: Runtime> Compactor<R> {
         let path = self.files.segment_path(&job.partition, segment.base, FileKind::Log);
         let file = self.files.open(&path).await.map_err(|e| self.read_failed(job, &e))?;
         self.check_still_valid(job)?;
-        Ok(BatchReader::new(file, path, segment.base, position, segment.size, job.piece))
+        Ok(BatchReader::new(file, Rc::clone(&self.budget), path, segment.base, position, segment.size, job.piece))
     }
 
     async fn next_batch(

@@ -4,14 +4,17 @@
 use crate::compaction::CleanError;
 use crate::files::{PartitionPath, ReadOnlyFile};
 use crate::partition::index_builder::IndexBuilder;
+use crate::read_budget::ReadBudget;
 use bytes::{Bytes, BytesMut};
 use coreline_formats::log::batch;
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_io::{BLOCK, File, IoResult, Runtime};
+use std::rc::Rc;
 
 /// Reads a sealed segment batch by batch, and checks each batch.
 pub(super) struct BatchReader<R: Runtime> {
     file: ReadOnlyFile<R>,
+    budget: Rc<ReadBudget<R>>,
     path: PartitionPath,
     /// Position of `buffer` in the file.
     position: u64,
@@ -25,13 +28,14 @@ pub(super) struct BatchReader<R: Runtime> {
 impl<R: Runtime> BatchReader<R> {
     pub(super) fn new(
         file: ReadOnlyFile<R>,
+        budget: Rc<ReadBudget<R>>,
         path: PartitionPath,
         base: i64,
         position: u64,
         end: u64,
         piece: usize,
     ) -> Self {
-        Self { file, path, position, end, buffer: Bytes::new(), piece, expected: base }
+        Self { file, budget, path, position, end, buffer: Bytes::new(), piece, expected: base }
     }
 
     /// Returns the next batch, or `None` at the end. Adds the number of bytes read from the disk to `read`.
@@ -60,8 +64,11 @@ impl<R: Runtime> BatchReader<R> {
             return Ok(0);
         }
         let from = self.position + self.buffer.len() as u64;
-        let want = (len - self.buffer.len()).max(self.piece).min((self.end - from) as usize);
+        let missing = len - self.buffer.len();
+        let grant = self.budget.acquire(missing.max(self.piece)).await;
+        let want = missing.max(self.piece.min(grant.bytes)).min((self.end - from) as usize);
         let more = self.file.read_at(from, want).await;
+        drop(grant);
         let more = more.map_err(|e| CleanError::Uncleanable(e.to_string()))?;
         let read = more.len();
         if self.buffer.is_empty() {

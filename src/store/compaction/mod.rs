@@ -29,6 +29,7 @@ use crate::indexes::Indexes;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Segment};
+use crate::read_budget::ReadBudget;
 use crate::recovery::Loader;
 use crate::retention::Retention;
 use crate::segment_locks::SegmentLocks;
@@ -74,6 +75,7 @@ pub(crate) struct Compactor<R: Runtime> {
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
+    budget: Rc<ReadBudget<R>>,
     damage: Rc<Damage<R>>,
     cleaner_queue: Rc<CleanerQueue>,
     cache: Rc<BatchCache<R>>,
@@ -106,6 +108,7 @@ impl<R: Runtime> Compactor<R> {
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
             counters: Rc::clone(&common.counters),
+            budget: Rc::clone(&common.budget),
             damage: Rc::clone(damage),
             cleaner_queue: Rc::clone(cleaner_queue),
             cache: Rc::clone(cache),

@@ -75,6 +75,10 @@ impl<R: Runtime> ReadOnlyFile<R> {
         self.0.read_at(offset, len)
     }
 
+    pub(crate) fn read_large_at(&self, offset: u64, len: usize, step: usize) -> impl Future<Output = IoResult<Bytes>> {
+        self.0.read_large_at(offset, len, step)
+    }
+
     pub(crate) fn size(&self) -> impl Future<Output = IoResult<u64>> {
         self.0.size()
     }

@@ -5,7 +5,7 @@ use crate::partition::{Log, Partition, prefetch};
 use crate::types::{AppendError, ReadError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::{IdMap, walk};
-use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_io::Monotonic;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -158,11 +158,6 @@ impl Partitions {
             ),
             None => self.unknown_partition(partition.id).into(),
         })
-    }
-
-    /// See [`crate::PartitionLog::bytes_from`].
-    pub(crate) fn bytes_from(&self, id: PartitionId, offset: Offset) -> u64 {
-        self.get_active(id).and_then(|partition| partition.with(|log| log.bytes_from(offset.0))).unwrap_or(0)
     }
 
     pub(crate) fn moves_away(&self, id: PartitionId, now: Monotonic) {

@@ -30,7 +30,6 @@ pub(super) mod pending_appends;
 pub(super) mod prefetch;
 mod producer_snapshots;
 mod producers;
-pub(super) mod read_hints;
 mod readable_range;
 mod reading;
 mod replica;
@@ -71,7 +70,6 @@ use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::num::NonZeroI64;
-use std::ops::Range;
 use tail::{RemovedRuns, Tail};
 use unsynced::Unsynced;
 
@@ -292,9 +290,6 @@ pub(super) struct Log {
     pub(super) segments: Segments,
     segments_lock: SegmentsLock,
     pub(super) files: Files,
-    /// From the highest offset in memory that a consumer has asked for, to the log end at the last such read. Nothing shows that
-    /// a consumer is still there for later batches.
-    awaited: Range<i64>,
     /// `None` until it is read.
     pub(super) cleaner_checkpoint: Option<Box<CleanerCheckpoint>>,
     /// True if batches were appended since the load, or replayed from the journal by it.
@@ -326,7 +321,6 @@ impl Log {
             segments: Segments::new(segments),
             segments_lock: SegmentsLock::Free,
             files: Files::default(),
-            awaited: 0..0,
             cleaner_checkpoint: None,
             touched: false,
         }

@@ -23,8 +23,8 @@ pub(crate) struct ColdRead {
     pub(crate) end_position: u64,
     /// Bytes of the segment that are in the tail and that this reader may see.
     pub(crate) resident_bytes: u64,
-    /// Position of the requested batch, if an earlier read stopped there.
-    pub(crate) hint: Option<u64>,
+    /// The size of the earlier segments.
+    pub(crate) bytes_before: u64,
     /// For a growing segment: the valid bytes of its offset index file, and the entries that are not in the file yet.
     /// `None` for a sealed segment.
     pub(crate) growing: Option<(u64, Vec<u8>)>,
@@ -82,7 +82,7 @@ impl Log {
             segment: segment.base,
             end_position: next.map_or(segment.size, |b| b.position),
             resident_bytes,
-            hint: self.segments.known_position(segment.base, offset),
+            bytes_before: self.segments.bytes_before(segment.base),
             growing: segment.index().map(|i| (i.offsets.written, i.offsets.pending.clone())),
             limit: limit.0,
             generation: self.segments.generation(),
@@ -116,9 +116,9 @@ impl Log {
         offset < segments.active().base && segments.index_of(offset) < segments.index_of(limit - 1)
     }
 
-    /// Returns the number of bytes from `offset` on. It is exact for batches in memory, and where a reader has stopped.
-    /// Elsewhere, it assumes that all records of a segment have the same size.
-    pub(crate) fn bytes_from(&self, offset: i64) -> u64 {
+    /// Returns the number of bytes from `offset` on. It is exact for batches in memory, and if its position in a
+    /// segment is `known`. Elsewhere, it assumes that all records of a segment have the same size.
+    pub(crate) fn bytes_from(&self, offset: i64, known: impl FnOnce(i64) -> Option<u64>) -> u64 {
         if offset >= self.log_end {
             return 0;
         }
@@ -127,7 +127,7 @@ impl Log {
         let segment = &self.segments[at];
         let position = match resident {
             Some(batch) => batch.position,
-            None => self.segments.known_position(segment.base, offset).unwrap_or_else(|| {
+            None => known(segment.base).unwrap_or_else(|| {
                 let before = u128::from((offset - segment.base).max(0).unsigned_abs());
                 let all = u128::from((self.end_of_segment(at) - segment.base).max(1).unsigned_abs());
                 (u128::from(segment.size) * before / all) as u64
@@ -156,18 +156,9 @@ impl Log {
         self.tail.len()
     }
 
-    /// Notes that a consumer reads from `offset` on. Returns true if the batch with that offset is in memory.
-    pub(crate) fn consumer_is_at(&mut self, offset: Offset) -> bool {
-        if self.tail.start().is_none_or(|start| offset.0 < start) {
-            return false;
-        }
-        self.awaited = self.awaited.start.max(offset.0)..self.log_end;
-        offset.0 < self.log_end
-    }
-
-    /// Returns true if a consumer has read the log since a run was written, and none has got past it yet.
-    pub(crate) fn is_unread(&self, run: RunRef) -> bool {
-        self.tail.last_of_run(run.run).is_some_and(|last| self.awaited.contains(&last))
+    /// Returns true if `offset` is before the batches in memory.
+    pub(crate) fn is_on_disk_only(&self, offset: Offset) -> bool {
+        offset.0 < self.tail.start().unwrap_or(self.log_end)
     }
 
     /// Frees a run of batches that readers had a while to use, and those before it, as far as they are in segments.

@@ -1,6 +1,5 @@
-//! The segments of a log: which ones there are, when the next one begins, and where readers stopped in them.
+//! The segments of a log: which ones there are, and when the next one begins.
 
-use super::read_hints::{Hint, Hints};
 use super::segment::{Segment, TxnFile};
 use super::tail::TailBatch;
 use coreline_formats::log::batch::RecordBatchHeader;
@@ -17,7 +16,6 @@ pub(crate) struct Segments {
     generation: u64,
     /// The last generation that began otherwise than with the removal of the oldest segments.
     version: u64,
-    hints: Hints,
     /// Differs between partitions, so that their segments do not all roll at once (`segment.jitter.ms`).
     jitter_salt: u32,
     /// True if the active segment must be closed before the next batch, whatever its size and age.
@@ -35,7 +33,7 @@ impl Deref for Segments {
 impl Segments {
     pub(super) fn new(list: Vec<Segment>) -> Self {
         assert!(!list.is_empty(), "a log has a segment");
-        Self { list, generation: 0, version: 0, hints: Hints::default(), jitter_salt: 0, close_active: false }
+        Self { list, generation: 0, version: 0, jitter_salt: 0, close_active: false }
     }
 
     /// Ends the load of the log. No log of this shard has had `generation`.
@@ -80,10 +78,9 @@ impl Segments {
         self.list.iter().map(|s| s.size).sum()
     }
 
-    /// Returns the number of bytes from `position` in the segment at `base` to the end of the log.
-    pub(crate) fn bytes_from(&self, base: i64, position: u64) -> u64 {
-        let sizes: u64 = self.list[self.index_of(base)..].iter().map(|s| s.size).sum();
-        sizes.saturating_sub(position)
+    /// Returns the size of the segments before the one at `base`.
+    pub(super) fn bytes_before(&self, base: i64) -> u64 {
+        self.list[..self.index_of(base)].iter().map(|s| s.size).sum()
     }
 
     /// Returns true if a batch of `len` bytes must begin the next segment.
@@ -155,7 +152,6 @@ impl Segments {
         let dead = self.list.windows(2).take_while(|pair| pair[1].base <= start && pair[0].is_sealed()).count();
         if dead > 0 {
             self.generation = generation;
-            self.hints.clear();
         }
         self.list.drain(..dead).map(|s| (s.base, s.size)).collect()
     }
@@ -172,7 +168,6 @@ impl Segments {
         assert!(old.iter().all(Segment::is_sealed), "only complete segments are cleaned");
         let had_index = old.iter().any(|s| s.txn_file != TxnFile::Missing);
         self.list.splice(first..first + bases.len(), [new]);
-        self.hints.clear();
         self.reads_outdated(generation);
         (self.list[first + 1].base, had_index)
     }
@@ -190,17 +185,5 @@ impl Segments {
     /// Returns a number that changes when flushed bytes of a segment that stays are replaced.
     pub(crate) fn version(&self) -> u64 {
         self.version
-    }
-
-    /// Returns the position of the batch that holds `offset` in the segment at `base`, if a read stopped there.
-    pub(super) fn known_position(&self, base: i64, offset: i64) -> Option<u64> {
-        self.hints.find(base, offset)
-    }
-
-    /// Remembers where a read stopped, unless the segments have changed since it began.
-    pub(crate) fn read_stopped(&mut self, hint: Hint, generation: u64) {
-        if self.generation == generation {
-            self.hints.add(hint);
-        }
     }
 }

@@ -145,11 +145,6 @@ impl Tail {
         self.batches.back()
     }
 
-    /// Returns the offset of the last record in the run with this number, if that is in the tail.
-    pub(super) fn last_of_run(&self, run: u64) -> Option<i64> {
-        Some(self.runs.get(run.checked_sub(self.first_run)? as usize)?.last)
-    }
-
     /// [Prefetches](super::prefetch) the first batch, the last one with the place after it, and the last run.
     pub(super) fn prefetch_lists(&self) {
         if let (Some(first), Some(last), Some(run)) = (self.batches.front(), self.batches.back(), self.runs.back()) {

@@ -1,10 +1,13 @@
 //! Reads of batches and offsets.
 
-mod disk_priority;
-mod disk_read_cache;
+mod cursors;
 mod offsets;
+mod piece_cache;
 pub(crate) mod read;
-mod shared_reads;
+mod read_ahead;
+pub(crate) mod shared_reads;
+mod transfer_turns;
+mod upkeep;
 
 use crate::cache::BatchCache;
 use crate::commit::Committer;
@@ -15,9 +18,14 @@ use crate::files::PartitionFiles;
 use crate::indexes::Indexes;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
-use crate::reads::disk_read_cache::SharedReads;
+use crate::read_budget::ReadBudget;
+use crate::reads::piece_cache::PieceCache;
 use crate::recovery::Loader;
-use coreline_io::Runtime;
+use crate::types::StoreOptions;
+use coreline_formats::id_map::IdMap;
+use coreline_io::sync::Semaphore;
+use coreline_io::{Monotonic, Runtime};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// Serves the reads of a shard, from memory or from segments.
@@ -32,7 +40,16 @@ pub(crate) struct Reader<R: Runtime> {
     indexes: Rc<Indexes<R>>,
     commits: Rc<Committer<R>>,
     loader: Rc<Loader<R>>,
-    shared_reads: SharedReads,
+    options: Rc<StoreOptions>,
+    budget: Rc<ReadBudget<R>>,
+    pieces: RefCell<PieceCache>,
+    /// The tasks that read ahead. The first one holds the only permit.
+    ahead_line: Rc<Semaphore>,
+    has_upkeep: Cell<bool>,
+    /// The most memory of pieces since freed memory was given back to the operating system.
+    most_held: Cell<usize>,
+    /// When the log last told of a partition that it cannot be read.
+    failures_logged: RefCell<IdMap<Monotonic>>,
 }
 
 impl<R: Runtime> Reader<R> {
@@ -45,6 +62,8 @@ impl<R: Runtime> Reader<R> {
         commits: &Rc<Committer<R>>,
         loader: &Rc<Loader<R>>,
     ) -> Rc<Self> {
+        let mut pieces = PieceCache::default();
+        pieces.limit = upkeep::limit_min(&common.options);
         Rc::new(Self {
             rt: common.rt.clone(),
             lifecycle: Rc::clone(&common.lifecycle),
@@ -56,7 +75,13 @@ impl<R: Runtime> Reader<R> {
             indexes: Rc::clone(indexes),
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
-            shared_reads: SharedReads::default(),
+            options: Rc::clone(&common.options),
+            budget: Rc::clone(&common.budget),
+            pieces: RefCell::new(pieces),
+            ahead_line: Semaphore::new(1),
+            has_upkeep: Cell::new(false),
+            most_held: Cell::new(0),
+            failures_logged: RefCell::default(),
         })
     }
 }

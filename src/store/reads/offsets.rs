@@ -1,8 +1,9 @@
 //! Answers ListOffsets, OffsetForLeaderEpoch and DescribeProducers.
 
+use crate::DiskWaits;
 use crate::partition::{Log, Partition, Segment};
 use crate::reads::Reader;
-use crate::reads::read::{CacheUse, check_epoch, epoch_of, with_ends};
+use crate::reads::read::{check_epoch, epoch_of, with_ends};
 use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
@@ -332,7 +333,7 @@ impl<R: Runtime> Reader<R> {
                 isolation: Isolation::ReadUncommitted,
                 current_leader_epoch: None,
             };
-            let (result, _) = self.read_next(partition.id, &request, CacheUse::Once).await?;
+            let (result, _) = self.read_next(partition.id, &request, &DiskWaits::default()).await?;
             let bytes = Bytes::from(result.records.concat());
             if bytes.is_empty() {
                 return Ok(None);

@@ -4,13 +4,13 @@
 //! A Fetch response contains empty batches only together with non-empty ones, or when no records follow, because
 //! kafkajs does not advance past a response without records.
 
+use crate::files::PartitionPath;
 use crate::files::scan::may_begin_at;
-use crate::files::{PartitionPath, ReadOnlyFile};
 use crate::indexes::short_segments::lost_offsets;
-use crate::partition::read_hints::Hint;
 use crate::partition::{ColdRead, Log, Partition, ReadPlan};
 use crate::reads::Reader;
-use crate::reads::disk_read_cache::{PIECE_BYTES, Piece};
+use crate::reads::cursors::{Boundary, Cursor};
+use crate::reads::shared_reads::{DiskWaits, Source};
 use crate::types::{AbortedTransaction, Isolation, ReadError, ReadRequest, ReadResult, read_failed};
 use bytes::{Bytes, BytesMut};
 use coreline_formats::error_code::ErrorCode;
@@ -21,27 +21,20 @@ use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::AbortedTxn;
 use coreline_io::Runtime;
-use futures_util::{StreamExt, stream};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Maximum reads in flight for one request.
 const READS_IN_FLIGHT: usize = 4;
-/// A cold read takes at least this much more than the requested size, to cover the batches between the index entry and
+/// A read that begins at an index entry takes this much more than the requested size, to cover the batches between the index entry and
 /// the requested one.
 const SLACK_BYTES: usize = 16 << 10;
+/// While the cache is full, smaller parts are copied: in the response to a slow client, each would keep its whole piece.
+const COPIED_BYTES_MAX: usize = 128 << 10;
 /// The pause between two lines in the log about a partition that cannot be read. Its clients try again at once, for as
 /// long as that lasts.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Whether a read is a reason for the cache to grow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CacheUse {
-    /// A consumer or a follower reads, and will ask for the next batches.
-    MayGrow,
-    /// A search or background work reads. What it would save is less than producers pay for new memory.
-    Once,
-}
 
 /// What a read from a segment has found so far.
 struct SegmentScan {
@@ -121,10 +114,15 @@ impl Rope {
         if at + batch::HEADER_LEN > self.len {
             return None;
         }
-        let parts = self.slices(at, at + batch::HEADER_LEN);
-        if let [one] = parts.as_slice() {
-            return Some(batch::parse_header(one));
+        let mut within = at;
+        for piece in &self.pieces {
+            if let Some(header) = piece.get(within..within + batch::HEADER_LEN) {
+                return Some(batch::parse_header(header));
+            }
+            let Some(later) = within.checked_sub(piece.len()) else { break };
+            within = later;
         }
+        let parts = self.slices(at, at + batch::HEADER_LEN);
         let mut joined = BytesMut::with_capacity(batch::HEADER_LEN);
         parts.iter().for_each(|p| joined.extend_from_slice(p));
         Some(batch::parse_header(&joined))
@@ -156,12 +154,12 @@ impl<R: Runtime> Reader<R> {
         self: &Rc<Self>,
         id: PartitionId,
         request: &ReadRequest,
-        cache_use: CacheUse,
+        waits: &DiskWaits,
     ) -> Result<ReadResult, ReadError> {
-        let (mut result, mut empty_to) = self.read_next(id, request, cache_use).await?;
+        let (mut result, mut empty_to) = self.read_next(id, request, waits).await?;
         while let Some(offset) = empty_to.filter(|_| request.isolation != Isolation::Replica) {
             // In a box: otherwise the future of each read would have space for it.
-            match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request }, cache_use)).await {
+            match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request }, waits)).await {
                 Ok((next, to)) if !next.records.is_empty() => (result, empty_to) = (next, to),
                 _ => break,
             }
@@ -178,28 +176,17 @@ impl<R: Runtime> Reader<R> {
             // The aborted transactions among the records may be on the disk.
             return None;
         }
-        match self.plan(&partition, request, None, CacheUse::MayGrow) {
+        match self.plan(&partition, request, None) {
             Ok(ReadPlan::Done(result)) => Some(result),
             Ok(ReadPlan::Cold(_) | ReadPlan::Wait) | Err(_) => None,
         }
     }
 
-    /// Decides where to read from, and notes where a consumer is.
-    fn plan(
-        &self,
-        partition: &Partition,
-        request: &ReadRequest,
-        after: Option<i64>,
-        cache_use: CacheUse,
-    ) -> Result<ReadPlan, ReadError> {
+    /// Decides where to read from.
+    fn plan(&self, partition: &Partition, request: &ReadRequest, after: Option<i64>) -> Result<ReadPlan, ReadError> {
         self.partitions.with_log(partition, |log, epoch| {
             check_epoch(request.current_leader_epoch, epoch, log)?;
-            let plan = log.plan_read(request, after);
-            let is_consumer = cache_use == CacheUse::MayGrow && request.isolation != Isolation::Replica;
-            if plan.is_ok() && is_consumer && log.consumer_is_at(request.offset) {
-                self.cache.batches().hit();
-            }
-            plan
+            log.plan_read(request, after)
         })?
     }
 
@@ -209,7 +196,7 @@ impl<R: Runtime> Reader<R> {
         self: &Rc<Self>,
         id: PartitionId,
         request: &ReadRequest,
-        cache_use: CacheUse,
+        waits: &DiskWaits,
     ) -> Result<(ReadResult, Option<Offset>), ReadError> {
         let partition = self.loader.loaded(id).await?;
         let mut after = None;
@@ -219,7 +206,7 @@ impl<R: Runtime> Reader<R> {
                 self.loader.load(&partition).await?;
             }
             let changed = partition.changed.notified();
-            match self.plan(&partition, request, after, cache_use)? {
+            match self.plan(&partition, request, after)? {
                 ReadPlan::Done(result) => {
                     if let Some(result) = self.with_aborted(&partition, request, result).await? {
                         return Ok((result, None));
@@ -230,7 +217,7 @@ impl<R: Runtime> Reader<R> {
                 ReadPlan::Cold(cold) => {
                     let (segment, generation) = (cold.segment, cold.generation);
                     // In a box: otherwise each read from memory would copy the space for it.
-                    let read = Box::pin(self.read_cold(&partition, request, cold, cache_use)).await;
+                    let read = Box::pin(self.read_cold(&partition, request, cold, waits)).await;
                     if partition.with(|log| log.segments.generation()) != Some(generation) {
                         // Segments were truncated, deleted or compacted meanwhile, so the result may mix old and new
                         // bytes.
@@ -252,7 +239,7 @@ impl<R: Runtime> Reader<R> {
                                 tracing::error!(partition = %partition.dir_name(), "{}", error.message);
                                 // The device may have sent other bytes than it has. Not each time: clients try again at
                                 // once.
-                                self.shared_reads.forget_segment(generation, segment);
+                                self.pieces.borrow_mut().forget_segment(generation, segment);
                             }
                             self.damage.read_has_failed(&partition, segment, request.isolation == Isolation::Replica);
                             return Err(error);
@@ -265,7 +252,7 @@ impl<R: Runtime> Reader<R> {
 
     /// Returns true if the log should tell that a partition cannot be read.
     pub(crate) fn should_log_failure(&self, id: PartitionId) -> bool {
-        let (now, mut told) = (self.rt.now(), self.shared_reads.failures_logged.borrow_mut());
+        let (now, mut told) = (self.rt.now(), self.failures_logged.borrow_mut());
         let is_news = told.get(&id).is_none_or(|at| now.since(*at) >= LOG_INTERVAL);
         if is_news {
             told.insert(id, now);
@@ -298,22 +285,24 @@ impl<R: Runtime> Reader<R> {
         partition: &Rc<Partition>,
         request: &ReadRequest,
         cold: ColdRead,
-        cache_use: CacheUse,
+        waits: &DiskWaits,
     ) -> Result<Option<(ReadResult, bool)>, ReadError> {
         let offset = request.offset.0;
-        let (position, is_hint) = match cold.hint {
+        let (position, is_known) = match self.known_position(&cold, offset) {
             Some(position) => (position, true),
             None => (self.lookup(partition, &cold, offset).await?, false),
         };
         let path = self.files.segment_path(partition, cold.segment, FileKind::Log);
         let file = self.files.open(&path).await.map_err(read_failed)?;
+        let pace = self.pace(&cold, request);
+        let source = Source { cold: &cold, request, file, piece_bytes: pace.piece_bytes() };
         // Consumers check batches themselves. So do followers, but only this broker can find out what its disk has
         // corrupted.
         let mut checks_crc = request.isolation == Isolation::Replica;
         let found = loop {
             // Trust a position from the index only after a batch was found there.
-            let mut found = SegmentScan { is_proven: is_hint || position == 0, ..SegmentScan::at(position, offset) };
-            match self.find_batches(partition, request, &cold, (&path, &file), checks_crc, &mut found).await {
+            let mut found = SegmentScan { is_proven: is_known || position == 0, ..SegmentScan::at(position, offset) };
+            match self.find_batches(partition, &source, &path, checks_crc, &mut found, waits).await {
                 Err(error) if !found.has_batches() => return Err(error),
                 // The corruption may begin in a batch before.
                 Err(_) if !checks_crc => checks_crc = true,
@@ -334,25 +323,51 @@ impl<R: Runtime> Reader<R> {
             );
             return Err(damaged(&path, cold.end_position, &what));
         };
-        let end_position = found.position + found.end as u64;
-        let mut result = cold.result;
-        result.records = found.rope.slices(start, found.end);
-        result.end = Offset(found.next_offset);
-        result.available = found.end - start + found.left_out;
-        if found.end > start {
-            let hint = Hint { segment: cold.segment, offset: found.next_offset, position: end_position };
-            partition.with(|log| log.segments.read_stopped(hint, cold.generation));
+        let bytes = found.position + start as u64..found.position + found.end as u64;
+        let mut records = found.rope.slices(start, found.end);
+        if !bytes.is_empty() {
+            let from = Boundary { offset, position: bytes.start };
+            self.note_served(&cold, from, Boundary { offset: found.next_offset, position: bytes.end });
+            self.read_ahead(partition, ReadRequest { offset: Offset(found.next_offset), ..*request }, pace);
         }
-        if is_hint {
-            let wanted = request.max_bytes as u64;
-            self.read_ahead(&file, (cold.generation, cold.segment), end_position, wanted, cold.end_position);
+        if self.pieces.borrow().is_full() {
+            let small = records.iter_mut().filter(|part| part.len() < COPIED_BYTES_MAX);
+            small.for_each(|part| *part = Bytes::copy_from_slice(part));
         }
-        self.counters.count(|s| s.cold_bytes += found.rope.len() as u64);
-        if cache_use == CacheUse::MayGrow && self.cache.batches().may_grow() {
-            let behind = partition.with(|log| log.segments.bytes_from(cold.segment, found.position));
-            self.cache.batches().missed(found.end - start, behind.unwrap_or(u64::MAX));
-        }
-        Ok(Some((result, found.has_records)))
+        let (end, available) = (Offset(found.next_offset), found.end - start + found.left_out);
+        Ok(Some((ReadResult { records, end, available, ..cold.result }, found.has_records)))
+    }
+
+    /// Moves the cursor of a reader that has got the batches between two boundaries.
+    fn note_served(self: &Rc<Self>, cold: &ColdRead, from: Boundary, to: Boundary) {
+        let (now, mut pieces) = (self.rt.now(), self.pieces.borrow_mut());
+        let log_position = cold.bytes_before + to.position;
+        let is_first = pieces.cursors.at(cold.generation, from.offset).is_none();
+        pieces
+            .cursors
+            .advance(cold.generation, Cursor { segment: cold.segment, from, to, log_position, moved: now, is_first });
+        let shared = pieces.served(cold, from.position..to.position, now);
+        drop(pieces);
+        self.counters.count(|s| {
+            s.cold_bytes += to.position - from.position;
+            s.shared_read_bytes += shared;
+        });
+        self.start_upkeep();
+    }
+
+    /// Returns where the read of `offset` begins, if that needs no index.
+    pub(super) fn known_position(&self, cold: &ColdRead, offset: i64) -> Option<u64> {
+        let known = self.pieces.borrow().cursors.position(cold.generation, cold.segment, offset);
+        known.or((offset <= cold.segment).then_some(0))
+    }
+
+    /// See [`crate::PartitionLog::bytes_from`].
+    pub(crate) fn bytes_from(&self, id: PartitionId, Offset(offset): Offset) -> u64 {
+        let count = |log: &mut Log| {
+            let generation = log.segments.generation();
+            log.bytes_from(offset, |segment| self.pieces.borrow().cursors.position(generation, segment, offset))
+        };
+        self.partitions.get_active(id).and_then(|partition| partition.with(count)).unwrap_or(0)
     }
 
     /// Reads a segment from the position of `found` on, until the result is complete. After an error, `found` has the
@@ -360,14 +375,15 @@ impl<R: Runtime> Reader<R> {
     async fn find_batches(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
-        request: &ReadRequest,
-        cold: &ColdRead,
-        (path, file): (&PartitionPath, &ReadOnlyFile<R>),
+        source: &Source<'_, R>,
+        path: &PartitionPath,
         checks_crc: bool,
         found: &mut SegmentScan,
+        waits: &DiskWaits,
     ) -> Result<(), ReadError> {
-        let offset = request.offset.0;
-        let mut want = request.max_bytes.saturating_add(SLACK_BYTES);
+        let (request, cold, offset) = (source.request, source.cold, source.request.offset.0);
+        let is_exact = self.known_position(cold, offset).is_some();
+        let mut want = request.max_bytes.saturating_add(if is_exact { batch::HEADER_LEN } else { SLACK_BYTES });
         loop {
             let at = found.position + found.end as u64;
             if at >= cold.end_position {
@@ -375,7 +391,7 @@ impl<R: Runtime> Reader<R> {
                 return Ok(());
             }
             let Some(header) = found.rope.header(found.end) else {
-                self.read_more(file, &mut found.rope, found.position, want, cold).await?;
+                self.read_more(source, found, want, waits).await?;
                 if found.rope.header(found.end).is_none() {
                     if found.is_proven {
                         return Err(damaged(path, at, "no batch header"));
@@ -412,7 +428,7 @@ impl<R: Runtime> Reader<R> {
             let end = found.end + header.size_in_bytes();
             if end > found.rope.len() {
                 want = want.max(end);
-                self.read_more(file, &mut found.rope, found.position, want, cold).await?;
+                self.read_more(source, found, want, waits).await?;
                 if end > found.rope.len() {
                     return Err(damaged(path, at, "the batch is longer than the segment"));
                 }
@@ -436,41 +452,38 @@ impl<R: Runtime> Reader<R> {
         if computed == received { Ok(()) } else { Err(BatchError::Crc { received, computed }) }
     }
 
-    /// Reads into `rope` until it holds `want` bytes or the segment ends. Reads several pieces at a time.
+    /// Reads until the rope holds `want` bytes or the segment ends. Reads several pieces at a time.
     async fn read_more(
         self: &Rc<Self>,
-        file: &ReadOnlyFile<R>,
-        rope: &mut Rope,
-        position: u64,
+        source: &Source<'_, R>,
+        found: &mut SegmentScan,
         want: usize,
-        cold: &ColdRead,
+        waits: &DiskWaits,
     ) -> Result<(), ReadError> {
-        let start = position + rope.len() as u64;
-        let missing = want.saturating_sub(rope.len()).max(SLACK_BYTES) as u64;
-        let end = (start + missing).min(cold.end_position);
-        let pieces = (start / PIECE_BYTES..end.div_ceil(PIECE_BYTES)).map(|n| {
-            let at = n * PIECE_BYTES;
-            let len = PIECE_BYTES.min(cold.end_position - at) as usize;
-            Piece { generation: cold.generation, segment: cold.segment, at, len }
-        });
-        let mut reads =
-            stream::iter(pieces).map(|piece| self.read_piece(file.clone(), piece)).buffered(READS_IN_FLIGHT);
-        let mut skip = (start % PIECE_BYTES) as usize;
-        while let Some(read) = reads.next().await {
-            let bytes = read?;
-            let short = bytes.len() < PIECE_BYTES as usize;
-            rope.push(bytes.slice(skip.min(bytes.len())..));
-            if short {
-                // The segment ends here, or its file is shorter than it should be: no piece may follow.
-                break;
+        let mut next = found.position + found.rope.len() as u64;
+        let missing = want.saturating_sub(found.rope.len()).max(SLACK_BYTES) as u64;
+        let end = next.saturating_add(missing).min(source.cold.end_position);
+        let mut in_flight = VecDeque::new();
+        loop {
+            while next < end && in_flight.len() < READS_IN_FLIGHT {
+                let piece = self.piece_at(source, next..end);
+                // A later reader, for which the segment was longer, may have planned the piece.
+                let (at, to) = (piece.extent.key.at, piece.extent.end().min(source.cold.end_position));
+                in_flight.push_back((piece, (next - at) as usize..(to - at) as usize));
+                next = to;
             }
-            skip = 0;
+            let Some((piece, part)) = in_flight.pop_front() else { return Ok(()) };
+            let bytes = self.bytes_of(&piece, waits).await?;
+            found.rope.push(bytes.slice(part.start.min(bytes.len())..part.end.min(bytes.len())));
+            if bytes.len() < part.end {
+                // The file is shorter than it should be: no piece may follow.
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     /// Returns the position at which a scan for `offset` begins, from the offset index.
-    async fn lookup(
+    pub(super) async fn lookup(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         cold: &ColdRead,

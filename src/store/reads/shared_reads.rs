@@ -1,107 +1,115 @@
-//! Cold reads: each piece of a segment is read from the device once for all readers that need it at about the same
-//! time.
+//! Reads [pieces](super::piece_cache) from the device, once for all readers that need them.
 //!
-//! ```text
-//! segment   0 ──── 256 KiB ──── 512 KiB ──── 768 KiB ─…      pieces begin at multiples of 256 KiB
-//! reader A          [  at 300 KiB, 400 KiB long  ]           reads the second and the third piece
-//! reader B               [  at 340 KiB, 400 KiB long  ]      waits for the same two pieces, and reads nothing itself
-//! ```
-//! A reader that continues where it stopped finds the next pieces already requested: the store reads ahead three times
-//! the size of its last request. A device is fast only with several reads in flight, also while a response is being
-//! sent and the next request is on its way.
-//!
-//! Tasks of the background group do the reading, so reads of old records come after requests, and a reader that
-//! disconnects does not cancel a read that others wait for. They also give way to the journal
-//! ([`super::disk_priority`]). The newest pieces stay cached for later readers, up to a limit per shard
-//! ([`super::disk_read_cache`]). Within a generation of a log, the bytes below its flushed end do not change, so a cached
-//! piece never becomes invalid: it is only evicted.
+//! Each piece has a task of its own, so a reader that disconnects does not cancel a read that others wait for.
 
 use crate::files::ReadOnlyFile;
+use crate::partition::ColdRead;
+use crate::read_budget::Grant;
 use crate::reads::Reader;
-use crate::reads::disk_read_cache::{PIECE_BYTES, Piece, PieceRead};
-use crate::types::{ReadError, read_failed};
+use crate::reads::piece_cache::{Extent, Piece};
+use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
 use bytes::Bytes;
 use coreline_io::{Runtime, TaskGroup};
 use std::cell::Cell;
+use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
-/// The store reads ahead this many times the size of a reader's last request.
-const AHEAD_REQUESTS: u64 = 3;
-/// Maximum bytes that are read ahead for one reader.
-const AHEAD_BYTES_EACH: u64 = 4 << 20;
+/// How long reads have waited for the disk.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DiskWaits {
+    /// For their turn beside commits and other reads.
+    pub budget: Cell<Duration>,
+    /// For the device.
+    pub device: Cell<Duration>,
+}
+
+/// A segment, as one request reads it.
+pub(super) struct Source<'a, R: Runtime> {
+    pub(super) cold: &'a ColdRead,
+    pub(super) request: &'a ReadRequest,
+    pub(super) file: ReadOnlyFile<R>,
+    /// The size of pieces that suits the reader.
+    pub(super) piece_bytes: u64,
+}
+
+/// Returns the group of the tasks that read for a request. They only start I/O, and producers may wait for a follower.
+pub(super) fn group_of(request: &ReadRequest) -> TaskGroup {
+    if request.isolation == Isolation::Replica { TaskGroup::Replication } else { TaskGroup::Requests }
+}
 
 impl<R: Runtime> Reader<R> {
+    /// Plans the first piece that is missing of `wanted`.
+    pub(super) fn plan_piece(&self, cold: &ColdRead, wanted: Range<u64>, piece_bytes: u64) -> Option<Extent> {
+        self.pieces.borrow().plan(cold, wanted, piece_bytes, self.budget.window())
+    }
+
+    /// Returns the piece with the first byte of `wanted`, and begins to read it if nobody has.
+    pub(super) fn piece_at(self: &Rc<Self>, source: &Source<'_, R>, wanted: Range<u64>) -> Rc<Piece> {
+        let known = self.pieces.borrow().get(source.cold, wanted.start);
+        let piece = known.unwrap_or_else(|| {
+            let extent = self.plan_piece(source.cold, wanted, source.piece_bytes);
+            self.begin_read(source, extent.expect("the first byte is missing"), None)
+        });
+        if !piece.extent.is_admitted {
+            // Now, because its reader may never finish.
+            self.pieces.borrow_mut().used(&piece, self.rt.now());
+        }
+        piece
+    }
+
     /// Returns the bytes of a piece; fewer if the file ends within it.
-    pub(super) async fn read_piece(self: &Rc<Self>, file: ReadOnlyFile<R>, piece: Piece) -> Result<Bytes, ReadError> {
-        let known = self.shared_reads.pieces.borrow().get(&piece).cloned();
-        let read = match known {
-            Some(read) => {
-                if self.shared_reads.wanted(&piece, &read) {
-                    self.shared_reads.ahead_max.was_used(&piece);
-                } else {
-                    self.counters.count(|s| s.shared_read_bytes += piece.len as u64);
-                }
-                read
-            }
-            None => self.begin_read(file, piece, false),
-        };
-        loop {
-            let done = read.done.notified();
-            if let Some(result) = read.result.get() {
-                return result.clone();
-            }
-            done.await;
+    pub(super) async fn bytes_of(&self, piece: &Piece, waits: &DiskWaits) -> Result<Bytes, ReadError> {
+        if piece.result.get().is_none() {
+            let began = self.rt.now();
+            piece.done.notified().await;
+            let granted = piece.granted.get().unwrap_or(began).max(began);
+            waits.budget.set(waits.budget.get() + granted.since(began));
+            waits.device.set(waits.device.get() + self.rt.now().since(granted));
         }
+        piece.result.get().expect("it is set before the notification").clone()
     }
 
-    /// Begins to read what a reader will request next if it continues at byte `from`. `cold` is the generation of the
-    /// log and the base offset of the segment, `want` the size of the last request, and `end` the end of the readable
-    /// bytes on disk.
-    pub(super) fn read_ahead(
+    pub(super) fn begin_read(
         self: &Rc<Self>,
-        file: &ReadOnlyFile<R>,
-        cold: (u64, i64),
-        from: u64,
-        want: u64,
-        end: u64,
-    ) {
-        let (generation, segment) = cold;
-        let to = (from + (AHEAD_REQUESTS * want).min(AHEAD_BYTES_EACH)).min(end);
-        for n in from / PIECE_BYTES..to.div_ceil(PIECE_BYTES) {
-            let at = n * PIECE_BYTES;
-            let piece = Piece { generation, segment, at, len: PIECE_BYTES.min(end - at) as usize };
-            let ahead = self.shared_reads.ahead_bytes.get() + piece.len;
-            if ahead > self.shared_reads.ahead_max.get() {
-                return;
+        source: &Source<'_, R>,
+        extent: Extent,
+        grant: Option<Grant<R>>,
+    ) -> Rc<Piece> {
+        let (piece, charge) = self.pieces.borrow_mut().insert(extent, self.rt.now());
+        let (this, file, reading) = (Rc::clone(self), source.file.clone(), Rc::clone(&piece));
+        drop(self.rt.spawn(group_of(source.request), "cold read", async move {
+            let grant = match grant {
+                Some(grant) => grant,
+                None => this.budget.acquire(extent.len).await,
+            };
+            reading.granted.set(Some(this.rt.now()));
+            let result = match extent.is_large {
+                true => file.read_large_at(extent.key.at, extent.len, grant.bytes).await,
+                false => file.read_at(extent.key.at, extent.len).await,
+            };
+            drop(grant);
+            let len = result.as_ref().map_or(0, Bytes::len);
+            this.counters.count(|s| s.device_read_bytes += len as u64);
+            if len < extent.len {
+                this.pieces.borrow_mut().forget(extent.key);
             }
-            if !self.shared_reads.pieces.borrow().contains_key(&piece) {
-                self.shared_reads.ahead_bytes.set(ahead);
-                self.begin_read(file.clone(), piece, true);
-            }
-        }
-    }
-
-    fn begin_read(self: &Rc<Self>, file: ReadOnlyFile<R>, piece: Piece, ahead: bool) -> Rc<PieceRead> {
-        let read = Rc::new(PieceRead { ahead: Cell::new(ahead), ..PieceRead::default() });
-        self.shared_reads.insert(piece, read.clone());
-        let (this, reading) = (self.clone(), read.clone());
-        drop(self.rt.spawn(TaskGroup::Background, "cold read", async move {
-            let turn = this.yield_to_commits().await;
-            let result = file.read_at(piece.at, piece.len).await.map_err(read_failed);
-            drop(turn);
-            match &result {
-                Ok(bytes) => this.counters.count(|s| s.device_read_bytes += bytes.len() as u64),
-                Err(_) => this.shared_reads.failed(&piece),
-            }
-            let _ = reading.result.set(result);
+            let _ = reading.result.set(result.map(|bytes| charge.attach(bytes)).map_err(read_failed));
             reading.done.notify_all();
         }));
-        read
+        self.start_upkeep();
+        piece
+    }
+
+    /// Returns the memory of all pieces.
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.pieces.borrow().held()
     }
 
     /// Returns true if no piece is being read.
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
-        self.shared_reads.are_done()
+        self.pieces.borrow().is_idle()
     }
 }

@@ -37,10 +37,18 @@ impl<R: Runtime> Replicas<R> {
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         records: Bytes,
+        is_kept: bool,
         gap: LeadingGap,
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static, AppendError> {
         let partition = self.loader.loaded(id).await?;
-        let batches = whole_batches(&records)?;
+        let mut batches = whole_batches(&records)?;
+        // The response would stay in memory with a large batch. The tail copies small ones in any case.
+        let mut copied = 0;
+        for (_, bytes) in batches.iter_mut().filter(|(_, bytes)| !is_kept && bytes.len() >= OWNED_BYTES_MIN) {
+            *bytes = Bytes::copy_from_slice(bytes);
+            copied += bytes.len() as u64;
+        }
+        self.counters.count(|stats| stats.copied_bytes += copied);
         let Fetched { committed, end, last_epoch, start } =
             self.add_fetched(&partition, leader_epoch, &batches, gap)?;
         Ok(async move {
@@ -145,9 +153,7 @@ fn add_to_log(
     }
     let mut added = Added::default();
     for (header, bytes) in missing {
-        // The answer that a large batch came with would stay in memory with it. Small ones are copied in any case.
-        let own = if bytes.len() >= OWNED_BYTES_MIN { Bytes::copy_from_slice(bytes) } else { bytes.clone() };
-        log.add_batch(&spec.config, header, own, now_ms);
+        log.add_batch(&spec.config, header, bytes.clone(), now_ms);
         if header.is_control() {
             // The coordinator forgets a transaction once its markers are on all in-sync replicas.
             log.sync_to_end();

@@ -6,8 +6,8 @@
 //! The broker never reads or removes such a directory. Its name follows from the leader epoch and the offsets of the copy. So an
 //! attempt that is repeated after a failure replaces the files of the earlier one, unless that has begun to truncate the log.
 
+use crate::DiskWaits;
 use crate::partition::Partition;
-use crate::reads::read::CacheUse;
 use crate::replicas::{CheckRole, Replicas};
 use crate::types::{Isolation, ReadError, ReadRequest, Role, read_failed};
 use bytes::Bytes;
@@ -51,7 +51,7 @@ impl<R: Runtime> Replicas<R> {
         let name = directory_aside(&topic, id.index.0, id.topic.0.as_u128() ^ truncation, TRUNCATED_SUFFIX);
         let mut aside = SetAside { directory: data_dir.join(name), records: 0, end: from };
         let (bytes, free) =
-            (self.partitions.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
+            (self.reader.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
         let earlier = self.rt.list_dir(&aside.directory).await.unwrap_or_default();
         let bytes = bytes.saturating_sub(earlier.iter().map(|file| file.len).sum());
         // A part stays free: on a full disk, all partitions would refuse writes.
@@ -74,7 +74,7 @@ impl<R: Runtime> Replicas<R> {
             let (isolation, current_leader_epoch) = (Isolation::Replica, None);
             let request =
                 ReadRequest { offset, max_bytes: FILE_BYTES, at_least_one: true, isolation, current_leader_epoch };
-            let file = match self.reader.read_partition(id, &request, CacheUse::Once).await {
+            let file = match self.reader.read_partition(id, &request, &DiskWaits::default()).await {
                 Ok(read) => Bytes::from(read.records.concat()),
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
                     // A corrupt follower would never get in sync. Its repair keeps all files.

@@ -6,7 +6,8 @@
 //!   ─▶ batches of all partitions ─▶ one sync ─▶ snapshots, index blocks and log start of each partition
 //! ```
 //! The files of a partition are written in the order that [`super::flush`] describes. A shared sync covers the whole
-//! file system. Rounds of fewer than `shared_sync_partitions` partitions sync each partition on its own.
+//! file system. Rounds of fewer than `shared_sync_partitions` partitions sync each partition on its own, and so do
+//! those that would wait longer for the data of other programs.
 //!
 //! On a full disk each partition is flushed separately, so that one that needs more space does not block the others.
 
@@ -25,6 +26,8 @@ use std::rc::Rc;
 
 /// Maximum partitions of a round that are written or synced at the same time.
 const WRITES_IN_FLIGHT: usize = 16;
+/// A sync takes about as long as a write of this size.
+const SYNC_BYTES: u64 = 1 << 20;
 
 impl<R: Runtime> SegmentWriter<R> {
     /// Flushes partitions together, and returns the result of each. The caller must hold their segments locks.
@@ -146,7 +149,9 @@ impl<R: Runtime> SegmentWriter<R> {
             flushed.filter(|flushed| !flushed.is_synced).map(|flushed| (partition, flushed))
         });
         let dirty: Vec<_> = dirty.collect();
-        if dirty.len() < self.options.shared_sync_partitions {
+        // The node's own writes are direct, so what is dirty in the page cache belongs to other programs.
+        if dirty.len() < self.options.shared_sync_partitions || self.rt.dirty_bytes() > dirty.len() as u64 * SYNC_BYTES
+        {
             return Ok(());
         }
         let (partition, flushed) = dirty[0];

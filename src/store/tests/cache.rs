@@ -1,11 +1,10 @@
 //! Tests of the memory for flushed batches: how it follows the machine's free memory, and how it is freed.
 
 use super::harness::*;
-use crate::cache::flushed_batches::{CACHE_SMALL, STEP};
+use crate::cache::flushed_batches::CACHE_SMALL;
 use crate::*;
 use bytes::Bytes;
 use coreline_formats::ids::Offset;
-use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
 use std::cell::{Cell, RefCell};
@@ -88,157 +87,6 @@ fn the_cache_follows_the_free_memory() {
         fill(&store).await;
         assert!(cached() > FILLED, "memory is back: {} bytes", cached());
         assert_eq!(read_all(&store, id(0), 0, 50_000).await.len(), 120);
-    });
-}
-
-/// Opens a store with one partition and a cache of 50,000 bytes that may grow.
-async fn open_growing(node: &SimNode) -> Store {
-    open_growing_with(node, small_config(), CACHE_MAX as i64).await
-}
-
-/// The same for a partition with these settings. `spare` is the number of bytes that the machine has left.
-async fn open_growing_with(node: &SimNode, config: LogConfig, spare: i64) -> Store {
-    let options = StoreOptions {
-        cache_bytes_max: 50_000,
-        cache_bytes_grown: CACHE_MAX,
-        spare_memory: Some(Arc::new(move || spare)),
-        ..dying_options(0, &Fatals::default())
-    };
-    let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
-    store.assign(spec(0, 0, config));
-    store.assignments_complete();
-    store
-}
-
-/// Appends and flushes `batches` batches of 10,000 bytes, then reads the one at `offset`.
-async fn produce_and_consume(store: &Store, batches: u64, offset: i64) {
-    for n in 0..batches {
-        store.append(id(0), batch_of(&[n], 10_000), LOCAL).await.expect("acked");
-    }
-    flush(store, id(0)).await;
-    let read = store.log(id(0)).read_local(request(offset, 1)).await.expect("readable");
-    assert_eq!(read.end, Offset(offset + 1));
-}
-
-/// A consumer that had to read recent records from the disk finds later ones in memory.
-#[test]
-fn the_cache_grows_as_far_as_readers_need_it() {
-    let (world, node) = world(5);
-    world.block_on(async {
-        let store = open_growing(&node).await;
-        fill(&store).await;
-        for offset in 0..45 {
-            produce_and_consume(&store, 1, offset).await;
-        }
-        let missed = store.stats().cold_bytes;
-        assert!(missed > FILLED / 2, "{missed} bytes from the disk");
-        for offset in 45..90 {
-            produce_and_consume(&store, 1, offset).await;
-        }
-        let StoreStats { cold_bytes, cache_bytes, .. } = store.stats();
-        assert!(cold_bytes == missed && cache_bytes < FILLED + 60_000, "{cold_bytes} from disk, {cache_bytes} kept");
-    });
-}
-
-#[test]
-fn a_consumer_that_falls_behind_reads_from_memory() {
-    let (world, node) = world(7);
-    world.block_on(async {
-        let store = open_growing(&node).await;
-        for offset in 0..40 {
-            produce_and_consume(&store, 2, offset).await;
-        }
-        let StoreStats { cold_bytes, cache_bytes, .. } = store.stats();
-        assert!(cold_bytes == 0 && cache_bytes < FILLED + 60_000, "{cold_bytes} from disk, {cache_bytes} kept");
-        for offset in 40..120 {
-            produce_and_consume(&store, 2, offset).await;
-        }
-        let cached = store.stats().cache_bytes;
-        assert!((1_000_000..=CACHE_MAX as u64).contains(&cached), "it has stopped: {cached} bytes");
-    });
-}
-
-#[test]
-fn the_cache_stops_growing_when_its_readers_leave() {
-    for reader in ["kept up", "fell behind", "read a backlog"] {
-        let (world, node) = world(9);
-        world.block_on(async {
-            let store = open_growing(&node).await;
-            if reader == "read a backlog" {
-                fill(&store).await;
-                assert_eq!(read_all(&store, id(0), 0, 50_000).await.len(), 40);
-            } else {
-                for offset in 0..30 {
-                    produce_and_consume(&store, if reader == "kept up" { 1 } else { 2 }, offset).await;
-                }
-            }
-            let before = store.stats().cache_bytes;
-            fill(&store).await;
-            fill(&store).await;
-            let after = store.stats().cache_bytes;
-            // The limit may be 2 steps ahead, and the last read allows one more.
-            let allowed = if reader == "kept up" { 10_100 } else { 3 * STEP as u64 };
-            assert!(after <= before + allowed, "{reader}: from {before} to {after} bytes");
-        });
-    }
-}
-
-#[test]
-fn the_cache_does_not_grow_for_uploads() {
-    let (world, node) = world(10);
-    world.block_on(async {
-        let store = open_growing(&node).await;
-        for offset in 0..20 {
-            for n in 0..2 {
-                store.append(id(0), batch_of(&[n], 10_000), LOCAL).await.expect("acked");
-            }
-            flush(&store, id(0)).await;
-            store.log(id(0)).read_local_once(request(offset, 1)).await.expect("readable");
-        }
-        assert!(store.stats().cold_bytes > 0);
-        assert_eq!(store.cache.batches().most(), 50_000);
-    });
-}
-
-#[test]
-fn the_cache_stays_small_if_nobody_needs_more_or_memory_is_short() {
-    for why in ["no consumer", "it keeps up", "compacted", "memory is short"] {
-        let (world, node) = world(8);
-        world.block_on(async {
-            let config = LogConfig { compacted: why == "compacted", ..small_config() };
-            let store = open_growing_with(&node, config, if why == "memory is short" { -1 } else { 1 << 30 }).await;
-            for n in 0..40 {
-                if why != "no consumer" {
-                    // It asks for no bytes, so that it never reads from the disk.
-                    let asked =
-                        ReadRequest { at_least_one: false, ..request(if why == "it keeps up" { n } else { 0 }, 0) };
-                    store.log(id(0)).read_local(asked).await.expect("readable");
-                }
-                store.append(id(0), one_record(NOW, Some(b"key"), &[0; 10_000]), LOCAL).await.expect("acked");
-                flush(&store, id(0)).await;
-            }
-            let (cached, limit) = (store.stats().cache_bytes, store.cache.batches().most());
-            assert!(cached <= CACHE_SMALL as u64 && limit < 2 * CACHE_SMALL, "{why}: {cached} of {limit} bytes");
-        });
-    }
-}
-
-/// The disk is read in large pieces, however little a reader gets.
-#[test]
-fn the_cache_grows_only_by_what_readers_got() {
-    let (world, node) = world(6);
-    world.block_on(async {
-        let store = open_growing(&node).await;
-        fill(&store).await;
-        for offset in 0..5 {
-            // For a consumer, the cache would also keep what follows.
-            let asked = ReadRequest { isolation: Isolation::Replica, ..request(offset, 1) };
-            let read = store.log(id(0)).read_local(asked).await.expect("readable");
-            assert_eq!(decode(&read), [(offset, offset as u64)]);
-        }
-        fill(&store).await;
-        let cached = store.stats().cache_bytes;
-        assert!((90_000..=101_000).contains(&cached), "{cached} bytes");
     });
 }
 

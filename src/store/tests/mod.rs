@@ -67,6 +67,7 @@ mod moves;
 mod offers;
 mod packed_logs;
 mod producer_expiry;
+mod read_ahead;
 mod reading;
 mod real_disk;
 mod replica_moves;

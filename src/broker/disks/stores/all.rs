@@ -163,6 +163,14 @@ impl<R: Runtime> Stores<R> {
         }
     }
 
+    /// Returns true if light clients have written to one of the node's disks lately, or to a leader that it follows.
+    pub(crate) fn has_light_clients(&self, now: coreline_io::Monotonic) -> bool {
+        match &self.0 {
+            Layout::One(store) => store.disk().window(now).is_some(),
+            Layout::Several(shard) => shard.disks.online().any(|(_, dir)| dir.model.window(now).is_some()),
+        }
+    }
+
     /// See [`LogStore::shutdown_within`]. A disk that is offline does not make the shutdown fail.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::{Monotonic, Runtime};
 use coreline_store::{
-    AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
+    AbortedTransaction, DiskWaits, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
     OffsetQuery, PartitionLog, PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
 };
 use coreline_tiering::{Manifest, TierError, Tiers};
@@ -185,10 +185,30 @@ impl<R: Runtime> WholeLog<'_, R> {
         request: ReadRequest,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
+        match self.read_now(&request) {
+            Some(result) => Ok(result),
+            // In a box: otherwise the future of each read would have space for it.
+            None => Box::pin(self.read_timed(request, until, &DiskWaits::default())).await,
+        }
+    }
+
+    /// Returns what [`Self::read`] would return, if that needs neither the disk nor tiered storage.
+    #[inline]
+    pub(crate) fn read_now(self, request: &ReadRequest) -> Option<ReadResult> {
+        let is_local = request.isolation == Isolation::Replica || self.tiered_spec().is_none();
+        if is_local { self.local.read_local_now(request) } else { None }
+    }
+
+    /// As [`Self::read_until`], and adds to `waits`.
+    pub(crate) async fn read_timed(
+        self,
+        request: ReadRequest,
+        until: Option<Monotonic>,
+        waits: &DiskWaits,
+    ) -> Result<ReadResult, ReadError> {
         let (local, spec) = match self.local.read_local_now(&request) {
             Some(result) => (Ok(result), self.tiered_spec()),
-            // In boxes: otherwise the future of each read would have space for them.
-            None => Box::pin(self.ask_local(move || self.local.read_local(request))).await,
+            None => Box::pin(self.ask_local(move || self.local.read_local_timed(request, waits))).await,
         };
         match spec.filter(|_| request.isolation != Isolation::Replica) {
             None => local,

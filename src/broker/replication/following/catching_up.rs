@@ -1,8 +1,8 @@
 //! Fetches the partitions in which this broker is far behind, on a connection of their own. What it takes, and when it
 //! rests, is decided by [`coreline_cluster::replication::catching_up`].
 //!
-//! It works in rounds. A round is one request, or on a [long link](coreline_cluster::replication::long_link) several, whose
-//! responses continue each other. Partitions change their turns and connections only between rounds.
+//! It works in rounds. A round has several requests, whose responses continue each other. Beside light clients it has one, unless
+//! the [link is long](coreline_cluster::replication::long_link), and a rest follows. Partitions change their turns and connections only between rounds.
 
 use super::{End, Fetcher, Follower, Purpose, Received, Terms};
 use crate::peers::Connection;
@@ -104,6 +104,12 @@ impl<R: Runtime> Follower<R> {
         Ok(())
     }
 
+    /// Returns true if no rate applies, and no light client would wait behind the records on this broker. The leader's clients have
+    /// its read budget.
+    fn may_stream(&self, fetcher: &Fetcher) -> bool {
+        !fetcher.behind.borrow().is_limited() && !self.shard.store.has_light_clients(self.shard.runtime.now())
+    }
+
     /// Plans the next round of a session that has `version` so far.
     fn next_round(&self, fetcher: &Fetcher, link: &Link, version: i16) -> Round {
         let terms = self.catch_up_terms(fetcher);
@@ -111,7 +117,11 @@ impl<R: Runtime> Follower<R> {
             return Round { requests: 1, version, terms: Terms { max_wait_ms: 0, max_bytes: ONLY_LIGHT, ..terms } };
         }
         let [bytes, bytes_max] = [terms.max_bytes, self.response_bytes_max()].map(|size| size.unsigned_abs() as usize);
-        let requests = link.requests(bytes, bytes_max);
+        let requests = if self.may_stream(fetcher) {
+            link.streamed_requests(bytes, bytes_max)
+        } else {
+            link.requests(bytes, bytes_max)
+        };
         // Throttles are checked between rounds.
         if requests == 1 || !self.overlaps_fsyncs.get() || fetcher.behind.borrow().is_limited() {
             return Round { requests: 1, version: 0, terms };
@@ -151,10 +161,10 @@ impl<R: Runtime> Follower<R> {
 
     /// Returns the rest after a round. Its round trip was no work for either broker, and the next one is a rest, too.
     fn rest_after(&self, fetcher: &Fetcher, took: Duration, round_trip: Duration) -> Duration {
-        let leaders = self.leaders_to_catch_up_with();
+        let (leaders, streams) = (self.leaders_to_catch_up_with(), self.may_stream(fetcher));
         let mut behind = fetcher.behind.borrow_mut();
         let rest = behind.rest_after(took.saturating_sub(round_trip), leaders).saturating_sub(round_trip);
-        let bytes = behind.take_bytes();
+        let (rest, bytes) = (if streams { Duration::ZERO } else { rest }, behind.take_bytes());
         if behind.is_paced() { rest.max(self.shard.move_pace.copied(bytes, self.shard.runtime.now())) } else { rest }
     }
 

@@ -56,7 +56,7 @@ pub(super) fn open_files(machine: &Machine<'_>) -> Option<Finding> {
 }
 
 pub(super) fn locked_memory(machine: &Machine<'_>) -> Option<Finding> {
-    let remedy = "Set LimitMEMLOCK=64M in the node's systemd unit, as the package does, or raise ulimit -l.";
+    let remedy = "Set LimitMEMLOCK=infinity in the node's systemd unit, as the package does, or raise ulimit -l.";
     limit(machine, ("Max locked memory", 0), LOCKED_BYTES_MIN, bytes, remedy)
 }
 

@@ -46,7 +46,8 @@ class Service:
         users = [line.split(":") for line in (self.machine.root / "etc/passwd").read_text().splitlines()]
         user, group = next((int(parts[2]), int(parts[3])) for parts in users if parts[0] == lines["User"])
         assert user != 0
-        limits = {resource.RLIMIT_MEMLOCK: 2**20 * int(lines["LimitMEMLOCK"].removesuffix("M")), resource.RLIMIT_NOFILE: int(lines["LimitNOFILE"])}
+        assert lines["LimitMEMLOCK"] == "infinity"
+        limits = {resource.RLIMIT_MEMLOCK: resource.getrlimit(resource.RLIMIT_MEMLOCK)[1], resource.RLIMIT_NOFILE: int(lines["LimitNOFILE"])}
         place = Place(self.machine.root, user, group, lines["WorkingDirectory"], self.machine.environment, limits)
         # The names of sockets are short: this one is bound from its own directory.
         os.chdir(self.machine.root / "run")
