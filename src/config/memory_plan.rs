@@ -171,7 +171,8 @@ impl BrokerConfig {
     #[must_use]
     pub fn planned_bytes(&self, shards: usize) -> u64 {
         let of_shard = (self.cache_bytes as u64).saturating_add(self.unflushed_bytes as u64);
-        let of_shard = of_shard.saturating_add(self.replication_bytes_of_shard());
+        // Only a core with many connections uses more, and then within 1/8 of the memory.
+        let of_shard = of_shard.saturating_add(self.replication_bytes_of_shard().min(2 * REPLICA_FETCH_DEFAULT));
         let of_shard = of_shard.saturating_add(self.tiering_bytes_of_shard());
         let of_shard = of_shard.saturating_add(self.backup_bytes_of_shard());
         let of_shard = of_shard.saturating_add(self.share_bytes_of_shard(shards) as u64);
@@ -227,7 +228,7 @@ mod tests {
             let buffers = crate::resolve_cleaner(&member, Default::default()).dedupe_buffers;
             assert_eq!((member.replica_fetch_bytes as u64 / MIB, buffers), expected, "{usable} for {shards}");
             let for_replication = member.planned_bytes(shards) - alone.planned_bytes(shards);
-            assert_eq!(for_replication, 2 * expected.0 * MIB * shards as u64);
+            assert_eq!(for_replication, 2 * expected.0.min(64) * MIB * shards as u64);
             assert!(member.planned_bytes(shards) <= usable / 2, "{usable} for {shards}");
         }
     }

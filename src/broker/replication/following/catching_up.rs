@@ -79,6 +79,8 @@ impl<R: Runtime> Follower<R> {
                 select(joined, pin!(self.shard.runtime.sleep(throttled_for))).await;
                 continue;
             }
+            // Before the round: afterwards, its partitions no longer have their turns.
+            let streams = self.may_stream(fetcher);
             let round = self.next_round(fetcher, &link, version);
             if std::mem::replace(&mut version, round.version) != round.version {
                 fetcher.following.borrow_mut().begin();
@@ -95,7 +97,7 @@ impl<R: Runtime> Follower<R> {
                 }
                 largest => link.round_ended(took, largest?),
             }
-            let rest = self.rest_after(fetcher, took, link.round_trip());
+            let rest = self.rest_after(fetcher, took, link.round_trip(), streams);
             if !rest.is_zero() {
                 // Producers may wait for a partition that joins.
                 select(fetcher.joined.notified(), pin!(self.shard.runtime.sleep(rest))).await;
@@ -160,8 +162,8 @@ impl<R: Runtime> Follower<R> {
     }
 
     /// Returns the rest after a round. Its round trip was no work for either broker, and the next one is a rest, too.
-    fn rest_after(&self, fetcher: &Fetcher, took: Duration, round_trip: Duration) -> Duration {
-        let (leaders, streams) = (self.leaders_to_catch_up_with(), self.may_stream(fetcher));
+    fn rest_after(&self, fetcher: &Fetcher, took: Duration, round_trip: Duration, streams: bool) -> Duration {
+        let leaders = self.leaders_to_catch_up_with();
         let mut behind = fetcher.behind.borrow_mut();
         let rest = behind.rest_after(took.saturating_sub(round_trip), leaders).saturating_sub(round_trip);
         let (rest, bytes) = (if streams { Duration::ZERO } else { rest }, behind.take_bytes());
