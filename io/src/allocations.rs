@@ -1,11 +1,14 @@
-//! Counts the allocations of each thread, for a metric of allocations per request.
+//! The allocator of the binary. It counts the allocations of each thread, for a metric of allocations per request.
 
+use crate::free_lists::{self, Class};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
+pub use crate::free_lists::with_free_lists;
+
 thread_local!(static COUNT: Cell<u64> = const { Cell::new(0) });
 
-/// The system's allocator with a counter per thread; counting costs one addition. To use it, declare it as the
+/// The system's allocator with a counter per thread, and with lists of free blocks on shards. To use it, declare it as the
 /// `#[global_allocator]` of the program.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CountingAllocator;
@@ -15,34 +18,60 @@ fn count() {
     COUNT.with(|count| count.set(count.get().wrapping_add(1)));
 }
 
-// SAFETY: `System` does all the work and has the same contract; counting neither allocates nor unwinds.
+/// Returns the layout that [`System`] knows for a block. It is at least as large and as aligned as `layout`.
+#[inline]
+fn rounded(layout: Layout) -> Layout {
+    Class::of(layout).map_or(layout, Class::layout)
+}
+
+// SAFETY: each block is one of `System`, with the `rounded` layout. Neither counting nor the lists allocate or unwind.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for CountingAllocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count();
-        // SAFETY: the caller keeps the contract of `alloc`, which is the same for `System`.
-        unsafe { System.alloc(layout) }
+        match Class::of(layout).and_then(free_lists::take) {
+            Some(block) => block.as_ptr(),
+            // SAFETY: the caller keeps the contract of `alloc`, which is the same for `System`.
+            None => unsafe { System.alloc(rounded(layout)) },
+        }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count();
         // SAFETY: the caller keeps the contract of `alloc_zeroed`, which is the same for `System`.
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { System.alloc_zeroed(rounded(layout)) }
     }
 
     #[inline]
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count();
-        // SAFETY: the caller keeps the contract of `realloc`, which is the same for `System`.
-        unsafe { System.realloc(memory, layout, size) }
+        // SAFETY: the caller promises a block of this allocator, and a size that is valid for its alignment. The copy stays
+        // within both blocks, which are distinct.
+        unsafe {
+            let new_layout = Layout::from_size_align_unchecked(size, layout.align());
+            if Class::of(layout).or(Class::of(new_layout)).is_none() {
+                count();
+                return System.realloc(memory, layout, size);
+            }
+            let moved = self.alloc(new_layout);
+            if !moved.is_null() {
+                moved.copy_from_nonoverlapping(memory, size.min(layout.size()));
+                self.dealloc(memory, layout);
+            }
+            moved
+        }
     }
 
     #[inline]
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        // SAFETY: the caller keeps the contract of `dealloc`, which is the same for `System`.
-        unsafe { System.dealloc(memory, layout) }
+        // SAFETY: the caller gives up a block of this allocator, which has the `rounded` layout.
+        unsafe {
+            match Class::of(layout) {
+                Some(class) => free_lists::free(memory, class),
+                None => System.dealloc(memory, layout),
+            }
+        }
     }
 }
 

@@ -20,6 +20,7 @@ pub mod disk;
 pub mod epoll;
 pub mod error;
 pub mod file_system;
+mod free_lists;
 mod give_way;
 pub mod kernel;
 #[cfg(feature = "uring")]

@@ -160,7 +160,9 @@ where
                 return Ok(());
             }
             let ShardsOptions { runtime: options, shutdown, .. } = options;
-            executor.run(options, |runtime| Box::pin(shard_main(runtime, shard, ends, running, shutdown, main)))
+            coreline_io::allocations::with_free_lists(|| {
+                executor.run(options, |runtime| Box::pin(shard_main(runtime, shard, ends, running, shutdown, main)))
+            })
         });
         match thread {
             Ok(thread) => threads.push((shard, thread)),
