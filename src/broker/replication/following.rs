@@ -506,7 +506,7 @@ impl<R: Runtime> Follower<R> {
         }
         fetcher.connecting.idle();
         let (mut commits, mut work) = (Vec::with_capacity(response.partitions.len()), 0);
-        let is_kept = batch_memory::is_worth_keeping(&response.partitions);
+        let is_kept = batch_memory::is_worth_keeping(response.partitions.iter().map(|news| &news.records[..]));
         for news in response.partitions {
             if work >= UNINTERRUPTED_BYTES {
                 work = 0;

@@ -89,6 +89,12 @@ mod tests {
     }
 
     #[test]
+    fn a_stream_has_as_many_requests_as_fit_its_memory() {
+        let requests = |(rounds, bytes)| after(rounds, 200, 1000, bytes).0.streamed_requests(MIB, 10 * MIB);
+        assert_eq!([(0, MIB), (1, MIB), (1, 8 * MIB), (1, 50 * MIB)].map(requests), [1, STREAMED, 2, 1]);
+    }
+
+    #[test]
     fn a_long_link_gets_more_requests_and_a_slow_disk_does_not() {
         // The rounds, the round trip, the time of the disks, and the size of responses; then requests and probes.
         for (given @ (rounds, round_trip_us, work_us, bytes), expected) in [

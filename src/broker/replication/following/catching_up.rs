@@ -2,7 +2,8 @@
 //! rests, is decided by [`coreline_cluster::replication::catching_up`].
 //!
 //! It works in rounds. A round has several requests, whose responses continue each other. Beside light clients it has one, unless
-//! the [link is long](coreline_cluster::replication::long_link), and a rest follows. Partitions change their turns and connections only between rounds.
+//! the [link is long](coreline_cluster::replication::long_link), and a rest follows. Partitions change their turns and
+//! connections only between rounds.
 
 use super::{End, Fetcher, Follower, Purpose, Received, Terms};
 use crate::peers::Connection;
@@ -81,7 +82,7 @@ impl<R: Runtime> Follower<R> {
             }
             // Before the round: afterwards, its partitions no longer have their turns.
             let streams = self.may_stream(fetcher);
-            let round = self.next_round(fetcher, &link, version);
+            let round = self.next_round(fetcher, &link, version, streams);
             if std::mem::replace(&mut version, round.version) != round.version {
                 fetcher.following.borrow_mut().begin();
             }
@@ -113,17 +114,13 @@ impl<R: Runtime> Follower<R> {
     }
 
     /// Plans the next round of a session that has `version` so far.
-    fn next_round(&self, fetcher: &Fetcher, link: &Link, version: i16) -> Round {
+    fn next_round(&self, fetcher: &Fetcher, link: &Link, version: i16, streams: bool) -> Round {
         let terms = self.catch_up_terms(fetcher);
         if link.needs_probe() {
             return Round { requests: 1, version, terms: Terms { max_wait_ms: 0, max_bytes: ONLY_LIGHT, ..terms } };
         }
         let [bytes, bytes_max] = [terms.max_bytes, self.response_bytes_max()].map(|size| size.unsigned_abs() as usize);
-        let requests = if self.may_stream(fetcher) {
-            link.streamed_requests(bytes, bytes_max)
-        } else {
-            link.requests(bytes, bytes_max)
-        };
+        let requests = if streams { link.streamed_requests(bytes, bytes_max) } else { link.requests(bytes, bytes_max) };
         // Throttles are checked between rounds.
         if requests == 1 || !self.overlaps_fsyncs.get() || fetcher.behind.borrow().is_limited() {
             return Round { requests: 1, version: 0, terms };
