@@ -8,6 +8,7 @@ use coreline_security::authorizer::AuthorizerRules;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -40,6 +41,23 @@ fn only_who_may_read_a_topic_learns_that_it_exists() {
         let by_id = [id("open"), id("hidden"), Uuid::from_u128(1)].map(|id| topic.clone().with_topic_id(id));
         let unknown = ErrorCode::UnknownTopicId.code();
         assert_eq!(codes(client.ask(13, &request(by_id.to_vec())).await), [0, REFUSED, unknown]);
+    });
+}
+
+#[test]
+fn records_are_deleted_only_with_the_right_to_do_it() {
+    let node = Node::start_guarded(1, AuthorizerRules::default());
+    node.world.block_on(async {
+        node.create("orders", 1, &[]).await;
+        let mut client = node.connect().await;
+        let topic = DeleteRecordsTopic::default().with_name(text("orders").into());
+        let topic = topic.with_partitions(vec![DeleteRecordsPartition::default()]);
+        let request = m::DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        for operation in [Operation::Read, Operation::Write, Operation::Alter, Operation::Delete] {
+            allow(&node, operation, ResourceKind::Topic, "orders");
+            let expected = if operation == Operation::Delete { 0 } else { REFUSED };
+            assert_eq!(client.ask(2, &request).await.topics[0].partitions[0].error_code, expected, "{operation:?}");
+        }
     });
 }
 
