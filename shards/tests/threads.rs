@@ -30,7 +30,7 @@ fn options(least: usize) -> Vec<ShardsOptions> {
     show_panics();
     let cores = CoreSelection::All.resolve().unwrap().len().min(4);
     if cores < least {
-        eprintln!("skipped: needs {least} cores, has {cores}");
+        coreline_test_features::skip(&format!("needs {least} cores, has {cores}"));
         return Vec::new();
     }
     let options = |backend| ShardsOptions { cores: CoreSelection::Count(cores), backend, ..ShardsOptions::default() };

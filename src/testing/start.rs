@@ -181,7 +181,9 @@ impl SmallDisk {
         };
         let made = run("mkfs.ext4", &["-q"], &[&image]) && run("mount", &["-o", "loop"], &[&image, &at]);
         if !made {
-            eprintln!("skipped: mkfs.ext4 and mount -o loop do not work here (they need root and loop devices)");
+            coreline_test_features::skip(
+                "mkfs.ext4 and mount -o loop do not work here (they need root and loop devices)",
+            );
         }
         made.then_some(Self(dir))
     }
@@ -195,7 +197,7 @@ impl SmallDisk {
         let mounted = Command::new("mount").args(["-t", "ramfs", "ramfs"]).arg(&at).output();
         let is_mounted = mounted.is_ok_and(|done| done.status.success());
         if !is_mounted {
-            eprintln!("skipped: mount -t ramfs does not work here (it needs root)");
+            coreline_test_features::skip("mount -t ramfs does not work here (it needs root)");
         }
         is_mounted.then_some(Self(dir))
     }

@@ -117,7 +117,7 @@ mod without_direct_io {
     #[test]
     fn files_and_directories() {
         let Some(ramfs) = Ramfs::mount() else {
-            return eprintln!("skipped: mount -t ramfs does not work here (it needs root)");
+            return coreline_test_features::skip("mount -t ramfs does not work here (it needs root)");
         };
         macro_rules! run_all {
             (files: [$($file:ident),* $(,)?] dirs: [$($dir:ident),* $(,)?] $($others:tt)*) => {

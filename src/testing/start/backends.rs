@@ -56,7 +56,7 @@ fn a_node_that_insists_on_io_uring_says_how_to_get_it() {
 #[test]
 fn data_in_memory_outlive_the_process_and_no_more() {
     let Ok(dir) = tempfile::tempdir_in("/dev/shm") else {
-        return eprintln!("skipped: /dev/shm cannot be written");
+        return coreline_test_features::skip("/dev/shm cannot be written");
     };
     let data = format!("log.dirs={}", dir.path().join("data").display());
     kill_in_turn(dir.path(), &data, "all data is lost on reboot");

@@ -130,7 +130,7 @@ fn a_stopped_core_fails_the_liveness_check() {
     if tracer.stdout.as_mut().expect("piped").read(&mut [0]).expect("a pipe") == 1 {
         fails_with(&node, "/health/live", "core 1 is not responding", "stopped_core");
     } else {
-        eprintln!("skipped: ptrace is not allowed here");
+        coreline_test_features::skip("ptrace is not allowed here");
     }
     tracer.wait().expect("it ends with its input");
     node.stop();

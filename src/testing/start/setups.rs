@@ -71,7 +71,7 @@ fn a_browser_cannot_use_a_foreign_name_on_any_address() {
     // The node does not count this address as loopback, although only this machine reaches it.
     const HOST: &str = "[::ffff:127.0.0.1]";
     if std::net::TcpListener::bind(format!("{HOST}:0")).is_err() {
-        return eprintln!("skipped: this machine has no IPv6");
+        return coreline_test_features::skip("this machine has no IPv6");
     }
     let (dir, beside) = (directory(), directory());
     let node = Node::start(dir.path(), &["coreline.cores=1", &format!("coreline.http.listener={HOST}:0")]);
