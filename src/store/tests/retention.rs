@@ -58,6 +58,22 @@ fn by_size_the_oldest_go_and_their_files_later() {
 }
 
 #[test]
+fn the_size_limit_applies_to_a_log_that_is_not_loaded() {
+    let (world, node) = world(89);
+    let fatals = Fatals::default();
+    world.block_on(async { filled(&node, &fatals, 11, small_config()).await.shutdown().await.expect("closes") });
+    restart(&node);
+    world.block_on(async {
+        let store = open(&node, &fatals, 1, 1).await;
+        for (retention_bytes, expected) in [(400 << 10, None), (200 << 10, Some(Offset(6)))] {
+            store.reconfigure(id(0), Arc::new(LogConfig { retention_bytes, retention_ms: -1, ..small_config() }));
+            store.retention.retain_all().await;
+            assert_eq!(store.log(id(0)).local_end_offsets().map(|ends| ends.log_start), expected);
+        }
+    });
+}
+
+#[test]
 fn by_age_all_goes_and_offsets_go_on() {
     in_world(71, async |_, node| {
         let fatals = Fatals::default();

@@ -23,8 +23,9 @@ use coreline_formats::protocol::mirror::{
 };
 use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::{InitProducerIdRequest, TopicName, WriteTxnMarkersRequest};
+use kafka_protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, TopicName, WriteTxnMarkersRequest};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -347,6 +348,30 @@ fn with_fake(seed: u64, offsets: &[i64], throttle: i64, test: impl AsyncFnOnce(&
         create(&mut target, source.address.to_string(), flag::NO_GROUPS | flag::NO_ACLS | flag::NO_QUOTAS, throttle)
             .await;
         test(&source, &mut target).await;
+    });
+}
+
+#[test]
+fn a_promotion_aborts_a_transaction_whose_marker_was_lost_with_the_source() {
+    with_fake(1, &[0], 0, async |source, target| {
+        let partition = ListOffsetsPartition::default().with_timestamp(LATEST);
+        let topic = ListOffsetsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![partition]);
+        let request =
+            ListOffsetsRequest::default().with_replica_id(CONSUMER).with_isolation_level(1).with_topics(vec![topic]);
+        let is_stable_to = async |world: &World, expected| {
+            let connection = Connection::open(world, "reader").await.map_err(lost)?;
+            let found =
+                connection.call(8, &request, REQUEST_TIMEOUT).await.map_err(lost)?.topics[0].partitions[0].offset;
+            (found == expected).then_some(()).ok_or(format!("the last stable offset is {found}"))
+        };
+        reaches(target, 1).await;
+        source.conduct.set(Conduct::WithoutMarker);
+        source.offsets.borrow_mut().push(1);
+        reaches(target, 2).await;
+        target.until("the transaction is open", async |world| is_stable_to(world, 1).await).await;
+        source.conduct.set(Conduct::Down);
+        alter(target, Action::Promote, flag::FORCE).await;
+        target.until("a marker ends the transaction", async |world| is_stable_to(world, 3).await).await;
     });
 }
 

@@ -6,8 +6,8 @@ use crate::small_cluster::TOPIC;
 use crate::world::PORT;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{LeaderEpoch, Offset};
-use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{BatchBuilder, TRANSACTIONAL};
 use coreline_io::sim::{SimNode, SimRng, SimRuntime};
 use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, TaskGroup, Tasks};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -54,6 +54,8 @@ pub(crate) enum Conduct {
     Corrupt,
     /// Its last record is in an open transaction.
     InTransaction,
+    /// Sends the records of a transaction, and never its marker.
+    WithoutMarker,
     /// Responds to a fetch as Kafka does above a quota: with no partitions, and a throttle time.
     Throttling,
     /// Responds to a fetch with `NOT_LEADER_OR_FOLLOWER`, although its metadata name it as the leader.
@@ -214,7 +216,11 @@ impl FakeSource {
     async fn read(&self, request: &FetchRequest, offsets: &[i64]) -> Bytes {
         let from = request.topics[0].partitions[0].fetch_offset;
         let batch = |offset: &i64| {
-            BatchBuilder::default()
+            let mut builder = BatchBuilder::default();
+            if self.conduct.get() == Conduct::WithoutMarker {
+                builder = builder.attributes(TRANSACTIONAL).producer(ProducerId(1 << 30), ProducerEpoch(0), 0);
+            }
+            builder
                 .push(1, Some(b"key"), Some(&[self.filling.get(); VALUE_BYTES]))
                 .build(Offset(*offset), LeaderEpoch(0))
         };
