@@ -124,6 +124,20 @@ fn memory_is_used_only_while_another_reader_follows_and_the_machine_has_it() {
 }
 
 #[test]
+fn a_replay_leaves_the_newest_records_in_memory() {
+    with_backlog(2, 100, MIB, async |backlog| {
+        backlog.store.append(id(1), batch_of(&[100], 1000), LOCAL).await.expect("acked");
+        flush(&backlog.store, id(1)).await;
+        let mut offset = 0;
+        while offset < 100 {
+            backlog.read(0, &mut offset, 5).await;
+        }
+        assert!(backlog.waits_of(1, request(100, 2000)).await.device.get().is_zero());
+        assert!(!backlog.waits_of(0, request(0, 51_000)).await.device.get().is_zero(), "the replay did not fit");
+    });
+}
+
+#[test]
 fn a_reader_that_continues_does_not_wait_also_beside_9_others() {
     with_backlog(1, 200, 64 * MIB, async |backlog| {
         for step in 0..20 {

@@ -116,6 +116,9 @@ def slow_readers(cluster):
         reader.read_to(1)
         fetchers = [stack.enter_context(closing(Fetcher(cluster.port(1), "old"))) for _ in UNREAD]
         for fetcher, (offset, size) in zip(fetchers, UNREAD):
+            # The first one stays with MSG_ZEROCOPY.
+            if offset:
+                begin_splicing(fetcher, offset)
             until("a response with records arrives", lambda: leave_unread(fetcher, offset, size))
         assert node.process_io("read_bytes") - before >= 8 * MIB, "the records did not come from the disk"
         replay(node, "other")
@@ -124,6 +127,13 @@ def slow_readers(cluster):
             replay(node, "other")
         for fetcher, (offset, _) in zip(fetchers, UNREAD):
             check_response(fetcher, offset)
+
+
+def begin_splicing(fetcher, offset):
+    """A new connection tries MSG_ZEROCOPY, and is spliced only after the kernel has reported that it had to copy."""
+    for _ in range(3):
+        until("a response with records arrives", lambda: leave_unread(fetcher, offset, MIB))
+        fetcher.response()
 
 
 def leave_unread(fetcher, offset, size):
@@ -177,6 +187,21 @@ def single(home, settings):
             assert moved.returncode == 0 or "is already on core 0" in moved.stderr, moved.stderr
         yield cluster
         cluster.check_running()
+
+
+def test_a_page_is_evicted_while_only_a_socket_has_it(home, settings):
+    """The response reaches the end of its log, so the cache keeps the page for no reader."""
+    with Cluster(home, settings | {"coreline.cores": 1}, brokers=[1], controllers=[1]) as cluster:
+        begin(cluster)
+        produce(cluster[1], "old", range(MIB // RECORD_BYTES))
+        cluster.stop(1)
+        cluster.start(1)
+        with closing(Fetcher(cluster.port(1), "old")) as fetcher:
+            begin_splicing(fetcher, 0)
+            until("a response with records arrives", lambda: leave_unread(fetcher, 0, MIB))
+            for _ in range(2):
+                replay(cluster[1], "other")
+            check_response(fetcher, 0)
 
 
 def test_records_are_deleted(single):
