@@ -1,4 +1,4 @@
-"""Counts what reaches a block device: bench_flushes.py DIRECTORY FILE_SYSTEM…. See scripts/bench/flushes.
+"""Counts what reaches a block device: flushes.py DIRECTORY FILE_SYSTEM…. See scripts/bench/flushes.
 
 A loop device has a write cache, but no forced unit access (FUA). So the kernel follows each write that asks for FUA, such as the commit
 record of a file system's journal, with a flush of its own.

@@ -4,6 +4,8 @@ failed=() beside_name='' beside_group='' scratch=$(mktemp -d)
 trap '[ -z "$beside_group" ] || { kill -- "-$beside_group" && wait; } 2> /dev/null || true; rm -rf "$scratch"' EXIT
 # Otherwise Ctrl-C would only fail a step that handles the signal.
 trap 'exit 130' INT
+export CORELINE_SKIPPED=$scratch/skipped
+touch "$CORELINE_SKIPPED"
 
 step() { # step NAME COMMAND…
   printf '\n== %s (at %s s)\n' "$1" "$SECONDS"
@@ -35,6 +37,7 @@ has_tested() { [ -e "$scratch/tested" ]; }
 
 finish() {
   await_beside
+  [ ! -s "$CORELINE_SKIPPED" ] || step "skipped tests" sort -u "$CORELINE_SKIPPED"
   [ ${#failed[@]} = 0 ] || { printf '== FAILED: %s\n' "${failed[@]}" >&2; exit 1; }
 }
 

@@ -18,6 +18,7 @@ def long(name, minutes, *values):
     return pytest.param(*values, id=name, marks=pytest.mark.long(minutes=minutes))
 
 
+@pytest.mark.first
 @pytest.mark.long(minutes=SIMULATION_MINUTES)
 @pytest.mark.parametrize("turn", range(3))
 @pytest.mark.parametrize("bias", [pytest.param(None, id="any"), *BIASES])

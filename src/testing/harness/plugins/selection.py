@@ -5,6 +5,7 @@ import random
 import shutil
 import subprocess
 import time
+import zlib
 from functools import cache
 
 import pytest
@@ -23,7 +24,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def _minutes(item: pytest.Item) -> float:
     mark = item.get_closest_marker("long")
-    return float(mark.kwargs.get("minutes", 1)) if mark else 0
+    minutes = mark.kwargs.get("minutes", 1) if mark else 0
+    return float(minutes() if callable(minutes) else minutes)
 
 
 # Before -k and -m, so that a test's share does not depend on them.
@@ -36,12 +38,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     left_out = set() if config.option.long else set(long)
     if config.option.share is not None:
         rotating = [item for item in items if item.get_closest_marker("rotating") and item not in long]
-        left_out.update(item for index, item in enumerate(rotating) if (index - config.option.share) % SHARES)
+        # By name, so that a new test moves no other one into a share that has just run.
+        left_out.update(item for item in rotating if (zlib.crc32(item.nodeid.encode()) - config.option.share) % SHARES)
     config.hook.pytest_deselected(items=[*left_out])
     items[:] = [item for item in items if item not in left_out]
     if config.option.deadline:
         # Otherwise the same tests would never fit.
         random.Random(config.option.deadline).shuffle(items)
+        first = {item.nodeid.partition("[")[0]: item for item in items if item.get_closest_marker("first")}.values()
+        items.sort(key=lambda item: (0, _minutes(item)) if item in first else (1, 0))
     else:
         # The slow ones first, so that no worker is left with one at the end.
         items.sort(key=lambda item: not item.get_closest_marker("rotating"))
@@ -75,7 +80,11 @@ def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> None:
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """A run that has skipped all its tests has shown nothing."""
+    """Hands the skipped tests to the summary of scripts/test. A run that has skipped all its tests has shown nothing."""
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
-    if reporter and session.exitstatus == pytest.ExitCode.OK and "skipped" in reporter.stats and "passed" not in reporter.stats:
+    if not reporter or "skipped" not in reporter.stats or hasattr(session.config, "workerinput"):
+        return
+    with open(os.environ.get("CORELINE_SKIPPED", os.devnull), "a") as file:
+        file.writelines(f"SKIPPED {one.nodeid}: {one.longrepr[2].removeprefix('Skipped: ')}\n" for one in reporter.stats["skipped"])
+    if session.exitstatus == pytest.ExitCode.OK and "passed" not in reporter.stats:
         session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED

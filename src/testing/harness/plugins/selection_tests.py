@@ -18,7 +18,8 @@ def test_tool(): raise Unavailable("needs a hammer")
 @pytest.mark.rotating
 @pytest.mark.parametrize("n", range(13))
 def test_rotating(n): pass
-@pytest.mark.long(minutes=1)
+@pytest.mark.first
+@pytest.mark.long(minutes=lambda: 1)
 def test_minute(): pass
 @pytest.mark.long(minutes=600)
 def test_hours(): pass
@@ -26,7 +27,9 @@ def test_hours(): pass
 
 
 @pytest.fixture
-def run(tmp_path):
+def run(tmp_path, monkeypatch):
+    monkeypatch.setenv("CORELINE_SKIPPED", str(tmp_path / "skipped"))
+
     def run(*flags, code=0):
         (tmp_path / "test_examples.py").write_text(EXAMPLES)
         done = attempt(sys.executable, "-m", "pytest", "-c", TESTING / "pyproject.toml", "--rootdir", tmp_path, "-vv", tmp_path, *flags)
@@ -36,16 +39,18 @@ def run(tmp_path):
     return run
 
 
-def test_a_share_has_every_tenth_rotating_test(run):
-    assert run("--share", 2)[0] == {"quick", "rotating[2]", "rotating[12]"}
-    assert run("--share", 19)[0] == {"quick", "rotating[9]"}
+def test_each_rotating_test_is_in_one_share(run):
+    passed = [name for share in range(5, 15) for name in run("--share", share)[0]]
+    assert sorted(passed) == sorted(10 * ["quick"] + [f"rotating[{n}]" for n in range(13)])
 
 
-def test_what_does_not_run_is_named(run):
+def test_what_does_not_run_is_named(run, tmp_path):
     passed, said = run("--long", "--deadline", int(time.time()) + 3600)
     assert passed == {"quick", "minute", *(f"rotating[{n}]" for n in range(13))}
-    assert re.search(r"^SKIPPED .*test_hours .*did not fit", said, re.M)
-    assert re.search(r"^SKIPPED .*test_tool .*needs a hammer", said, re.M)
+    assert re.findall(r"::test_(\S+) PASSED", said)[0] == "minute"
+    for text in said, (tmp_path / "skipped").read_text():
+        assert re.search(r"^SKIPPED .*test_hours\b.*did not fit", text, re.M)
+        assert re.search(r"^SKIPPED .*test_tool\b.*needs a hammer", text, re.M)
 
 
 def test_skipping_everything_is_no_success(run):
