@@ -54,6 +54,9 @@ unsafe impl GlobalAlloc for CountingAllocator {
                 count();
                 return System.realloc(memory, layout, size);
             }
+            if Class::of(layout) == Class::of(new_layout) {
+                return memory;
+            }
             let moved = self.alloc(new_layout);
             if !moved.is_null() {
                 moved.copy_from_nonoverlapping(memory, size.min(layout.size()));

@@ -55,9 +55,9 @@ thread_local!(static LISTS: FreeLists = const {
 
 /// Runs `work`, during which this thread keeps up to 1 MiB of the blocks that it frees.
 pub fn with_free_lists<T>(work: impl FnOnce() -> T) -> T {
-    LISTS.with(|lists| lists.is_on.set(true));
+    let was_on = LISTS.with(|lists| lists.is_on.replace(true));
     let result = work();
-    LISTS.with(|lists| lists.is_on.set(false));
+    LISTS.with(|lists| lists.is_on.set(was_on));
     free_all();
     result
 }
