@@ -1,7 +1,8 @@
 """The record cache must grow only while somebody reads from it, and its page faults must not be the shard's.
 
 A consumer reads the end of a topic and leaves; another one reads a backlog from the disk and leaves. Each time, producers go on alone.
-Then a consumer falls behind and stays, for which the cache must grow. With --control nobody reads before that.
+Then a consumer falls behind and stays, for which it may grow only by pieces from the disk.
+With --control nobody reads before that.
 """
 
 # tests: long=1 alone
@@ -56,4 +57,4 @@ with Cluster(*ONE, "coreline.journal.bytes=33554432", count=1) as cluster:
         is_right &= cache <= 24 and resident <= 96
     cache, _, faults = growth(fall_behind)
     figures.append(f"for a slow consumer, it grew by {cache} MiB, with {faults // max(cache, 1)} faults per MiB")
-    finish(is_right and cache >= 128 and faults <= FAULTS_PER_MIB_MAX * cache, "; ".join(figures))
+    finish(is_right and 0 < cache <= 64 and faults <= FAULTS_PER_MIB_MAX * cache, "; ".join(figures))
