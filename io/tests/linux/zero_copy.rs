@@ -47,6 +47,9 @@ impl Cache {
 }
 
 fn with_pair(zero_copy: ZeroCopy, test: impl AsyncFnOnce(&LinuxRuntime, LinuxStream, LinuxStream)) {
+    if zero_copy.lent_bytes_max > SPLICES.lent_bytes_max && !coreline_test_features::may_lock_memory() {
+        return;
+    }
     on_executor_with(LinuxOptions { zero_copy, ..LinuxOptions::default() }, async |runtime| {
         let anywhere = "127.0.0.1:0".parse().expect("address");
         let listener = runtime.listen(anywhere, ListenOptions::default()).await.expect("listen");

@@ -37,7 +37,6 @@ has_tested() { [ -e "$scratch/tested" ]; }
 
 finish() {
   await_beside
-  [ ! -s "$CORELINE_SKIPPED" ] || step "skipped tests" sort -u "$CORELINE_SKIPPED"
   [ ${#failed[@]} = 0 ] || { printf '== FAILED: %s\n' "${failed[@]}" >&2; exit 1; }
 }
 

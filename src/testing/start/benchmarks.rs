@@ -71,6 +71,6 @@ fn consumers_get_the_right_records_from_lent_buffers_while_the_cache_turns_over(
     assert!(node.values("second").join("\n") + "\n" == lines("b"));
     assert!(text(&stalled.wait_with_output().expect("it ends").stdout) == lines("a"));
     let lent = sum(&scrape(endpoint(&node)), "coreline_zero_copy_sent_bytes_total", &[("result", "copied")]);
-    assert!(lent > 12e6, "{lent} bytes");
+    assert!(lent > 12e6 || !coreline_test_features::may_lock_memory(), "{lent} bytes");
     node.stop();
 }

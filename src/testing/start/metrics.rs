@@ -195,6 +195,8 @@ fn tools_that_accept_anything_get_the_text_format() {
     if let Some(promtool) = std::env::var_os("PROMTOOL").filter(|path| !path.is_empty()) {
         assert_eq!(complaints(&promtool, &body), Vec::<String>::new());
         assert!(!complaints(&promtool, "# TYPE lag_ms gauge\nlag_ms 1\n").is_empty(), "it would say something");
+    } else {
+        coreline_test_features::skip("its check of the format needs promtool");
     }
     node.stop();
 }
