@@ -23,7 +23,7 @@ use coreline_config::{
 use coreline_formats::log::log_config::Durability;
 use coreline_io::linux::{
     Backend, HostProblem, LinuxOptions, Polling, ZeroCopy, check_directory, expect_growth, give_back_freed_memory,
-    keep_freed_memory, put_code_on_huge_pages, raise_open_files,
+    keep_freed_memory, raise_open_files,
 };
 use coreline_shards::threads::{ShardsError, ShardsOptions};
 use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
@@ -195,10 +195,8 @@ pub fn run(args: &StartArgs) -> ExitCode {
     let usable_bytes = plan_memory(&mut config, shards);
     keep_freed_memory(usize::try_from(usable_bytes / 16).unwrap_or(usize::MAX));
     expect_growth(true);
-    if config.huge_code
-        && let Err(reason) = put_code_on_huge_pages()
-    {
-        tracing::info!("not using huge pages for the binary's code: {reason}");
+    if config.huge_code {
+        tracing::warn!("coreline.huge.code=on has no effect; remove the setting");
     }
     if let Err(cause) = super::config::reload::on_hang_up(args, &config) {
         return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));

@@ -227,7 +227,7 @@ pub struct BrokerConfig {
     pub replica_fetch_bytes: usize,
     /// `coreline.open.files`.
     pub open_files: usize,
-    /// `coreline.huge.code`.
+    /// `coreline.huge.code`, which only causes a warning.
     pub huge_code: bool,
     /// `coreline.latency`.
     pub latency: bool,

@@ -917,10 +917,10 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
     key(
         "coreline.huge.code",
         Kind::String,
-        Some("on"),
+        Some("off"),
         ON_OFF,
         false,
-        "Whether the code of the binary is remapped to huge pages at startup, which reduces the CPU cost of small requests. Set it to off so that profilers such as perf can resolve symbols.",
+        "Deprecated, and without effect: the code of the binary is not remapped to huge pages.",
     ),
     key(
         "coreline.metrics.listener",

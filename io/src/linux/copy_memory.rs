@@ -3,11 +3,12 @@
 //! It is a huge page where the kernel has one. The kernel then pins one page for a write instead of one for each 4 KiB, and
 //! the device gets one piece.
 
-use super::huge_code::HUGE;
 use crate::BLOCK;
 use bytes::{Bytes, BytesMut};
 use std::cell::RefCell;
 
+/// The size of a huge page.
+const HUGE: usize = 2 << 20;
 /// The most huge pages that are kept. Usually one write is under way, or a direct write and a flush.
 const KEPT_MAX: usize = 3;
 

@@ -20,7 +20,6 @@ mod file;
 mod file_calls;
 mod gathered_write;
 mod host;
-mod huge_code;
 mod idle_polling;
 mod large_reads;
 mod options;
@@ -43,7 +42,6 @@ pub use host::{
     HostProblem, ProcessUsed, check_directory, check_io_uring, expect_growth, give_back_freed_memory,
     io_memory_per_shard, keep_freed_memory, process_usage, raise_open_files,
 };
-pub use huge_code::put_code_on_huge_pages;
 pub use idle_polling::Polling;
 pub use options::{Backend, LinuxOptions};
 pub use runtime::LinuxRuntime;

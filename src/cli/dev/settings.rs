@@ -6,7 +6,7 @@ use crate::table::joined;
 use coreline_config::Override;
 use coreline_shards::CoreSelection;
 
-const OF_ALL: [(&str, &str); 17] = [
+const OF_ALL: [(&str, &str); 16] = [
     // A journal is otherwise written once in full after startup.
     ("coreline.journal.preallocate", "off"),
     ("coreline.journal.bytes", "16777216"),
@@ -14,7 +14,6 @@ const OF_ALL: [(&str, &str); 17] = [
     ("coreline.unflushed.bytes", "67108864"),
     ("coreline.cache.bytes", "67108864"),
     ("queued.max.request.bytes", "134217728"),
-    ("coreline.huge.code", "off"),
     ("coreline.http.console.actions", "on"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),

@@ -30,8 +30,6 @@ SETTINGS = {
     "default.replication.factor": 3,
     "min.insync.replicas": 2,
     "coreline.cores": 2,
-    # Copying the code of an unoptimised binary is most of the cost of its startup.
-    "coreline.huge.code": "off",
     "offsets.topic.num.partitions": 4,
     "transaction.state.log.num.partitions": 4,
 }

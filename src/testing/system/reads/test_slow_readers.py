@@ -31,7 +31,6 @@ SETTINGS = {
     "coreline.cache.bytes": MIB,
     "coreline.cores": min(len(os.sched_getaffinity(0)), 2),
     "coreline.balance": "off",
-    "coreline.huge.code": "off",
     "coreline.journal.bytes": 16 * MIB,
     "coreline.journal.preallocate": "off",
     # Unread responses must not make the node shorten the others.
