@@ -46,6 +46,7 @@ use crate::stalls::Standing;
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::ids::{BrokerId, LeaderEpoch};
+use coreline_formats::protocol::topic_name::STATE_TOPIC;
 
 /// The leader of a partition without any replica that may lead, or whose candidates have yet to be compared.
 pub const NO_LEADER: BrokerId = BrokerId(-1);
@@ -88,9 +89,11 @@ impl ElectionSettings {
         let cluster = image.broker_configs.get(&None);
         // Values were checked when they were set.
         let value = |key: &str| topic.configs.get(key).or_else(|| cluster?.get(key)).map(|text| text.trim());
+        // An outdated transaction log would leave transactions open for ever, also in topics that allow no loss.
+        let may_lose = &*topic.name != STATE_TOPIC || topic.configs.contains_key(UNCLEAN);
         Self {
             min_in_sync: value(MIN_IN_SYNC).and_then(|text| text.parse().ok()).unwrap_or(self.min_in_sync),
-            unclean: value(UNCLEAN).map_or(self.unclean, |text| text.eq_ignore_ascii_case("true")),
+            unclean: may_lose && value(UNCLEAN).map_or(self.unclean, |text| text.eq_ignore_ascii_case("true")),
             racks: self.racks.of_topic(image, &topic.configs),
         }
     }
