@@ -2,6 +2,7 @@
 //! Also records that a broker keeps restarting.
 
 use super::balancer_runs_and_moves::{Changes, refuse};
+use super::internal_topic_replication::factor_key;
 use super::{CommandError, Context};
 use crate::controller::balancing::{BalancingChange, Mode, Reason};
 use crate::controller::elections::ElectionSettings;
@@ -117,7 +118,7 @@ pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Resu
             "the remaining controllers would have no majority without those in maintenance. End that first",
         ));
     }
-    let problem = |_: &TopicImage, partition: &PartitionImage| {
+    let problem = |topic: &TopicImage, partition: &PartitionImage| {
         // Also partitions of other brokers that are being decommissioned: they may need this one.
         if !partition.target().any(|id| id == broker || image.balancing.is_leaving(id)) {
             return None;
@@ -125,9 +126,13 @@ pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Resu
         let factor = partition.target().count();
         let used: BTreeSet<_> = partition.target().filter_map(|id| image.brokers.get(&id)?.rack.as_ref()).collect();
         if factor > brokers {
+            // The controller would add the replicas again.
+            let first = factor_key(&topic.name).map_or_else(String::new, |key| {
+                format!(", after all controllers have been restarted with {key}={brokers} or less")
+            });
             Some(format!(
                 "has replication factor {factor}, but only {brokers} brokers would remain. Add a broker, or lower the \
-                 factor with `coreline topic alter`"
+                 factor with `coreline topic alter`{first}"
             ))
         } else if used.len() > racks.max(1) {
             Some(format!(

@@ -11,7 +11,7 @@ use crate::controller::replica_placement::candidates;
 use crate::controller::replication_factor::ReplicaChooser;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
-use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 
 /// The internal topics, and the settings for their replication factors.
 const FACTORS: [(&str, &str); 2] =
@@ -19,6 +19,12 @@ const FACTORS: [(&str, &str); 2] =
 
 /// The largest number of partitions that get replicas at the same time.
 const AT_ONCE: usize = 10;
+
+/// Returns the setting up to which a topic gets more replicas.
+pub(super) fn factor_key(topic: &str) -> Option<&'static str> {
+    let audit = (AUDIT_TOPIC, coreline_config::audit::REPLICATION_FACTOR);
+    FACTORS.into_iter().chain([audit]).find(|(name, _)| *name == topic).map(|(_, key)| key)
+}
 
 /// Returns the command that gives internal topics more replicas; `None` if they have what the settings ask for, or as
 /// many as there are brokers that serve. The active controller calls this regularly.
