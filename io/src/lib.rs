@@ -22,6 +22,7 @@ pub mod error;
 pub mod file_system;
 mod free_lists;
 mod give_way;
+pub mod keepalive;
 pub mod kernel;
 #[cfg(feature = "uring")]
 pub mod linux;

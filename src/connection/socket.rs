@@ -54,6 +54,7 @@ impl Socket {
         }
         let stream = connected.ok_or_else(|| failed(last))?;
         stream.set_nodelay(true).map_err(failed)?;
+        coreline_io::keepalive::for_outgoing(&stream).map_err(failed)?;
         stream.set_read_timeout(Some(options.response_timeout)).map_err(failed)?;
         stream.set_write_timeout(Some(options.response_timeout)).map_err(failed)?;
         let Some(tls) = &options.security.tls else { return Ok(Self::Plain(stream)) };

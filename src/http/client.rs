@@ -107,6 +107,7 @@ impl Client {
         let first_hop = via.proxy().map_or(uri, |proxy| &proxy.address);
         let socket = connect(host_and_port(first_hop), self.limits.connect_within).await?;
         socket.set_nodelay(true)?;
+        coreline_io::keepalive::for_outgoing(&socket)?;
         let mut stream: Box<dyn Stream> = Box::new(SmallCopies { socket, on_copy: self.on_copy });
         if let Some(proxy) = via.proxy().filter(|_| !via.forwards(uri)) {
             stream = proxy.tunnel(stream, uri).await?;

@@ -7,6 +7,7 @@ use super::turns::{SHORT_TURN_BYTES, turn_bytes};
 use super::zero_copy::Loans;
 use crate::counters::add;
 use crate::error::{IoError, IoErrorKind, IoResult};
+use crate::keepalive;
 use crate::net::{ListenOptions, Listener, Net, Stream};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
@@ -378,6 +379,7 @@ impl Net for LinuxRuntime {
         let sockets = self.sockets()?;
         let socket = new_socket(address).map_err(fail)?;
         socket.set_tcp_nodelay(true).map_err(fail)?;
+        keepalive::for_outgoing(&socket).map_err(fail)?;
         match socket.connect(&address.into()) {
             Ok(()) => return LinuxStream::new(&sockets, socket.into(), address),
             Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
@@ -434,7 +436,7 @@ fn bind(address: SocketAddr, options: ListenOptions) -> io::Result<(Socket, Sock
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(options.reuse_port)?;
     // Accepted sockets inherit it. Otherwise, a connection whose peer has crashed would stay until something is sent.
-    socket.set_keepalive(true)?;
+    keepalive::for_incoming(&socket)?;
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(options.backlog).unwrap_or(i32::MAX))?;
     let bound = socket.local_addr()?.as_socket().ok_or_else(|| io::Error::from(ErrorKind::InvalidInput))?;
@@ -472,5 +474,6 @@ mod tests {
         let _client = std::net::TcpStream::connect(address).expect("it connects");
         let (accepted, _) = listener.accept().expect("a connection");
         assert!(accepted.keepalive().expect("an option"));
+        assert_eq!(accepted.tcp_keepalive_time().expect("an option").as_secs(), 60);
     }
 }
