@@ -5,7 +5,7 @@ AWS), and many then drop its packets without a reset. Here a relay between the n
 stand for 4 minutes, and connections with TCP keepalives within 4 minutes are spared. For a fix that depends on the idle time,
 such as pings or a new connection, run with --real-time, which waits the 4 minutes.
 
-Expected: both are done within 25 s.
+Expected: within 25 s, a topic is created and a restarted follower is in sync again.
 With --control, the relay forgets nothing.
 """
 
