@@ -18,13 +18,15 @@ with single(*BACKUPS) as cluster:
     cluster.create("orders", [[1]], **TIERED)
     write(cluster, "orders", VALUES)
     good = point_in_time(cluster)
-    assert wait_for(lambda: not list(cluster[1].data.glob(f"orders-0/{0:020}.log")), 60)
+    # Until the roll, which writes this snapshot, the records may be only in the journal, and there is no segment either.
+    assert wait_for((cluster[1].data / f"orders-0/{len(VALUES):020}.snapshot").exists, 60)
+    assert wait_for(lambda: all(int(segment.stem) >= len(VALUES) for segment in cluster[1].data.glob("orders-0/*.log")), 60)
     alter(cluster, "orders", "remote.storage.enable=false", "remote.log.delete.on.disable=true")
     if not CONTROL:
         alter(cluster, "orders", "remote.storage.enable=true")
     write(cluster, "orders", ["later"])
     after_backups(cluster, 8)
-    assert read(cluster, "orders") == ["later"]
+    assert (values := read(cluster, "orders")) == ["later"], values
 
     run(BINARY, "backup", "verify", config)
     into = ["--topic", "orders", "--as", "copy", "--bootstrap-server", cluster.address(1)]
