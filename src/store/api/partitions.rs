@@ -124,13 +124,13 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Records that this node gets a replica of a partition that other brokers have had until now. If it was here
-    /// before, on any shard, its old segments are not expected. Removes the records that the journal had of it if it
+    /// before, on any shard, its old segments are not expected. Sets aside the records that the journal had of it if it
     /// could not be loaded: its directory may be gone since, and the log would begin with them. Nor does a high
     /// watermark count that a checkpoint still has of it. Call this before the partition is assigned.
     pub async fn begins_anew(&self, id: PartitionId) {
         // A partition that another shard has handed over brings its files along.
         if !self.partitions.is_arriving(id) {
-            self.refused.remove(id).await;
+            self.refused.set_aside(id).await;
             // Nothing may wait between this and the assignment: a write of the lists would pass over the partition, and
             // count as done for it.
             self.lists.forget(id);

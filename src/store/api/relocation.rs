@@ -85,9 +85,9 @@ impl<R: Runtime> LogStore<R> {
         })
     }
 
-    /// Removes what an earlier replica of a partition has left in this store. Call this before [`Self::hold_arrival`].
+    /// Sets aside what an earlier replica of a partition has left in this store. Call this before [`Self::hold_arrival`].
     pub async fn prepare_arrival(&self, id: PartitionId) {
-        self.refused.remove(id).await;
+        self.refused.set_aside(id).await;
     }
 
     /// Assigns a partition whose files are not here yet. It counts as loading until [`Self::complete_arrival`].

@@ -4,7 +4,7 @@
 //! block the appends of all others for ever. So its part moves to a separate file,
 //! `journal/refused/<topic id>-<partition>`, with frames in the journal's format. The next successful load adds it to
 //! the log. If a replica is reset instead, the file is kept with the other corrupt ones of the partition. If the
-//! partition leaves the node and comes back, the file is removed.
+//! partition leaves the node and comes back, the file is renamed to `….<random>-stray`, which no load reads.
 //!
 //! The file also has the journal's last note of a flush, which may be the only proof that the segments lack records.
 //!
@@ -22,6 +22,7 @@ use crate::types::{StoreError, StoreOptions};
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FileBuilder, Lap};
 use coreline_formats::log::{batch, partition_metadata};
+use coreline_formats::protocol::topic_name::STRAY_SUFFIX;
 use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -221,6 +222,29 @@ impl<R: Runtime> RefusedRecords<R> {
             self.names.borrow_mut().remove(&name);
         }
         Ok(())
+    }
+
+    /// Renames the files of an earlier replica, whose records may have no other copy. Removes them if that fails: the new
+    /// replica must not begin with these records.
+    pub(crate) async fn set_aside(&self, id: PartitionId) {
+        for name in self.names_of(id) {
+            let path = self.dir().join(&name);
+            let target = self.dir().join(format!("{name}.{:016x}{STRAY_SUFFIX}", self.rt.next_u64()));
+            match self.rt.rename(&path, &target).await {
+                Ok(()) => tracing::warn!(
+                    partition = %id,
+                    "the journal records of an earlier replica were moved to {}. Remove that file if the partition \
+                     lacks no records",
+                    target.display()
+                ),
+                Err(error) if error.kind == IoErrorKind::NotFound => {}
+                Err(error) => {
+                    tracing::error!(partition = %id, %error, "failed to keep the journal records of an earlier replica");
+                }
+            }
+        }
+        // This also forgets the old names, and syncs the directory.
+        self.remove(id).await;
     }
 
     /// Removes the partition's files. Their records are in segments, or do not count any more.

@@ -191,7 +191,7 @@ fn a_partition_that_comes_back_does_not_begin_with_its_last_records() {
         }
     });
     restart(&node);
-    let is_refused = || paths(&node).iter().any(|path| path.contains("/refused/"));
+    let is_refused = || paths(&node).iter().any(|path| path.contains("/refused/") && !path.ends_with("-stray"));
     world.block_on(async {
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
         let store = open(&node, &fatals, 1, 0).await;
@@ -211,6 +211,11 @@ fn a_partition_that_comes_back_does_not_begin_with_its_last_records() {
         assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
     });
     assert!(!is_refused());
+    // No other broker may have the last record.
+    let path = paths(&node).into_iter().find(|path| path.contains("/refused/"));
+    let kept = node.file_contents(path.expect("the file is kept")).expect("it is listed");
+    let value = [1; 93];
+    assert!(kept.windows(value.len()).any(|bytes| bytes == value), "{kept:?}");
 }
 
 /// Such files are left if a node starts without the partition, because the journal's part of the log then goes to another
