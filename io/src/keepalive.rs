@@ -7,6 +7,8 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 const PROBES: u32 = 5;
+/// When an outgoing connection is found dead.
+pub(crate) const DEAD_AFTER: Duration = Duration::from_secs(15);
 
 /// Keeps a connection to another server alive, or finds it dead after 15 s of silence.
 ///
@@ -14,6 +16,16 @@ const PROBES: u32 = 5;
 /// The descriptor is no TCP socket.
 pub fn for_outgoing(socket: &impl AsFd) -> io::Result<()> {
     probe(socket, Duration::from_secs(5), Duration::from_secs(2))
+}
+
+/// As [`for_outgoing`], also while sent bytes are unacknowledged: then the kernel sends no probes, and retries for 15 minutes. A peer that
+/// reads nothing for that long counts as dead, too, so this is not for clients that may be throttled.
+///
+/// # Errors
+/// The descriptor is no TCP socket.
+pub fn for_peer(socket: &impl AsFd) -> io::Result<()> {
+    for_outgoing(socket)?;
+    SockRef::from(socket).set_tcp_user_timeout(Some(DEAD_AFTER))
 }
 
 /// As [`for_outgoing`], after 110 s: a listener may have 100,000 idle clients.

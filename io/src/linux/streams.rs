@@ -379,7 +379,7 @@ impl Net for LinuxRuntime {
         let sockets = self.sockets()?;
         let socket = new_socket(address).map_err(fail)?;
         socket.set_tcp_nodelay(true).map_err(fail)?;
-        keepalive::for_outgoing(&socket).map_err(fail)?;
+        keepalive::for_peer(&socket).map_err(fail)?;
         match socket.connect(&address.into()) {
             Ok(()) => return LinuxStream::new(&sockets, socket.into(), address),
             Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
