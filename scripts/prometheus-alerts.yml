@@ -169,7 +169,11 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
-          description: "{{ $value | humanize1024 }}B are still free."
+          description: >-
+            {{ $value | humanize1024 }}B are still free
+            {{- range printf "min(coreline_disk_full_in_seconds{instance=%q})" $labels.instance | query }}, enough for {{ .Value | humanizeDuration }}{{ end }}.
+            {{- range printf "topk(3, delta(coreline_topic_log_bytes{instance=%q}[1h]) > 0)" $labels.instance | query }}
+            {{ .Labels.topic }} has grown by {{ .Value | humanize1024 }}B in the last hour.{{ end }}
           manual: "troubleshooting.md#the-disk-is-full"
 
       - alert: CorelineSlowCommits

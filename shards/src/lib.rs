@@ -23,6 +23,7 @@ mod quota;
 mod shutdown;
 pub mod signals;
 pub mod sim;
+pub mod standard_error;
 #[cfg(feature = "uring")]
 pub mod threads;
 mod topology;

@@ -1,5 +1,6 @@
 //! Ends the process when a thread panics.
 
+use crate::standard_error;
 use std::panic::PanicHookInfo;
 
 /// Makes every panic of every thread log a message and abort the process.
@@ -8,7 +9,7 @@ use std::panic::PanicHookInfo;
 /// shards, the process would serve some partitions and hang for others.
 pub fn install_panic_hook() {
     std::panic::set_hook(Box::new(|info| {
-        report(info);
+        standard_error::finish(|| report(info));
         std::process::abort();
     }));
 }
@@ -24,8 +25,8 @@ fn report(info: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let thread = thread.name().unwrap_or("(unnamed)");
     let place = info.location().map_or_else(|| "(unknown place)".to_string(), ToString::to_string);
-    eprintln!("panic in thread {thread} at {place}: {message}; exiting");
-    eprintln!("{}", std::backtrace::Backtrace::capture());
+    let backtrace = std::backtrace::Backtrace::capture();
+    standard_error::write(format!("panic in thread {thread} at {place}: {message}; exiting\n{backtrace}\n").as_bytes());
     tracing::error!(thread, place, "exiting after a panic: {message}");
 }
 

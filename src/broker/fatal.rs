@@ -1,8 +1,8 @@
 //! How the process ends when it cannot go on: one documented exit code per reason (`src/docs/troubleshooting.md`).
 
 pub use coreline_formats::log::salvage_command::salvage_command;
+use coreline_shards::standard_error;
 use coreline_store::FatalReason;
-use std::io::Write as _;
 
 /// Why the process ended, by its exit code. 0 is a clean stop; a panic aborts (SIGABRT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,8 +76,9 @@ pub type FatalHandler = std::sync::Arc<dyn Fn(ExitReason, &str) + Send + Sync>;
 /// Logs the reason and ends the process at once: no destructor may write data whose durability is in doubt.
 pub fn end_process(reason: ExitReason, message: &str) {
     let (exit_code, manual) = (reason.code(), reason.manual_section());
-    tracing::error!(exit_code, manual, "stopping: {message}");
-    // Standard error may be on the failed disk. An error here is ignored: the exit code matters more.
-    let _ = writeln!(std::io::stderr(), "coreline: {message} (exit code {exit_code}; manual: {manual})");
+    standard_error::finish(|| {
+        tracing::error!(exit_code, manual, "stopping: {message}");
+        standard_error::write(format!("coreline: {message} (exit code {exit_code}; manual: {manual})\n").as_bytes());
+    });
     std::process::exit(i32::from(exit_code));
 }

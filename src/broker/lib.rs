@@ -12,6 +12,7 @@
 //! | `fatal` | exit codes |
 //! | `lease` | whether this broker can be sure that it still leads a partition |
 //! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
+//! | `producer_id_throttle` | delays new producer IDs while the node remembers too many |
 //! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
 //! | `net` | listener, connections, frames, request memory, the timeline of a request |
 //! | `cores` | messages between cores, requests to a partition's core, moves of connections and partitions |
@@ -77,6 +78,7 @@ pub mod objective;
 mod open_controller;
 mod open_listeners;
 pub mod peers;
+mod producer_id_throttle;
 pub mod replication;
 pub mod security;
 pub mod self_test;

@@ -11,6 +11,7 @@ use super::metrics::{Latencies, Meters};
 use super::net::timeline::CurrentRequest;
 use super::objective::ShardObjective;
 use super::peers::Peers;
+use super::producer_id_throttle::ProducerIdThrottle;
 use super::security::ServerSecurity;
 use super::write_refusals::WriteRefusals;
 use coreline_audit::{Recorder, ResetFilter};
@@ -23,12 +24,15 @@ use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_formats::protocol::fetch_session::SessionSlots;
 use coreline_host::ShardCall;
 use coreline_io::Runtime;
+use coreline_io::TaskGroup;
 use coreline_io::sync::Semaphore;
 use coreline_jobs::{Job, Jobs};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{Blocking, Mesh, ShardId, Shutdown};
+use futures_util::future::select;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -92,6 +96,8 @@ pub struct Shard<R: Runtime> {
     pub(crate) audit: Option<Recorder>,
     /// Tells resets of offsets from the commits of consumers.
     pub(crate) offset_resets: RefCell<ResetFilter>,
+    /// Delays new producer IDs while the node remembers too many.
+    pub(crate) producer_ids: ProducerIdThrottle,
     /// Tells whether this broker may have been replaced as the leader of a partition.
     pub lease: Lease,
     /// What the node has found in its last check for stalls. A single node makes no such checks.
@@ -130,6 +136,14 @@ impl<R: Runtime> Shard<R> {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         if count < MANY { work() } else { self.off_core(work).await }
+    }
+
+    /// Runs background work until the node is asked to stop.
+    pub(crate) fn spawn_until_shutdown(&self, name: &'static str, work: impl Future<Output = ()> + 'static) {
+        let stop = self.shutdown.requested();
+        drop(self.runtime.spawn(TaskGroup::Background, name, async move {
+            select(pin!(stop), pin!(work)).await;
+        }));
     }
 
     /// Sends the request of a feature to another shard. Returns `None` if the node stops.

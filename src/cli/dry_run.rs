@@ -27,7 +27,8 @@ const NOT_CHECKED: &[(&str, &str)] = &[
     ("group", "the permission to change the group, and subscriptions without assigned partitions"),
     ("import", "the checksums of records, and whether the directories can be written"),
     ("log compact", "the permission to compact the topic"),
-    ("log", "whether the directory can be written"),
+    ("log salvage", "whether the directory can be written"),
+    ("log stray", "whether the directory can be written"),
     (
         "mirror alter",
         "the Alter permission on the cluster, patterns, names to forget, and a new address with its credentials",

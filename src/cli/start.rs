@@ -26,7 +26,7 @@ use coreline_io::linux::{
     keep_freed_memory, raise_open_files,
 };
 use coreline_shards::threads::{ShardsError, ShardsOptions};
-use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
+use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals, standard_error};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -106,6 +106,7 @@ fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHan
 }
 
 fn fail(reason: ExitReason, message: &str) -> ExitCode {
+    standard_error::finish(|| ());
     super::print_error(message);
     // On a line of its own, because many messages end with a command to copy.
     crate::terminal::note(format_args!("Exit code {}: see {} in the manual.", reason.code(), reason.manual_section()));
@@ -202,7 +203,13 @@ pub fn run(args: &StartArgs) -> ExitCode {
         return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
     }
     install_panic_hook();
-    serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()), shutdown)
+    if let Err(cause) = standard_error::write_in_background() {
+        return fail(ExitReason::Host, &format!("failed to start the thread that writes the log: {cause}"));
+    }
+    let code =
+        serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()), shutdown);
+    standard_error::finish(|| ());
+    code
 }
 
 /// The assumed memory if the system does not report it.
@@ -455,6 +462,8 @@ fn open_descriptors() -> u64 {
 /// Prints the only line of standard output when the node is ready. Scripts wait for it and parse it. Tells systemd, too.
 fn announce(config: &BrokerConfig, ready: &Ready, http: Option<SocketAddr>) {
     let line = ready_line(config, ready, http);
+    // A script that has read the line may look for the messages of the startup.
+    standard_error::flush(std::time::Duration::from_millis(100));
     service_manager::tell_ready(&line);
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());

@@ -153,6 +153,9 @@ pub(super) fn to_json(status: &Status) -> Value {
     let stuck = status.brokers.iter().flat_map(|broker| {
         broker.stuck.iter().map(|job| json!({ "broker": broker.id, "kind": job.kind, "message": job.message }))
     });
+    let warnings = status.brokers.iter().flat_map(|broker| {
+        broker.warnings.iter().map(|(kind, message)| json!({ "broker": broker.id, "kind": kind, "message": message }))
+    });
     let group = |g: &LaggingGroup| json!({ "group": g.name, "state": g.state, "lag": g.lag });
     let groups = status.groups.as_ref().ok();
     let controllers = status.controllers.as_ref().map(Result::as_ref);
@@ -169,6 +172,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         "offline_partitions": status.unavailable.iter().map(unavailable).collect::<Vec<_>>(),
         "under_replicated_partitions": status.missing.iter().map(missing).collect::<Vec<_>>(),
         "stuck_jobs": stuck.collect::<Vec<_>>(),
+        "warnings": warnings.collect::<Vec<_>>(),
         "reassigning_partitions": status.reassigning,
         "single_replica_topics": status.single_replica,
         "groups": groups.map(|(count, _)| count),
@@ -210,8 +214,8 @@ fn to_text(status: &Status, colours: bool) -> String {
             let room = room.or_else(|| directory.is_offline.then(|| format!(": {}", bad("offline"))));
             let _ = writeln!(out, "            {}{}", directory.path, room.unwrap_or_default());
         }
-        if let Some(lag) = status.lag_in_words(broker.id) {
-            let _ = writeln!(out, "            {}", paint(&lag, Colour::Yellow, colours));
+        for warning in status.lag_in_words(broker.id).iter().chain(broker.warnings.iter().map(|(_, message)| message)) {
+            let _ = writeln!(out, "            {}", paint(warning, Colour::Yellow, colours));
         }
         for problem in broker.problem.iter().chain(broker.stuck.iter().map(|job| &job.message)) {
             let _ = writeln!(out, "            {}", bad(problem));

@@ -4,7 +4,7 @@ use super::CommonArgs;
 use super::table::table;
 use super::terminal;
 use crate::units::duration;
-use coreline_client::each_node::{NodeClient, brokers};
+use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{printable, time};
 use coreline_client::traffic::{FetchTimes, Label, Order, Row, Traffic, View};
 use serde_json::{Map, Value, json};
@@ -62,6 +62,14 @@ pub fn run(args: &TopArgs) -> Result<String, String> {
         let responds = |id| traffic.problems().all(|(silent, _)| silent != id);
         views.contains(&View::Disk).then(|| FetchTimes::of(nodes, responds))
     };
+    let floods = |nodes: &mut [NodeClient], traffic: &Traffic| -> Vec<String> {
+        let is_asked = |id| views.contains(&View::Client) && traffic.problems().all(|(silent, _)| silent != id);
+        let found = on_each(nodes, |node| {
+            let warnings = if is_asked(node.id) { node.warnings("producer_ids") } else { Vec::new() };
+            Ok(Vec::from_iter(warnings.iter().map(|what| format!("broker {}: {}", node.id, printable(what)))))
+        });
+        found.into_iter().flatten().flatten().collect()
+    };
     if args.common.json {
         let mut all = to_json(&traffic, views, args.sort, args.limit.unwrap_or(usize::MAX));
         if advises {
@@ -70,11 +78,15 @@ pub fn run(args: &TopArgs) -> Result<String, String> {
         if let Some(fetches) = fetches(&mut nodes, &traffic) {
             all["fetches"] = fetches.iter().map(fetches_to_json).collect();
         }
+        if let floods @ [_, ..] = &floods(&mut nodes, &traffic)[..] {
+            all["warnings"] = json!(floods);
+        }
         return Ok(format!("{all}\n"));
     }
     let limit = args.limit.unwrap_or(if views.len() == 1 { 25 } else { 5 });
     let text = |nodes: &mut [NodeClient], traffic: &Traffic| {
-        let advice = if advises { traffic.core_advice().lines() } else { Vec::new() };
+        let mut advice = if advises { traffic.core_advice().lines() } else { Vec::new() };
+        advice.extend(floods(nodes, traffic));
         let advice = if advice.is_empty() { String::new() } else { format!("\n{}\n", advice.join("\n")) };
         to_text(traffic, views, args.sort, limit)
             + &fetches_to_text(&fetches(nodes, traffic).unwrap_or_default())

@@ -3,6 +3,7 @@
 use super::ClusterAccess;
 use super::status::describe;
 use coreline_connection::{Client, ClientError, ConnectOptions, host_port};
+use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::protocol::Request;
@@ -46,6 +47,12 @@ impl NodeClient {
             }
             format!("no response from {}: {cause}", self.address)
         })
+    }
+
+    /// Returns the broker's warnings of one kind.
+    pub fn warnings(&self, kind: &str) -> Vec<String> {
+        let rows = describe_health(&self.address, &self.options).into_iter();
+        rows.filter(|row| row.cause.strip_prefix(WARNING) == Some(kind)).map(|row| row.message).collect()
     }
 
     /// Explains why a node has closed a new connection: that is how Kafka's protocol refuses an unknown API.
@@ -110,6 +117,12 @@ pub fn on_each<T: Send>(
         });
         joined.collect()
     })
+}
+
+pub(crate) fn describe_health(address: &str, options: &ConnectOptions) -> Vec<ProblemRow> {
+    // Each on a connection of its own, because Kafka and older versions close it.
+    let ask = |version| Client::connect(address, options).ok()?.call_version(&DescribeHealthRequest, version).ok();
+    ask(1).or_else(|| ask(0)).unwrap_or_default().problems
 }
 
 #[cfg(test)]

@@ -11,9 +11,10 @@ use super::quorum::{Quorum, progress_in_words};
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
 use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
+use crate::each_node::describe_health;
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
-use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK, STUCK};
+use coreline_formats::protocol::describe_health::{ProblemRow, SLOW_DISK, STUCK, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
@@ -64,6 +65,8 @@ pub struct Broker {
     pub responds: bool,
     /// Its background work that does not advance.
     pub stuck: Vec<StuckJob>,
+    /// The kind and the message of each thing that the operator should know, although the broker works.
+    pub warnings: Vec<(String, String)>,
 }
 
 /// Background work that does not advance. The last one of a kind may stand for many.
@@ -283,18 +286,18 @@ fn fenced_brokers(
 
 /// Returns the worst that the health checks of a broker find, with the next step, and its stuck jobs. A slow disk counts only
 /// as the reason for replicas that are not in sync: under heavy load, all disks are slow.
-fn own_problems(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> (Option<String>, Vec<StuckJob>) {
-    // On a connection of its own, because Kafka and older versions close it.
-    let ask = || Client::connect(&node.address, options).ok()?.call_version(&DescribeHealthRequest, 0).ok();
-    let (mut worst, mut stuck) = (None, Vec::new());
-    for ProblemRow { cause, message } in ask().unwrap_or_default().problems {
+fn own_problems(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> Broker {
+    let mut found = Broker { id: node.id, address: node.address.clone(), ..Broker::default() };
+    for ProblemRow { cause, message } in describe_health(&node.address, options) {
         if let Some(kind) = cause.strip_prefix(STUCK) {
-            stuck.push(StuckJob { kind: kind.to_owned(), message });
+            found.stuck.push(StuckJob { kind: kind.to_owned(), message });
+        } else if let Some(kind) = cause.strip_prefix(WARNING) {
+            found.warnings.push((kind.to_owned(), message));
         } else if cause != SLOW_DISK || missing.values().any(|late| late.contains(&node.id)) {
-            worst.get_or_insert(message);
+            found.problem.get_or_insert(message);
         }
     }
-    (worst, stuck)
+    found
 }
 
 /// Asks a broker for its version, its directories and its problems.
@@ -304,12 +307,13 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
         Ok(client) => client,
         Err(error) => return Broker { problem: Some(error.to_string()), ..found },
     };
-    let (own_problem, stuck) = own_problems(node, options, missing);
+    let mut found = own_problems(node, options, missing);
+    let own_problem = found.problem.take();
     let directories = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
     // The last request, because brokers that are not Coreline's close the connection.
     let described = client.call_version(&DescribeNodeRequest, 0).ok();
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();
-    let found = Broker { version, io_backend, responds: true, stuck, ..found };
+    let found = Broker { version, io_backend, responds: true, ..found };
     match directories {
         Err(error) => Broker { problem: own_problem.or(Some(error.to_string())), ..found },
         Ok(answer) => {
@@ -399,6 +403,7 @@ pub mod samples {
             is_fenced: false,
             responds: true,
             stuck: Vec::new(),
+            warnings: Vec::new(),
         };
         let groups = Ok((5, Vec::new()));
         let (cluster_id, mut quorum) = ("id".to_owned(), three());

@@ -28,6 +28,18 @@ pub(super) const KEYS: &[Definition] = &[
     ),
 ];
 
+impl crate::BrokerConfig {
+    /// Returns `coreline.disk.reserve.bytes` for a disk of this size. By default, the trash is purged long before that is reached.
+    #[must_use]
+    pub fn disk_reserve(&self, size_bytes: u64) -> u64 {
+        const DEFAULT_BYTES_MAX: u64 = 2 << 30;
+        let twice_percent =
+            Some(self.integer(MIN_FREE_PERCENT).unsigned_abs()).filter(|percent| (1..4).contains(percent));
+        let default = (size_bytes / 200 * twice_percent.unwrap_or(4)).min(DEFAULT_BYTES_MAX);
+        u64::try_from(self.integer("coreline.disk.reserve.bytes")).unwrap_or(default)
+    }
+}
+
 /// Returns true if a topic with these settings of its own is protected. The setting has no default at the broker.
 #[must_use]
 pub fn is_protected(own: &BTreeMap<String, String>) -> bool {

@@ -403,6 +403,41 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         "The state of a producer ID expires in a partition that the producer has not written to for this long \
          (KIP-98).",
     ),
+    key(
+        "producer.id.expiration.check.interval.ms",
+        Kind::Int,
+        Some("600000"),
+        Rule::AtLeast(1),
+        false,
+        "The interval at which expired producer IDs are removed.",
+    ),
+    key(
+        "coreline.producer.states.max",
+        Kind::Long,
+        Some("-1"),
+        Rule::AtLeast(-1),
+        false,
+        "While the partitions of a node remember more producer IDs than this, requests for new ones are delayed. -1 means as many \
+         as fit into 1/16 of the memory.",
+    ),
+    key(
+        "coreline.disk.reserve.bytes",
+        Kind::Long,
+        Some("-1"),
+        Rule::AtLeast(-1),
+        false,
+        "With less free space than this, a log directory rejects the records of producers; with less than half of it, also those of \
+         leaders. -1 means 2 % of the disk, but at most 2 GiB, and at most half of coreline.topic.trash.min.free.percent. 0 \
+         disables the reserve.",
+    ),
+    key(
+        "coreline.scrub.interval.ms",
+        Kind::Long,
+        Some("604800000"),
+        Rule::AtLeast(0),
+        false,
+        "The interval at which a broker verifies the checksums of all its segments. 0 disables this.",
+    ),
     key("log.cleanup.policy", Kind::List, Some("delete"), CLEANUP_POLICIES, true, POLICIES_DOC),
     key("log.cleaner.min.cleanable.ratio", Kind::Double, Some("0.5"), Rule::Share, true, MIN_RATIO_DOC),
     key("log.cleaner.min.compaction.lag.ms", Kind::Long, Some("0"), Rule::AtLeast(0), true, MIN_LAG_DOC),

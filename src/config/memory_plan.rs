@@ -33,6 +33,8 @@ pub const PAGE_BATCH_BYTES: usize = 4 << 20;
 pub const PAGE_RECORD_BYTES: usize = 4 << 20;
 /// The memory for the records of all pages.
 const PAGES_BYTES: usize = PAGES_MAX * (PAGE_BATCH_BYTES + 2 * PAGE_RECORD_BYTES) + DECOMPRESSED_BYTES_MAX;
+/// What a partition needs for a producer with 1 batch.
+const PRODUCER_STATE_BYTES: u64 = 200;
 /// The disk space for the journals of all shards. A node writes all of it when it first starts.
 const JOURNALS_MAX: u64 = 8 * GIB;
 
@@ -112,6 +114,13 @@ impl BrokerConfig {
         self.dedupe_buffers_planned = size(plan.dedupe_buffers);
         self.replica_fetch_bytes = size(plan.replica_fetch);
         self.large_schema_bytes = Some(size(plan.large_schema));
+    }
+
+    /// Returns `coreline.producer.states.max`. By default, producers get the same share of the memory as one direction of replication.
+    #[must_use]
+    pub fn producer_states_max(&self, shards: usize) -> u64 {
+        let planned = self.replica_fetch_bytes as u64 * shards as u64 / PRODUCER_STATE_BYTES;
+        u64::try_from(self.integer("coreline.producer.states.max")).unwrap_or(planned)
     }
 
     /// Returns the bytes that requests to `coreline.http.listener` may take at the same time: their bodies, parsed schemas,

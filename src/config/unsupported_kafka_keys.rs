@@ -189,8 +189,8 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "transactions and producer IDs expire at their deadline, not at a periodic check",
-        &["transaction.abort.timed.out.transaction.cleanup.interval.ms", "producer.id.expiration.check.interval.ms"],
+        "transactions expire at their deadline, not at a periodic check",
+        &["transaction.abort.timed.out.transaction.cleanup.interval.ms"],
     ),
     group("a response describes at most 2000 partitions", &["max.request.partition.size.limit"]),
     group(

@@ -29,11 +29,15 @@ pub enum Kind {
     Schemas,
     /// Events are written to the audit log.
     Audit,
+    /// Stored records are verified.
+    Scrub,
+    /// A transaction ends in a partition.
+    Transaction,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Replication,
         Self::Compaction,
         Self::Retention,
@@ -47,6 +51,8 @@ impl Kind {
         Self::Coordinator,
         Self::Schemas,
         Self::Audit,
+        Self::Scrub,
+        Self::Transaction,
     ];
 
     /// Returns the name in metrics and in JSON.
@@ -66,6 +72,8 @@ impl Kind {
             Self::Coordinator => "coordinator",
             Self::Schemas => "schemas",
             Self::Audit => "audit",
+            Self::Scrub => "scrub",
+            Self::Transaction => "transaction",
         }
     }
 
@@ -82,11 +90,12 @@ impl Kind {
     #[must_use]
     pub const fn next_step(self) -> &'static str {
         match self {
-            Self::Compaction | Self::Retention => "check the disk and the log of this broker",
+            Self::Compaction | Self::Retention | Self::Scrub => "check the disk and the log of this broker",
             Self::Replication | Self::Move | Self::Repair | Self::DeadLetters | Self::Schemas | Self::Audit => {
                 "check the disks of the brokers involved, and the network between them"
             }
             Self::Tiering | Self::Backup => "check that this broker can reach the object store",
+            Self::Transaction => "find it with `coreline transaction find-hanging`, and abort it",
             Self::Mirror => "check that this broker can reach the source cluster",
             Self::Credentials => "check that all nodes have the same encryption keys",
             Self::Coordinator => "stop or slow down the clients of that group, or give it fewer partitions",

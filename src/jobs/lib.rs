@@ -38,6 +38,7 @@ struct Board {
     now: Box<dyn Fn() -> Monotonic>,
     /// Only the jobs that have work, by the order in which they got it. Idle jobs cost a report nothing.
     busy: RefCell<BTreeMap<u64, Rc<RefCell<Progress>>>>,
+    warnings: RefCell<BTreeMap<&'static str, Vec<String>>>,
 }
 
 #[derive(Debug)]
@@ -88,7 +89,7 @@ impl Jobs {
 
     /// Creates jobs that get the time from a function.
     pub fn with_time(now: impl Fn() -> Monotonic + 'static) -> Self {
-        Self(Rc::new(Board { now: Box::new(now), busy: RefCell::default() }))
+        Self(Rc::new(Board { now: Box::new(now), busy: RefCell::default(), warnings: RefCell::default() }))
     }
 
     /// Returns a new job, which is idle. `subject` names what it works on, such as `orders-0`, or is empty.
@@ -96,6 +97,11 @@ impl Jobs {
     pub fn track(&self, kind: Kind, subject: impl Into<String>) -> Job {
         let progress = Progress { kind, subject: subject.into(), patience: PATIENCE, work: None };
         Job { board: Rc::clone(&self.0), progress: Rc::new(RefCell::new(progress)) }
+    }
+
+    /// Replaces the warnings of a kind: what an operator should know, although nothing is stuck.
+    pub fn set_warnings(&self, kind: &'static str, messages: Vec<String>) {
+        self.0.warnings.borrow_mut().insert(kind, messages);
     }
 
     /// Returns the jobs that are stuck, in the order in which they got their work.
@@ -113,6 +119,9 @@ impl Jobs {
             if let Some(work) = progress.stuck_work(now) {
                 report.add(progress.kind, now.since(work.since), || progress.describe(work, now));
             }
+        }
+        for (kind, messages) in self.0.warnings.borrow().iter() {
+            messages.iter().for_each(|message| report.warn(kind, message));
         }
         report
     }

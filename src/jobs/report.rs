@@ -14,6 +14,7 @@ const TEXT_MAX: usize = 500;
 pub struct Report {
     /// In the order of [`Kind::ALL`].
     kinds: [OfKind; Kind::ALL.len()],
+    warnings: Vec<(&'static str, String)>,
 }
 
 /// Invariant: `named` has the `count.min(NAMED_MAX)` jobs that have been stuck the longest, in that order.
@@ -35,8 +36,19 @@ impl Report {
         }
     }
 
+    pub(crate) fn warn(&mut self, kind: &'static str, message: &str) {
+        self.warnings.push((kind, OneLine(message).to_string()));
+    }
+
+    /// Returns the kind and the message of each [warning](crate::Jobs::set_warnings).
+    #[must_use]
+    pub fn warnings(&self) -> &[(&'static str, String)] {
+        &self.warnings
+    }
+
     /// Adds the jobs of another shard.
     pub fn merge(&mut self, other: Self) {
+        self.warnings.extend(other.warnings);
         for (own, other) in self.kinds.iter_mut().zip(other.kinds) {
             own.count += other.count;
             own.named.extend(other.named);

@@ -16,8 +16,10 @@ pub(crate) struct CleanerQueue {
     due: RefCell<BTreeMap<PartitionId, i64>>,
     /// Partitions that cannot be cleaned, and why.
     uncleanable: RefCell<BTreeMap<PartitionId, String>>,
-    /// Partitions for which a compaction was requested, with the offset that it must reach.
-    requested: RefCell<BTreeMap<PartitionId, i64>>,
+    /// Partitions for which a compaction was requested, with the offset that it must reach, and why it has found no space.
+    requested: RefCell<BTreeMap<PartitionId, (i64, Option<String>)>>,
+    /// When the cleaner last rolled the active segment of a partition for its deadline.
+    pub(crate) rolled_ms: RefCell<BTreeMap<PartitionId, i64>>,
     wake: Rc<Notify>,
     /// The partition that is being cleaned.
     cleaning: Cell<Option<PartitionId>>,
@@ -38,6 +40,7 @@ impl CleanerQueue {
             due: RefCell::default(),
             uncleanable: RefCell::default(),
             requested: RefCell::default(),
+            rolled_ms: RefCell::default(),
             wake: Rc::default(),
             cleaning: Cell::default(),
             cleaned: Notify::default(),
@@ -100,7 +103,7 @@ impl CleanerQueue {
     /// Removes a compaction request that is fulfilled up to `target`. A newer request with a higher target stays.
     pub(crate) fn complete_request(&self, id: PartitionId, target: i64) {
         let mut requested = self.requested.borrow_mut();
-        if requested.get(&id).is_some_and(|wanted| *wanted <= target) {
+        if requested.get(&id).is_some_and(|(wanted, _)| *wanted <= target) {
             requested.remove(&id);
         }
     }
@@ -123,6 +126,7 @@ impl CleanerQueue {
         self.due.borrow_mut().remove(&id);
         self.uncleanable.borrow_mut().remove(&id);
         self.requested.borrow_mut().remove(&id);
+        self.rolled_ms.borrow_mut().remove(&id);
         self.deferred.borrow_mut().remove(&id);
         self.failing.forget(id);
     }
@@ -170,13 +174,18 @@ impl CleanerQueue {
 
     /// Requests a compaction that reaches `target`.
     pub(crate) fn request(&self, id: PartitionId, target: i64) {
-        self.requested.borrow_mut().insert(id, target);
+        self.requested.borrow_mut().insert(id, (target, None));
         self.try_again(id);
     }
 
     /// Returns the offset that a requested compaction must reach.
     pub(crate) fn request_of(&self, id: PartitionId) -> Option<i64> {
-        self.requested.borrow().get(&id).copied()
+        self.requested.borrow().get(&id).map(|(target, _)| *target)
+    }
+
+    /// Lets a request count as failed until a retry succeeds.
+    pub(crate) fn obstruct_request(&self, id: PartitionId, why: &str) {
+        self.requested.borrow_mut().entry(id).and_modify(|(_, obstacle)| *obstacle = Some(why.to_owned()));
     }
 
     pub(crate) fn cancel_request(&self, id: PartitionId) {
@@ -197,7 +206,7 @@ impl CleanerQueue {
 
     /// Returns why a partition cannot be cleaned.
     pub(crate) fn failure_of(&self, id: PartitionId) -> Option<String> {
-        self.uncleanable.borrow().get(&id).cloned()
+        self.uncleanable.borrow().get(&id).cloned().or_else(|| self.requested.borrow().get(&id)?.1.clone())
     }
 
     pub(crate) fn begin_cleaning(&self, id: PartitionId) {

@@ -12,9 +12,16 @@ pub(super) struct Counters {
     commit_times: RefCell<Times>,
     /// What was appended to each topic, and how much was refused.
     appended: RefCell<TopicMap<TopicIntake>>,
+    /// The producers of all loaded logs. Those that are gone still count until the next check for expired ones.
+    pub(crate) producers: Cell<usize>,
 }
 
 impl Counters {
+    #[inline]
+    pub(crate) fn add_producers(&self, count: usize) {
+        self.producers.set(self.producers.get() + count);
+    }
+
     pub(crate) fn stats(&self) -> StoreStats {
         self.stats.get()
     }

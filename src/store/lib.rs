@@ -10,6 +10,7 @@
 //! | 1 | `frame_reader`, `request_queue` | | helpers for files of frames and for grouped requests |
 //! | 1 | `counters`, `partition_load` | `Counters`, `Activity` | metrics; recent load of each partition |
 //! | 1 | `partition` | `Partitions`, `Log`, `Turns` | the state of each log in memory; no I/O |
+//! | 1 | `producer_lifetime` | | when producers expire whose batches are replayed or copied |
 //! | 1 | `read_budget` | `ReadBudget` | shares the disk between commits and bulk reads |
 //! | 1 | `lifecycle`, `common` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
@@ -21,6 +22,7 @@
 //! | 2 | `checkpoints` | `HighWatermarks`, `SegmentLists`, `StateCheckpoints` | what the next startup is told about partitions |
 //! | 3 | `files` | `PartitionFiles`, `WriteGuard`, `Directories` | all access to the files of partitions |
 //! | 3 | `flush_queue` | `FlushScheduler` | partitions that wait for a flush; the pace of flushes |
+//! | 3 | `free_space` | `FreeSpace` | refuses records before the disk is full |
 //! | 3 | `segment_locks` | `SegmentLocks` | one writer of a partition's segments at a time |
 //! | 4 | `indexes` | `Indexes` | reads, verifies and rebuilds indexes |
 //! | 4 | `removals` | `Removals` | removes the files of deleted segments |
@@ -30,6 +32,7 @@
 //! | 7 | `flusher` | `Flusher` | the tasks that flush |
 //! | 7 | `append` | `Appender` | validation and order of appends; transaction markers |
 //! | 7 | `reads` | `Reader` | reads of batches and offsets |
+//! | 7 | `verification` | `Verifier` | verifies stored batches for the scrubber |
 //! | 7 | `retention` | `Retention` | deletes old segments; expires producers |
 //! | 7 | `truncation`, `deletion` | `Truncation`, `Deletion` | truncates logs; deletes partitions |
 //! | 8 | `compaction` | `Compactor` | compaction by key |
@@ -58,12 +61,14 @@ mod files;
 mod flush_queue;
 mod flusher;
 mod frame_reader;
+mod free_space;
 mod hand_over;
 mod indexes;
 mod journal;
 mod lifecycle;
 mod partition;
 mod partition_load;
+mod producer_lifetime;
 mod read_budget;
 mod reads;
 mod recovery;
@@ -77,6 +82,7 @@ mod shared;
 mod shutdown;
 mod truncation;
 mod types;
+mod verification;
 
 #[cfg(test)]
 mod tests;
@@ -117,6 +123,7 @@ use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
 use crate::shutdown::Shutdown;
 use crate::truncation::Truncation;
+use crate::verification::Verifier;
 
 pub use api::append::{Append, Committed};
 #[allow(deprecated)]
@@ -140,6 +147,7 @@ pub use shared::shared_disk::SharedDisk;
 pub use shared::startup_reads::StartupReads;
 use std::rc::Rc;
 pub use types::*;
+pub use verification::{Verified, VerifyFrom};
 
 /// The partitions of one shard and their journal. Owned by the shard, and lives as long as the shard.
 pub struct LogStore<R: Runtime> {
@@ -166,6 +174,7 @@ pub struct LogStore<R: Runtime> {
     loader: Rc<Loader<R>>,
     appender: Rc<Appender<R>>,
     reader: Rc<Reader<R>>,
+    verifier: Verifier<R>,
     retention: Rc<Retention<R>>,
     compactor: Rc<Compactor<R>>,
     truncation: Rc<Truncation<R>>,

@@ -157,6 +157,11 @@ impl<R: Runtime> Lifecycle<R> {
         self.disk_is_full() || self.disk_was_full.get().is_some_and(is_recent)
     }
 
+    /// Returns true if the disk was full recently, or has reached its reserve.
+    pub(crate) fn needs_space(&self) -> bool {
+        self.disk_was_full_recently() || self.options.disk.is_below_reserve()
+    }
+
     /// Stops the store after a failed write to a segment or index, unless the disk is full. Returns the error.
     pub(crate) fn write_failed(&self, error: IoError) -> IoError {
         if error.kind != IoErrorKind::StorageFull {

@@ -118,7 +118,7 @@ impl<R: Runtime> Removals<R> {
         Ok(())
     }
 
-    /// Removes files in the background after `delay`.
+    /// Removes files in the background after `delay`, or as soon as the disk needs the space.
     pub(crate) fn schedule(self: &Rc<Self>, files: Vec<PartitionPath>, delay: Duration) {
         if files.is_empty() {
             return;
@@ -139,7 +139,7 @@ impl<R: Runtime> Removals<R> {
         loop {
             let Some(due) = self.due.borrow().keys().next().copied() else { return };
             let now = self.rt.now();
-            if now < due {
+            if now < due && !self.lifecycle.needs_space() {
                 // Sleep in short steps: files that are added later may be due earlier, and do not wake this task.
                 self.rt.sleep(due.since(now).min(Duration::from_secs(1))).await;
                 continue;

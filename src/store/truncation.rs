@@ -35,6 +35,14 @@ use coreline_io::{File, IoErrorKind, Runtime};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+/// Whether a change of a log's files needs all its batches in them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flush {
+    Required,
+    /// The change discards them all.
+    IfSpace,
+}
+
 /// Removes batches from the end of logs.
 pub(crate) struct Truncation<R: Runtime> {
     lifecycle: Rc<Lifecycle<R>>,
@@ -118,13 +126,27 @@ impl<R: Runtime> Truncation<R> {
         partition: &Rc<Partition>,
         change: impl AsyncFnOnce() -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
+        self.change_after(Flush::Required, partition, change).await
+    }
+
+    /// As [`Self::change_files`], with a choice of what a full disk means.
+    pub(crate) async fn change_after<T>(
+        self: &Rc<Self>,
+        flush: Flush,
+        partition: &Rc<Partition>,
+        change: impl AsyncFnOnce() -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
         // The partition takes no appends until this is done.
         let _waiting = self.flush_queue.suspend_pacing();
         partition.with(|log| log.hold());
         self.commits.joined_is_committed(partition).await;
         if let Err(error) = self.segments.write_out(partition, Limit::Committed, true).await {
-            self.commits.resume_commits(partition);
-            return Err(read_failed(error));
+            // A swap that waits for space keeps the segments locked.
+            let is_swapping = partition.with(|log| log.is_swapping()) == Some(true);
+            if flush == Flush::Required || error.kind != IoErrorKind::StorageFull || is_swapping {
+                self.commits.resume_commits(partition);
+                return Err(read_failed(error));
+            }
         }
         self.commits.hold(partition).await;
         let changed = change().await;
@@ -210,11 +232,14 @@ impl<R: Runtime> Truncation<R> {
                 let mut log = log.into_log();
                 log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the log is being truncated");
                 self.high_watermarks.keep(partition.id, log.ends().high_watermark.0.min(end));
+                self.journal.pending().flushed(log.journaled_bytes());
+                self.journal.pending().segments_synced(log.unsynced_in_segments());
                 log.take_runs()
             }
             _ => RemovedRuns::default(),
         });
         self.cache.free_runs(runs);
+        self.lifecycle.progressed();
     }
 
     /// Removes everything from `offset` on, which begins at byte `position` of `segment`: the newest files first, so that

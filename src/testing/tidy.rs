@@ -34,7 +34,7 @@ const WITHOUT_IO: &[&str] =
     &["cluster", "config", "coordinators", "formats", "monitoring", "pacing", "registry", "rest", "security"];
 
 /// The crates below `src` that run in the simulation, and so have I/O, clock and randomness only through their runtime.
-const FEATURES: &[&str] = &["audit", "backup", "balancer", "host", "mirror", "share-groups", "tiering"];
+const FEATURES: &[&str] = &["audit", "backup", "balancer", "host", "mirror", "scrub", "share-groups", "tiering"];
 
 /// Which modules of a crate each module there may import, besides itself.
 type Edges = &'static [(&'static str, &'static [&'static str])];
@@ -86,6 +86,7 @@ const BROKER_EDGES: Edges = &[
     ("lease", &[]),
     ("logging_rate_limit", &[]),
     ("objective", &[]),
+    ("producer_id_throttle", &[]),
     ("write_refusals", &[]),
     ("disks", &["fatal"]),
     (
@@ -102,6 +103,7 @@ const BROKER_EDGES: Edges = &[
             "net/timeline",
             "objective",
             "peers",
+            "producer_id_throttle",
             "security",
             "write_refusals",
         ],
@@ -145,6 +147,7 @@ const BROKER_EDGES: Edges = &[
     (
         "features",
         &[
+            "producer_id_throttle",
             "controller/settings",
             "controller/handle",
             "coordinator",
@@ -192,6 +195,7 @@ const BROKER_EDGES: Edges = &[
     (
         "server",
         &[
+            "producer_id_throttle",
             "controller",
             "cores",
             "disks",
@@ -225,6 +229,7 @@ const STORE_LAYERS: &[&str] = &[
     "counters",
     "partition_load",
     "partition",
+    "producer_lifetime",
     "read_budget",
     "lifecycle",
     "common",
@@ -237,6 +242,7 @@ const STORE_LAYERS: &[&str] = &[
     "checkpoints",
     "files",
     "flush_queue",
+    "free_space",
     "segment_locks",
     "indexes",
     "removals",
@@ -246,6 +252,7 @@ const STORE_LAYERS: &[&str] = &[
     "flusher",
     "append",
     "reads",
+    "verification",
     "retention",
     "truncation",
     "deletion",

@@ -292,7 +292,12 @@ impl<R: Runtime> Committer<R> {
     ) -> T {
         let mut random = || self.node.runtime.next_u64();
         let now = self.node.now();
-        let is_alive = |id: BrokerId| self.brokers.sessions().is_alive(id, now);
+        let responds = |voter: u64| voter == self.node.id || self.quorum.followers().is_active(voter, now);
+        let is_alive = |id: BrokerId| {
+            self.brokers.sessions().is_alive(id, now)
+                || !base.brokers.contains_key(&id)
+                    && base.voters.values().any(|voter| voter.node == id && responds(voter.id))
+        };
         let is_running = |id: BrokerId| self.brokers.is_running(id);
         let may_have_ended = |id: BrokerId| self.brokers.may_have_ended(id);
         let may_serve_soon =

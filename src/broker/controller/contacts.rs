@@ -2,6 +2,7 @@
 
 mod deliver;
 mod leader_watch;
+mod newer_quorum;
 
 use super::helper_threads::ControllerHelpers;
 use super::node::Node;

@@ -64,7 +64,8 @@ impl<R: Runtime> LogComparison<R> {
         let settings = ElectionSettings::of_node(&self.node.config);
         let unclean = |id: PartitionId| {
             let is_allowed = settings.of_topic(image, image.topic_by_id(id.topic)?).unclean;
-            let leader = is_allowed.then(|| comparison.choose_unclean(image, id))?.ok()??;
+            let may_start = |broker| self.brokers.may_have_ended(broker) || is_alive(broker);
+            let leader = is_allowed.then(|| comparison.choose_automatically(image, id, &may_start))??;
             Some(Choice { leader, short: Vec::new(), is_unverified: false })
         };
         let choose = |id| comparison.choose(image, id, &is_alive).or_else(|| unclean(id));

@@ -208,6 +208,7 @@ impl<R: Runtime> Controller<R> {
             self.spawn(TaskGroup::Cluster, "raft ticks", async |c| c.quorum.tick().await);
             self.spawn(TaskGroup::Cluster, "raft outbox", async |c| c.contacts.deliver_messages().await);
             self.spawn(TaskGroup::Cluster, "leader watch", async |c| c.contacts.watch_leader().await);
+            self.spawn(TaskGroup::Cluster, "newer quorum", async |c| c.contacts.watch_for_newer_quorum().await);
             self.spawn(TaskGroup::Cluster, "metadata observer", async |c| c.fetcher.observe().await);
             self.spawn(TaskGroup::Cluster, "voter address", async |c| c.submitter.keep_address().await);
             self.spawn(TaskGroup::Cluster, "cluster upkeep", async |c| c.brokers.keep_cluster().await);

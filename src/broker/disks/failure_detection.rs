@@ -135,7 +135,9 @@ impl<R: Runtime> ShardDisks<R> {
             }
             disk_space(rt, &dir.path).await.into_iter().for_each(|space| dir.set_space(space));
             // A store that has refused a write learns of free space only from its next one.
-            let has_room = dir.is_reported(Trouble::Full, rt.now()) && accepts_data(rt, &dir.path).await;
+            let has_room = dir.is_reported(Trouble::Full, rt.now())
+                && !dir.model.is_below_reserve()
+                && accepts_data(rt, &dir.path).await;
             dir.has_room.store(has_room, Relaxed);
             let more = dir.written_bytes() - std::mem::replace(&mut written, dir.written_bytes());
             // An average over about 10 s.

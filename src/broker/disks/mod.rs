@@ -18,6 +18,7 @@
 mod copy;
 mod create;
 mod failure_detection;
+pub(crate) mod growth;
 mod log_dir;
 mod move_progress;
 mod moves;

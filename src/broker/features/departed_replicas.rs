@@ -16,23 +16,22 @@ use crate::Shard;
 use crate::cores::messages::FeatureMessage;
 use crate::disks::Leftovers;
 use crate::net::request_memory::RequestMemory;
-use coreline_cluster::controller::departed_replicas::{Departure, Kept, is_fully_in_sync, judge};
+use coreline_cluster::controller::departed_replicas::{Departure, Kept, has_enough_copies, judge};
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_host::ShardCall;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
 use coreline_store::LoadHold;
-use futures_util::future::{LocalBoxFuture, select};
+use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,9 +83,7 @@ pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
 impl<R: Runtime> Feature<R> for Departures<R> {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 {
-            drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "free moved replicas", async move {
-                select(pin!(self.shard.shutdown.requested()), pin!(self.run())).await;
-            }));
+            Rc::clone(&self.shard).spawn_until_shutdown("free moved replicas", async move { self.run().await });
         }
     }
 
@@ -161,7 +158,7 @@ impl<R: Runtime> Departures<R> {
     async fn due(&self, before: &ClusterImage, image: &ClusterImage) -> Vec<Departure> {
         let mut due = Vec::new();
         for departure in before.departed.of(self.shard.node_id()) {
-            let is_in_sync = || image.partition(departure.0).is_some_and(|found| is_fully_in_sync(image, found));
+            let is_in_sync = || image.partition(departure.0).is_some_and(|found| has_enough_copies(image, found));
             // No leader answers for a topic in the trash.
             let is_visible = || image.visible_topic_by_id(departure.0.topic).is_some();
             if !self.finished.borrow().contains(&departure) && is_in_sync() && is_visible() {

@@ -9,10 +9,15 @@ mod backups;
 mod balancer;
 mod credentials;
 mod departed_replicas;
+mod disk_forecast;
+mod disk_usage;
 mod feature_trait;
 mod host;
+mod losses;
 mod mirror;
+mod producer_limit;
 mod schema_registry;
+mod scrub;
 mod share_groups;
 mod telemetry;
 pub(crate) mod tiering;
@@ -57,6 +62,10 @@ impl<R: Runtime> Features<R> {
             trash::plug(&host),
             departed_replicas::plug(&host),
             schema_registry::plug(&host),
+            scrub::plug(&host),
+            disk_forecast::plug(&host),
+            losses::plug(&host),
+            producer_limit::plug(&host),
         ])
     }
 

@@ -2,27 +2,25 @@
 //! those that take space on a disk of its own that is nearly full. It also moves them off its cordoned disks, because the tools
 //! that empty a disk reassign only topics that clients see.
 
+use super::disk_usage;
 use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::Shard;
-use crate::disks::absolute;
-use crate::disks::space::{DiskSpace, disk_space};
+use crate::disks::space::DiskSpace;
 use crate::metrics::{ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
 use coreline_cluster::controller::object_store::may_have_objects;
-use coreline_cluster::controller::{Command, CommandError, Outcome, TopicImage};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::{Job, Kind};
 use coreline_monitoring::metrics::{Family, Value};
-use coreline_shards::ShardId;
-use futures_util::future::{LocalBoxFuture, join, select};
+use futures_util::future::{LocalBoxFuture, join};
 use std::cell::Cell;
 use std::cmp::Reverse;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -73,9 +71,9 @@ pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
 impl<R: Runtime> Feature<R> for Trash<R> {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 {
-            drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "empty the trash", async move {
-                select(pin!(self.shard.shutdown.requested()), pin!(join(self.run(), self.report_offline()))).await;
-            }));
+            Rc::clone(&self.shard).spawn_until_shutdown("empty the trash", async move {
+                join(self.run(), self.report_offline()).await;
+            });
         }
     }
 
@@ -171,7 +169,7 @@ impl<R: Runtime> Trash<R> {
     /// Purges topics from each disk that is nearly full. Returns true if there were any.
     async fn make_room(&self, job: &Job) -> Result<bool, CommandError> {
         let (percent, mut has_purged) = (self.shard.config.integer(MIN_FREE_PERCENT).unsigned_abs(), false);
-        for (disk, name, DiskSpace { free_bytes, size_bytes }) in self.disks().await {
+        for (disk, name, DiskSpace { free_bytes, size_bytes }) in disk_usage::disks(&self.shard).await {
             let missing_bytes = (size_bytes / 100 * percent).saturating_sub(free_bytes);
             if missing_bytes == 0 {
                 continue;
@@ -211,7 +209,7 @@ impl<R: Runtime> Trash<R> {
         });
         let mut spare: Vec<(u64, u16)> = spare.collect();
         for (topic, _) in image.trash() {
-            for (id, bytes) in self.replicas(topic, is_on_cordoned).await {
+            for (id, bytes) in disk_usage::replicas(&self.shard, topic, is_on_cordoned).await {
                 if let Some((spare_bytes, to)) = spare.iter_mut().max().filter(|(spare_bytes, _)| *spare_bytes > bytes)
                 {
                     *spare_bytes -= bytes;
@@ -221,35 +219,12 @@ impl<R: Runtime> Trash<R> {
         }
     }
 
-    /// Returns some of the replicas of a topic on this broker, each with its size on the disk.
-    async fn replicas(&self, topic: &TopicImage, is_wanted: impl Fn(PartitionId) -> bool) -> Vec<(PartitionId, u64)> {
-        let mut found = Vec::new();
-        for core in ShardId::all(self.shard.shards) {
-            let here = topic.partitions_on(self.shard.node_id(), core.0, self.shard.shards as u16).map(|(id, _)| id);
-            let ids: Vec<_> = here.filter(|id| is_wanted(*id)).collect();
-            if !ids.is_empty() {
-                found.extend(self.shard.log_sizes_on(core, ids).await.into_iter().map(|(id, local, _)| (id, local)));
-            }
-        }
-        self.shard.runtime.yield_if_due().await;
-        found
-    }
-
-    /// Returns the number, the name and the space of each log directory whose space is known.
-    async fn disks(&self) -> Vec<(u16, String, DiskSpace)> {
-        if let Some(own) = self.shard.store.several() {
-            return own.disks.online().filter_map(|(disk, dir)| Some((disk, dir.name.clone(), dir.space()?))).collect();
-        }
-        let directory = &self.shard.config.data_dir;
-        Vec::from_iter(disk_space(&self.shard.runtime, directory).await.map(|space| (0, absolute(directory), space)))
-    }
-
     /// Returns the topics in the trash with the space that they take on a disk of this broker.
     async fn candidates_on(&self, disk: u16) -> Vec<Candidate> {
         let (image, mut found) = (self.shard.image(), Vec::new());
         let is_on_disk = |id| self.shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
         for (topic, trashed) in image.trash() {
-            let bytes = self.replicas(topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum();
+            let bytes = disk_usage::replicas(&self.shard, topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum();
             found.push(Candidate {
                 entry: TrashEntry::of((topic, trashed)),
                 bytes,

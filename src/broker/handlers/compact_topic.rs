@@ -1,17 +1,25 @@
-//! CompactTopic, an API of Coreline: starts the compaction of a topic's partitions, or reports how far compaction is.
+//! CompactTopic, an API of Coreline: starts the compaction of this broker's replicas of a topic, or reports how far compaction is.
 
 use crate::Shard;
 use crate::cores::messages::{PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
-use crate::cores::resolve::{enter_named, led_partition};
+use crate::cores::resolve::{enter_named, replica_of};
 use crate::net::RequestContext;
+use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
-use coreline_io::Runtime;
+use coreline_formats::protocol::topic_name::{
+    DAMAGED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory, parse_directory_aside,
+};
+use coreline_io::{Runtime, within};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{CompactionState, ReadError};
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+const LISTED_WITHIN: Duration = Duration::from_secs(10);
+const NAMED_MAX: usize = 20;
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,
@@ -37,7 +45,7 @@ pub(super) async fn handle<R: Runtime>(
     let named = |topic: &str, index: i32| {
         topic == request.topic && (request.partitions.is_empty() || request.partitions.contains(&index))
     };
-    let _permit = enter_named(shard, named).await;
+    let permit = enter_named(shard, named).await;
     let image = shard.image();
     let Some(topic) = image.topic(&request.topic) else {
         return refuse(ErrorCode::UnknownTopicOrPartition, format!("topic {} does not exist", request.topic));
@@ -48,7 +56,7 @@ pub(super) async fn handle<R: Runtime>(
         request.partitions
     };
     let items = indexes.iter().map(|index| {
-        let (resolved, _) = led_partition(shard, topic, *index).map_err(|code| match topic.partition(*index) {
+        let (resolved, _) = replica_of(shard, topic, *index).map_err(|code| match topic.partition(*index) {
             Some(partition) if code == ErrorCode::NotLeaderOrFollower => ReadError::new(
                 code,
                 format!("it is on broker {}: send the compaction request to that broker", partition.leader),
@@ -82,5 +90,45 @@ pub(super) async fn handle<R: Runtime>(
         partition
     };
     let partitions = indexes.iter().zip(answers).map(partition).collect();
-    CompactTopicResponse { error_code: 0, error_message: None, partitions }
+    drop(permit);
+    let copies =
+        if request.begin { other_copies(shard, topic, &indexes.into_iter().collect()).await } else { Vec::new() };
+    CompactTopicResponse { error_code: 0, error_message: (!copies.is_empty()).then(|| copies.join("\n")), partitions }
+}
+
+/// Names the copies of these partitions that no compaction reaches.
+async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes: &BTreeSet<i32>) -> Vec<String> {
+    let me = shard.node_id();
+    let is_copy = |name: &str| {
+        let has_left = |(_, index): &(&str, i32)| topic.partition(*index).is_none_or(|partition| !partition.is_on(me));
+        let aside = [DAMAGED_SUFFIX, TRUNCATED_SUFFIX, STRAY_SUFFIX]
+            .into_iter()
+            .find_map(|suffix| parse_directory_aside(name, suffix));
+        let found = aside.or_else(|| parse_directory(name).filter(has_left));
+        found.is_some_and(|(of, index)| *topic.directory == *of && indexes.contains(&index))
+    };
+    let mut copies = Vec::new();
+    for directory in shard.config.log_dirs() {
+        let Some(Ok(entries)) = within(&shard.runtime, LISTED_WITHIN, shard.runtime.list_dir(directory)).await else {
+            copies.push(format!("{} on broker {me}, which cannot be listed", directory.display()));
+            continue;
+        };
+        for entry in entries {
+            copies.extend(
+                is_copy(&entry.name).then(|| format!("{} on broker {me}", directory.join(&entry.name).display())),
+            );
+            shard.runtime.yield_if_due().await;
+        }
+    }
+    if let Some(more @ 1..) = copies.len().checked_sub(NAMED_MAX) {
+        copies.truncate(NAMED_MAX);
+        copies.push(format!("{more} more directories on broker {me}"));
+    }
+    copies.extend(
+        shard
+            .config
+            .backup_interval()
+            .map(|_| "the backups that `coreline backup list` shows now, until they expire".to_owned()),
+    );
+    copies
 }

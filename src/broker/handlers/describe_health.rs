@@ -3,7 +3,9 @@
 use crate::Shard;
 use crate::metrics::{Problem, problems_of_broker, stuck_jobs};
 use crate::net::RequestContext;
-use coreline_formats::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK};
+use coreline_formats::protocol::describe_health::{
+    DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK, WARNING,
+};
 use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -23,5 +25,8 @@ pub(super) async fn handle<R: Runtime>(
     };
     let (problems, jobs) = join(problems_of_broker(shard), stuck_jobs(shard)).await;
     let stuck = jobs.messages().map(|(kind, message)| ProblemRow { cause: format!("{STUCK}{}", kind.name()), message });
-    DescribeHealthResponse { error_code: 0, problems: problems.iter().map(row).chain(stuck).collect() }
+    let warnings = jobs.warnings().iter().filter(|_| context.request.header.api_version > 0);
+    let warnings =
+        warnings.map(|(kind, message)| ProblemRow { cause: format!("{WARNING}{kind}"), message: message.clone() });
+    DescribeHealthResponse { error_code: 0, problems: problems.iter().map(row).chain(stuck).chain(warnings).collect() }
 }

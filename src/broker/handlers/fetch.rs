@@ -11,7 +11,7 @@ use crate::cores::partition_gate::GatePermit;
 use crate::cores::partition_reads::read_here;
 use crate::cores::partition_requests::{scatter, stopping};
 use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{Resolved, known_epoch, led_partition, replica_of};
+use crate::cores::resolve::{Resolved, known_epoch, replica_of};
 use crate::metrics::TopicFetches;
 use crate::net::request_memory::Reservation;
 use crate::net::timeline::RequestTimeline;
@@ -78,9 +78,9 @@ struct Limits {
 }
 
 impl Limits {
-    /// Returns true if this node answers the client for a partition.
+    /// Returns true if this node answers the client for a partition. A follower that is out of sync may have stopped advancing.
     fn may_read(&self, partition: &PartitionImage, here: BrokerId) -> bool {
-        partition.leader == here || self.from_followers && partition.is_on(here)
+        partition.leader == here || self.from_followers && partition.isr.contains(&here)
     }
 
     /// Returns how much each core may read if so many are asked at the same time. If all partitions are behind, the
@@ -463,13 +463,10 @@ impl<R: Runtime> FetchHandler<R> {
             // Consumers try again after this error, and do not take a part of the topic for all of it.
             return Err(ErrorCode::ReplicaNotAvailable);
         }
-        let found = if limits.from_followers {
-            replica_of(&self.shard, topic, partition.index)
-        } else {
-            led_partition(&self.shard, topic, partition.index)
-        };
+        let found = replica_of(&self.shard, topic, partition.index)?;
         // Other brokers use an API of their own, `replica_fetch`.
-        found.and_then(|found| if limits.is_broker { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(found) })
+        let answers = !limits.is_broker && limits.may_read(found.1, self.shard.node_id());
+        if answers { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
     /// Reads until there are enough records, an error must be sent at once, or the time is over. These are the conditions of

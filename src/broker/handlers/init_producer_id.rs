@@ -151,6 +151,11 @@ async fn init<R: Runtime>(
         return Err(ErrorCode::InvalidRequest);
     }
     let Some(id) = &request.transactional_id else {
+        let (shard, client_id) = (transactions.shard(), context.request.header.client_id.as_deref());
+        let delay = shard.producer_ids.delay(&context.session.borrow().host, client_id.unwrap_or_default());
+        if let Some(delay) = delay {
+            shard.runtime.sleep(delay).await;
+        }
         let id = ids.new_id(transactions.shard()).await?;
         return Ok(Producer { id, epoch: ProducerEpoch(0) });
     };

@@ -471,7 +471,7 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeTraffic => {
                 call.respond(describe_traffic::handle(shard, context, call.decode().await?).await)
             }
-            ApiKey::SelfTest => {
+            ApiKey::SelfTest if feature.is_none() => {
                 call.respond(self_test::handle(shard, &self.self_tests, context, call.decode().await?).await)
             }
             ApiKey::DescribeDiagnostics => {
@@ -500,6 +500,7 @@ impl<R: Runtime> Handlers<R> {
             | ApiKey::AlterBalance
             | ApiKey::PaceMoves
             | ApiKey::ReplicaLoads
+            | ApiKey::SelfTest
             | ApiKey::GetTelemetrySubscriptions
             | ApiKey::PushTelemetry
             | ApiKey::DescribeClientMetrics => {
@@ -570,7 +571,8 @@ impl<R: Runtime> Service for Handlers<R> {
         let (feature, waits) = match api {
             // The first waits for records, and the others for the other members of the group.
             ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup => (None, Waits::Minutes),
-            ApiKey::SelfTest => (None, Waits::Seconds),
+            // Its next version is that of the scrubber.
+            ApiKey::SelfTest if context.request.header.api_version == 0 => (None, Waits::Seconds),
             _ => self.features.serving(api).map_or((None, Waits::No), |(feature, waits)| (Some(feature), waits)),
         };
         // A fetch records its stages itself.

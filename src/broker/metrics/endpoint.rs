@@ -25,6 +25,7 @@ use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup, within};
+use coreline_monitoring::metrics::Metric;
 use coreline_monitoring::metrics::http::{OK, Resource, Status, UNAVAILABLE};
 use coreline_monitoring::metrics::{Format, Page};
 use coreline_shards::{Blocking, ShardId};
@@ -335,6 +336,7 @@ impl<R: Runtime> Endpoint<R> {
         }
         let (mut page, steps) = (Page::new(format, kafka_names), Steps::begin(&self.runtime, longest_step));
         write_page(&mut page, report, &self.other_topics, &async || steps.pause().await).await;
+        page.add(Metric::DroppedLogMessages, &[], coreline_shards::standard_error::dropped());
         page.finish().into_iter().map(Bytes::from).collect()
     }
 }

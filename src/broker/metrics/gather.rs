@@ -21,9 +21,8 @@ const STEP: usize = 32;
 pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause: &impl AsyncFn()) -> ShardReport {
     // The newest image each time: the counters of a topic that is created meanwhile must not be dropped.
     let known = |id| shard.image().topic_by_id(id).is_some();
-    let late_before_ms = shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS;
     let leads = |id| shard.image().partition(id).is_some_and(|partition| partition.leader == shard.node_id());
-    let mut survey = shard.store.survey(late_before_ms, (known, leads), pause).await;
+    let mut survey = shard.store.survey(late_before_ms(shard), (known, leads), pause).await;
     shard.store.report_whole_logs(&mut survey.logs, pause).await;
     pause().await;
     let counters = shard.runtime.counters();
@@ -78,6 +77,11 @@ async fn fetches<R: Runtime>(
         }
         pause().await;
     }
+}
+
+/// Returns the time before which the last batch of a late transaction was written.
+pub(crate) fn late_before_ms<R: Runtime>(shard: &Shard<R>) -> i64 {
+    shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS
 }
 
 /// Adds latencies, one histogram in each step: each has three thousand cells.

@@ -60,6 +60,7 @@ pub(crate) use core_load::signed;
 pub use core_traffic::{LISTED_CLIENTS_MAX, core_traffic};
 pub use feature_report::FeatureReport;
 pub use gather::gather;
+pub(crate) use gather::late_before_ms;
 pub use http_queries::{EndpointPage, Question};
 pub use latencies::{Latencies, RequestInfo};
 pub use meters::{Meters, OpenConnections, RoutingCounts, TopicFetches};

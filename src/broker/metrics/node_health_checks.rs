@@ -161,7 +161,7 @@ pub async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
         )));
     }
     // A core that has refused a write learns of free space only from its next one.
-    if problems.contains(&Problem::FullDisk) {
+    if problems.contains(&Problem::FullDisk) && !shard.store.is_below_reserve() {
         let has_room = within(&shard.runtime, RESPONSE_MAX, accepts_data(&shard.runtime, &shard.config.data_dir)).await;
         problems.retain(|problem| *problem != Problem::FullDisk || has_room != Some(true));
     }

@@ -537,7 +537,13 @@ impl<R: Runtime> Follower<R> {
                 true => Ok(None),
                 false => {
                     let is_kept = is_kept && batch_memory::bulk_bytes(&news.records) > 0;
-                    self.shard.store.log(id).receive_in_place(epoch, news.records.clone(), is_kept, gap).await.map(Some)
+                    let of_leader = (gap, Offset(news.high_watermark));
+                    self.shard
+                        .store
+                        .log(id)
+                        .receive_in_place(epoch, news.records.clone(), is_kept, of_leader)
+                        .await
+                        .map(Some)
                 }
             };
             match added {
@@ -598,6 +604,8 @@ impl<R: Runtime> Follower<R> {
         self.failed(id, format_args!("the leader's records cannot be appended: {error}"), next_step_here(error.code));
         if error.code == ErrorCode::KafkaStorageError && self.shard.store.log(id).disk_is_full() {
             self.without_room.lacks_room(id);
+            // The leader's deletions are what frees this disk.
+            self.take_offsets(id, news);
         }
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.

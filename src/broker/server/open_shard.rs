@@ -14,6 +14,7 @@ use crate::metrics::{Latencies, Meters};
 use crate::net::timeline::CurrentRequest;
 use crate::objective::ShardObjective;
 use crate::peers::Peers;
+use crate::producer_id_throttle::ProducerIdThrottle;
 use crate::security::outgoing::Outgoing;
 use crate::shard::Shard;
 use crate::write_refusals::WriteRefusals;
@@ -31,6 +32,7 @@ use futures_util::future::select;
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The number of files of a shard's journal: one is being written, the others wait until their records are in segments.
 const JOURNAL_FILES: usize = 4;
@@ -124,6 +126,14 @@ pub(super) async fn open<R: Runtime>(
     }
     store.complete_assignments(is_here).await.map_err(|e| store_error(&e))?;
     store.set_up(LogStore::keep_reserve);
+    let config = node.config.clone();
+    store.set_up(move |store| {
+        let config = config.clone();
+        store.expire_producers_every(Duration::from_millis(
+            config.integer("producer.id.expiration.check.interval.ms").unsigned_abs(),
+        ));
+        store.keep_free(move |size_bytes| config.disk_reserve(size_bytes));
+    });
     if node.config.preallocates_journal {
         store.set_up(|store| store.preallocate_journal());
     }
@@ -168,6 +178,7 @@ pub(super) async fn open<R: Runtime>(
         move_lock: Semaphore::new(1),
         audit,
         offset_resets: std::cell::RefCell::default(),
+        producer_ids: ProducerIdThrottle::default(),
         lease: Lease::default(),
         symptom: Cell::default(),
         security: vec![node.security.clone(), node.controller_security.clone()],

@@ -104,6 +104,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "debug-bundle --output bundle.tar.gz",
     "log dump orders-0/00000000000000000000.log --max-bytes 1MiB",
     "log compact customers",
+    "log scrub orders",
     "log verify /var/lib/coreline",
     "log salvage /var/lib/coreline/journal/shard-0000 --dry-run",
     "log stray list /var/lib/coreline",

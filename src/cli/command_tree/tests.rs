@@ -18,7 +18,7 @@ const WITHOUT_PREVIEW: [&str; 6] = ["start", "demo", "dev", "registry", "debug-b
 const VALIDATED: &str = "broker decommission, broker maintenance, broker recommission, cluster balance, feature downgrade, \
     feature upgrade, log-level, mirror create, mirror reverse, quota delete, quota set, self-test, setting reset, \
     setting set, rack lower, rack restore, topic create, topic purge, topic undelete, role add, role delete, \
-    role remove";
+    role remove, log scrub";
 
 /// Returns all commands that do something, each with the words that name it.
 fn commands() -> Vec<(String, Command)> {

@@ -1,4 +1,4 @@
-//! `coreline log`: prints, checks and repairs the files of a data directory, and makes a broker compact a topic.
+//! `coreline log`: prints, checks and repairs the files of a data directory, and makes brokers compact or verify their replicas.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -6,7 +6,8 @@
 //! | `verify` | check all files of a data directory |
 //! | `salvage` | drop the damaged parts of a journal or of the metadata log |
 //! | `stray` | list partition directories without a topic, and adopt their records |
-//! | `compact` | make a running broker compact a topic |
+//! | `compact` | make running brokers compact a topic |
+//! | `scrub` | make running brokers verify their replicas |
 //! | `data_dir` | read and lock the data directory of a stopped node, and write files there |
 //! | `node_directories` | find all directories of a node with several disks |
 //! | `batch_reader` | read a segment batch by batch |
@@ -17,6 +18,7 @@ pub(super) mod data_dir;
 pub(super) mod dump;
 pub(super) mod node_directories;
 pub(super) mod salvage;
+mod scrub;
 mod stray;
 #[cfg(test)]
 mod tests;
@@ -42,8 +44,11 @@ enum Action {
     /// Print the content of files: segments, indexes and producer snapshots as kafka-dump-log does, and also journals,
     /// metadata and checkpoints.
     Dump(DumpArgs),
-    /// Compact a topic on a running broker now, regardless of its dirty ratio, and wait for completion.
+    /// Compact all replicas of a topic now, regardless of its dirty ratio, and wait for completion.
     Compact(CompactArgs),
+    /// Verify the checksums of all replicas on the running brokers now, and wait for the result. Corrupt replicas are then repaired
+    /// from whole ones. The exit code is 1 if a replica is corrupt, or a broker cannot be asked.
+    Scrub(scrub::ScrubArgs),
     /// Check every file of a data directory, or of one partition's directory. The exit code is 1 if corruption is
     /// found.
     Verify(VerifyArgs),
@@ -136,6 +141,7 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
 pub fn run(args: &LogArgs) -> ExitCode {
     let done = match &args.action {
         Action::Compact(args) => compact::run(args),
+        Action::Scrub(args) => scrub::run(args),
         Action::Dump(args) => dump::run(&args.files, &args.options, args.json),
         Action::Verify(args) => verify::run(args),
         Action::Salvage(args) => salvage::run(args),

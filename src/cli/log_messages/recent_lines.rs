@@ -45,11 +45,12 @@ pub(super) struct Tee(pub(super) &'static RecentLines);
 impl Write for Tee {
     fn write(&mut self, message: &[u8]) -> io::Result<usize> {
         self.0.push(message);
-        io::stderr().write_all(message).map(|()| message.len())
+        coreline_shards::standard_error::write(message);
+        Ok(message.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Ok(())
     }
 }
 

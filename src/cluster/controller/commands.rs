@@ -576,7 +576,7 @@ pub struct Context<'a> {
     pub policies: &'a PolicyCheck,
     /// Source of random numbers, for new topic ids and secrets.
     pub random: &'a mut dyn FnMut() -> u64,
-    /// Tells whether a broker has been heard of lately.
+    /// Tells whether a broker, or a voter that is no broker, has been heard of lately.
     pub is_alive: &'a dyn Fn(BrokerId) -> bool,
     /// Tells whether the process that has registered a broker last has certainly not ended.
     pub is_running: &'a dyn Fn(BrokerId) -> bool,

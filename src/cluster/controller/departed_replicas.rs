@@ -153,7 +153,7 @@ pub enum Kept {
     UncleanElection,
     /// The leader lacks records that the directory has. Only a running broker can find that out.
     NotOnLeader,
-    /// Only for now: the partition is being reassigned, or has a replica that is out of sync.
+    /// Only for now: the partition is being reassigned, or at least half of its replicas are out of sync.
     NotInSync,
 }
 
@@ -182,7 +182,7 @@ impl fmt::Display for Kept {
             Self::Rollback => "the metadata may have been rolled back since its newest record",
             Self::UncleanElection => "the partition may have had an unclean leader election since its newest record",
             Self::NotOnLeader => "the partition's leader lacks some of its records",
-            Self::NotInSync => "the partition is not fully in sync on its new brokers yet",
+            Self::NotInSync => "the partition is not in sync on most of its new brokers yet",
         })
     }
 }
@@ -192,6 +192,14 @@ impl fmt::Display for Kept {
 pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> bool {
     let is_in_sync = |broker: &BrokerId| partition.isr.contains(broker) && image.is_active(*broker);
     image.leader_of(partition).is_some() && !partition.is_reassigning() && partition.replicas.iter().all(is_in_sync)
+}
+
+/// Returns true if most replicas of a partition serve and are in sync, and none is about to leave. A disk that fills up cannot wait
+/// for every broker.
+#[must_use]
+pub fn has_enough_copies(image: &ClusterImage, partition: &PartitionImage) -> bool {
+    let copies = partition.isr.iter().filter(|broker| image.is_active(**broker)).count();
+    image.leader_of(partition).is_some() && !partition.is_reassigning() && 2 * copies > partition.replicas.len()
 }
 
 /// Returns true if a broker may delete a replica that `image` has taken from it, without a look at its records. `before` is the
@@ -224,7 +232,7 @@ pub fn judge(image: &ClusterImage, broker: BrokerId, id: PartitionId, newest: Le
         Err(Kept::Rollback)
     } else if newest < partition.unclean_epoch {
         Err(Kept::UncleanElection)
-    } else if !is_fully_in_sync(image, partition) {
+    } else if !has_enough_copies(image, partition) {
         Err(Kept::NotInSync)
     } else {
         Ok(())
@@ -298,7 +306,8 @@ pub(super) mod tests {
             (PartitionImage { isr: [BrokerId(2)].into(), ..settled() }, 6, Err(Kept::NotInSync)),
             (PartitionImage { leader: BrokerId(-1), ..settled() }, 6, Err(Kept::NotInSync)),
             (PartitionImage { removing: [BrokerId(3)].into(), ..settled() }, 6, Err(Kept::NotInSync)),
-            (on(&[2, 3, 4], 7), 6, Err(Kept::NotInSync)),
+            (on(&[2, 3, 4], 7), 6, Ok(())),
+            (on(&[2, 3, 4, 5], 7), 6, Err(Kept::NotInSync)),
             (on(&[2, 3, 1], 7), 6, Err(Kept::NotRecorded)),
         ] {
             let mut image = recorded();

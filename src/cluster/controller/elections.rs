@@ -32,7 +32,7 @@
 //!
 //! Both examples leave out a step. Where several replicas may lead and none that is in sync can, the partition has
 //! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison). It also has none while only
-//! incomplete replicas run, if there are several, so that an unclean election can choose the one that loses least.
+//! incomplete replicas run, if there are several or the topic allows unclean elections, so that such an election loses least.
 
 pub use super::leaders_to_replace::{displaced, led_in_maintenance, successor_with_room, without_room};
 
@@ -160,13 +160,17 @@ impl ElectionRules<'_> {
         !running.iter().any(is_complete) && self.can_compare(&running, FORMAT_VERSION)
     }
 
-    /// A broker of a version without `feature` would never report its log.
     fn can_compare(&self, candidates: &[BrokerId], feature: &str) -> bool {
+        candidates.len() > 1 && self.all_report(candidates, feature)
+    }
+
+    /// A broker of a version without `feature` would never report its log.
+    fn all_report(&self, candidates: &[BrokerId], feature: &str) -> bool {
         let reports = |id: &BrokerId| {
             let member = self.image.brokers.get(id).and_then(|broker| broker.member.as_ref());
             member.is_none_or(|member| member.levels.check(feature, 1).is_ok())
         };
-        self.compares_logs && candidates.len() > 1 && candidates.iter().all(reports)
+        self.compares_logs && !candidates.is_empty() && candidates.iter().all(reports)
     }
 
     /// Returns the in-sync replicas of a partition after a broker has `restarted`. That broker is only eligible then, even if
@@ -256,8 +260,12 @@ impl ElectionRules<'_> {
             (partition.leader, partition.isr) = (leader, [leader].into());
             return true;
         }
-        let awaits_comparison = self.preferred.is_none() && self.must_compare_incomplete(partition);
         let present = order.iter().copied().filter(|id| self.can_lead(*id));
+        // Also a single replica reports its log first: it may be empty, or a better one may be about to start.
+        let is_automatic = self.settings.unclean
+            && order.len() > 1
+            && self.all_report(&present.clone().collect::<BrokerList>(), FORMAT_VERSION);
+        let awaits_comparison = self.preferred.is_none() && (is_automatic || self.must_compare_incomplete(partition));
         // One that a reassignment adds comes last: it may have next to nothing yet.
         let any = present.min_by_key(|id| (Some(*id) != self.preferred, partition.adding.contains(id)));
         if let Some(leader) = any.filter(|_| self.settings.unclean && !awaits_comparison) {

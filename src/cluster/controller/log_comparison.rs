@@ -37,6 +37,9 @@ use std::time::Duration;
 /// The longest wait for a candidate that serves clients and has not reported: it may have a million logs to load.
 pub const LOADING_MAX: Duration = Duration::from_secs(300);
 
+/// An automatic unclean election waits this many times as long as others: machines take their time to boot.
+const UNCLEAN_WAITS: u32 = 10;
+
 /// What a candidate reports of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogReport {
@@ -179,6 +182,32 @@ impl Comparison<'_> {
         let (best, short) = rank(&logs);
         // If no log can be loaded, clients get the error of one of them, as from any other leader.
         Some(Choice { leader: best.unwrap_or(first.broker), short, is_unverified: !is_certain && logs.len() < 2 })
+    }
+
+    /// Returns the leader of an unclean election that no operator has asked for. While a replica is absent, one that has been in sync
+    /// must run, and the election waits a bounded time for those that `may_start`.
+    #[must_use]
+    pub fn choose_automatically(
+        &self,
+        image: &ClusterImage,
+        id: PartitionId,
+        may_start: &dyn Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        let leader = self.choose_unclean(image, id).ok()??;
+        let (partition, received) = (image.partition(id)?, self.reports.received.get(&id)?);
+        let replicas = partition.replicas.iter().copied();
+        let mut absent =
+            replicas.clone().filter(|broker| !image.is_active(*broker) && image.brokers.contains_key(broker));
+        if absent.clone().next().is_none() {
+            return Some(leader);
+        }
+        // An empty log may be that of a new disk.
+        let was_in_sync = |report: &&Received| {
+            !partition.adding.contains(&report.broker) && report.log.is_some_and(|log| log.end.offset > Offset(0))
+        };
+        let reports = replicas.filter_map(|broker| current_report(image, partition, received, broker));
+        let waited = self.now.saturating_sub(reports.filter(was_in_sync).map(|report| report.at).min()?);
+        (waited >= self.reports.wait * UNCLEAN_WAITS || !absent.any(may_start)).then_some(leader)
     }
 
     /// Returns the running replica whose unclean election loses least; `None` if there is none, or a candidate runs.

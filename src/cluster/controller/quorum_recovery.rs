@@ -15,7 +15,9 @@
 use super::core_placement::CORES_UNKNOWN;
 use super::departed_replicas::{DepartedReplicas, ROLLBACK_EPOCHS_MIN};
 use super::encoding::DecodeError;
+use super::format::FIRST_INDEX;
 use super::image::ClusterImage;
+use super::node_messages::QuorumView;
 use super::raft_log::SnapshotFile;
 use super::records::{MetadataRecord, decode_records, encode_records};
 use super::salvage::Salvage;
@@ -46,6 +48,22 @@ pub fn advice_for_two_histories(data_dir: &str) -> String {
          storage format` for them (`storage add-disk` with several disks), and start all nodes. Otherwise do the same with the node that was down. Metadata \
          changes that only the other history has are lost"
     )
+}
+
+/// Returns true if the quorum of which `own` is a voter has been replaced by that of `other`, which has the same cluster ID. Only a
+/// recovery or a restore skips so many entries and keeps no voter.
+#[must_use]
+pub fn is_superseded(own: &QuorumView, other: &QuorumView) -> bool {
+    let is_own = |voter: &Voter| own.voters.iter().any(|known| known.id == voter.id);
+    let is_far_ahead =
+        own.committed.zip(other.committed).is_some_and(|(own, other)| other.saturating_sub(own) >= SKIPPED / 2);
+    // A directory that was just formatted has only the first voters of the cluster, and nothing to serve.
+    let has_served = own.committed > Some(FIRST_INDEX);
+    has_served
+        && is_far_ahead
+        && own.me.as_ref().is_some_and(is_own)
+        && !other.voters.is_empty()
+        && !other.voters.iter().any(is_own)
 }
 
 /// The metadata that a directory has.

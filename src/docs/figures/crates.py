@@ -11,7 +11,7 @@ WIDTH, ROW, LEFT = 920, 66, 190
 LAYERS = [
     ("Tools", "on threads of their own", ["connection", "http", "buckets", "client", "rest", "bench", "admin", "cli"]),
     ("Broker", "on every core", ["broker"]),
-    ("Features", "with a trait to the host", ["host", "tiering", "backup", "mirror", "share-groups", "balancer", "audit"]),
+    ("Features", "with a trait to the host", ["host", "tiering", "backup", "mirror", "share-groups", "balancer", "audit", "scrub"]),
     ("Runtime and store", "real or simulated", ["io", "shards", "jobs", "store"]),
     ("Decisions", "without I/O", ["cluster", "coordinators", "monitoring", "registry"]),
     ("Vocabulary", "without I/O", ["pacing", "formats", "security", "config"]),
@@ -22,7 +22,8 @@ UPWARDS = {("broker", "http")}
 
 def dependencies() -> dict[str, set[str]]:
     members = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["members"]
-    manifests = {Path(member).name: tomllib.loads((ROOT / member / "Cargo.toml").read_text()) for member in members}
+    paths = [path for member in members if "testing" not in member for path in ROOT.glob(f"{member}/Cargo.toml")]
+    manifests = {path.parent.name: tomllib.loads(path.read_text()) for path in paths}
     return {crate: {name.removeprefix("coreline-") for name in manifest["dependencies"]} & set(manifests) for crate, manifest in manifests.items()}
 
 

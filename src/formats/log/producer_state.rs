@@ -267,12 +267,29 @@ impl ProducerStates {
         let Undo { id, before, .. } = &undo;
         let first = self.producers.get(id).and_then(|p| Some((p.epoch, p.batches.front()?.first_sequence())));
         if let (None, Some(first)) = (before, first) {
-            if self.failed.len() >= FAILED_MAX {
-                self.failed.pop_first();
-            }
-            self.failed.insert(*id, first);
+            self.expect_first(*id, first);
         }
         self.undo(undo);
+    }
+
+    /// As [`Self::undo_failed`], for a batch that is refused before it is appended.
+    pub fn refuse(&mut self, batch: &RecordBatchHeader) {
+        if batch.is_idempotent() && self.get(batch.producer_id).is_none() && self.check(batch).is_ok() {
+            self.expect_first(batch.producer_id, (batch.producer_epoch, batch.base_sequence));
+        }
+    }
+
+    fn expect_first(&mut self, id: ProducerId, first: (ProducerEpoch, i32)) {
+        if self.failed.len() >= FAILED_MAX {
+            self.failed.pop_first();
+        }
+        self.failed.insert(id, first);
+    }
+
+    /// Lets each producer without an open transaction count as active at `time_ms`, or later.
+    pub fn active_at_least(&mut self, time_ms: i64) {
+        let idle = self.producers.values_mut().filter(|entry| entry.current_txn_first_offset.is_none());
+        idle.for_each(|entry| entry.last_timestamp = entry.last_timestamp.max(time_ms));
     }
 
     /// Removes producers without an open transaction that are due. Returns the producer to continue with; `None` at the

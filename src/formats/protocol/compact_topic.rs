@@ -24,7 +24,7 @@ pub struct CompactTopicRequest {
 pub struct CompactTopicResponse {
     /// Kafka's error code for the whole request.
     pub error_code: i16,
-    /// The error in words.
+    /// The error in words. If a compaction begins without one: the copies that it does not reach, one on each line.
     pub error_message: Option<String>,
     /// The partitions that were asked for.
     pub partitions: Vec<CompactedPartition>,

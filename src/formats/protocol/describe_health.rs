@@ -5,6 +5,7 @@
 //! request  v0:  nothing
 //! response v0:  error code int16, problems array of (cause string, message string)
 //! ```
+//! Version 1 has the same fields, and adds [warnings](WARNING). Older clients would take them for failures.
 
 use super::own_api_codec::{encoded_as_fields, own_api};
 
@@ -13,6 +14,9 @@ pub const SLOW_DISK: &str = "slow_disk";
 
 /// The cause of a stuck job is this, followed by the kind of the job. Those fail no health check.
 pub const STUCK: &str = "stuck_";
+
+/// The cause of a row that the operator should know of, although the cluster works, is this, followed by its kind.
+pub const WARNING: &str = "warning_";
 
 /// Asks a broker for its problems.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

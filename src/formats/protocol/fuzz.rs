@@ -143,6 +143,9 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::PaceMoves => by_codec::<super::pace_moves::PaceMovesRequest>(request, body),
         ApiKey::ReplicaLoads => by_codec::<super::replica_loads::ReplicaLoadsRequest>(request, body),
         ApiKey::DescribeTraffic => by_codec::<super::describe_traffic::DescribeTrafficRequest>(request, body),
+        ApiKey::SelfTest if request.header.api_version == super::scrub::VERSION => {
+            by_codec::<super::scrub::ScrubRequest>(request, body)
+        }
         ApiKey::SelfTest => by_codec::<super::self_test::SelfTestRequest>(request, body),
         ApiKey::DescribeDiagnostics => {
             by_codec::<super::describe_diagnostics::DescribeDiagnosticsRequest>(request, body)

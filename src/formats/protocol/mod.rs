@@ -43,6 +43,7 @@ pub mod replica_loads;
 pub mod retriable_errors;
 pub mod roles;
 pub mod schema;
+pub mod scrub;
 pub mod self_test;
 pub mod share;
 pub mod source_versions;

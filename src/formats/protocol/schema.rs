@@ -617,8 +617,15 @@ pub(super) const PACE_MOVES: Schema = &[int64("bytes_per_second")];
 
 pub(super) const DESCRIBE_TRAFFIC: Schema = &[int8("with_topics")];
 
-pub(super) const SELF_TEST: Schema =
-    &[int8("step"), int32("target"), int32("duration_ms"), field("payload", Kind::Blob)];
+pub(super) const SELF_TEST: Schema = &[
+    int8("step").to(0),
+    int32("target").to(0),
+    int32("duration_ms").to(0),
+    field("payload", Kind::Blob).to(0),
+    text("topic").from(1),
+    int32("partition").from(1),
+    int8("begin").from(1),
+];
 
 pub(super) const DESCRIBE_DIAGNOSTICS: Schema = &[];
 

@@ -10,13 +10,13 @@
 use super::Kind;
 
 macro_rules! families {
-    ($($variant:ident $kind:ident $name:literal [$($label:literal)*] $help:literal;)*) => {
-        /// A family: all samples of one metric, which differ in their labels.
+    ($(#[$attribute:meta])* $family:ident: $($variant:ident $kind:ident $name:literal [$($label:literal)*] $help:literal;)*) => {
+        $(#[$attribute])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[allow(missing_docs, reason = "each has a description in the table")]
-        pub enum Family { $($variant,)* }
+        pub enum $family { $($variant,)* }
 
-        impl Family {
+        impl $family {
             /// All families, in the order of the text.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
@@ -24,6 +24,10 @@ macro_rules! families {
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
+            }
+
+            const fn describe(self) -> Description {
+                Description { name: self.name(), kind: self.kind(), help: self.help(), #[cfg(test)] labels: self.labels() }
             }
 
             /// Returns the family's description.
@@ -38,12 +42,6 @@ macro_rules! families {
                 match self { $(Self::$variant => Kind::$kind,)* }
             }
 
-            /// Returns true if the family exists only for Kafka's dashboards and alert rules.
-            #[must_use]
-            pub const fn is_for_kafka_dashboards(self) -> bool {
-                self as usize >= Self::BrokerState as usize
-            }
-
             /// Returns the names of the family's labels.
             #[must_use]
             pub const fn labels(self) -> &'static [&'static str] {
@@ -53,7 +51,50 @@ macro_rules! families {
     };
 }
 
+impl Family {
+    /// Returns true if the family exists only for Kafka's dashboards and alert rules.
+    #[must_use]
+    pub const fn is_for_kafka_dashboards(self) -> bool {
+        self as usize >= Self::BrokerState as usize
+    }
+}
+
+/// What the table says about a [`Family`] or a [`Metric`].
+#[derive(Clone, Copy)]
+pub(super) struct Description {
+    pub(super) name: &'static str,
+    pub(super) kind: Kind,
+    pub(super) help: &'static str,
+    #[cfg(test)]
+    pub(super) labels: &'static [&'static str],
+}
+
+/// Returns the descriptions of all families, and then those of all metrics.
+pub(super) fn descriptions() -> impl Iterator<Item = Description> {
+    Family::ALL.iter().map(|family| family.describe()).chain(Metric::ALL.iter().map(|metric| metric.describe()))
+}
+
 families! {
+    /// A family that 0.4.0 did not have. [`Family`] cannot grow, because it was released as an exhaustive enum.
+    #[non_exhaustive]
+    Metric:
+    DiskFullIn Gauge "coreline_disk_full_in_seconds" ["directory"]
+        "Time until a log directory reaches its reserve at the present growth. Absent while it does not grow.";
+    DroppedLogMessages Counter "coreline_log_messages_dropped" []
+        "Log messages that were dropped, because standard error did not accept them in time.";
+    ProducerStates Gauge "coreline_producer_states" []
+        "Producer IDs that the loaded partitions remember, counted once for each partition. Decreases at each check for expired ones.";
+    ThrottledProducerIds Counter "coreline_producer_ids_throttled" []
+        "Requests for a new producer ID that were delayed, because the node had reached coreline.producer.states.max.";
+    ScrubbedBytes Counter "coreline_scrub_bytes" []
+        "Bytes of segments that the scrubber has verified.";
+    CorruptReplicas Gauge "coreline_scrub_corrupt_replicas" []
+        "Replicas that the scrubber has found corrupt or unreadable, and that have not verified since.";
+}
+
+families! {
+    /// A family: all samples of one metric, which differ in their labels.
+    Family:
     TopicBytesIn Counter "kafka_server_brokertopicmetrics_bytesin" ["topic"]
         "Bytes of records appended to a topic.";
     BackupAge Gauge "coreline_backup_age_seconds" ["shard"]
@@ -216,7 +257,7 @@ families! {
     NodeProblem Gauge "coreline_node_problem" ["cause"]
         "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys, no_encryption_key, slow_disk or offline_disk.";
     StuckJobs Gauge "coreline_stuck_jobs" ["kind"]
-        "Background jobs that have work to do and do not advance: replication, compaction, retention, move, repair, tiering, backup, mirror, credentials, dead_letters, schemas, audit or coordinator.";
+        "Background jobs that have work to do and do not advance: replication, compaction, retention, move, repair, tiering, backup, mirror, credentials, dead_letters, schemas, audit, coordinator, scrub or transaction.";
     DiskFreeBytes Gauge "coreline_disk_free_bytes" []
         "Free space on the disk of the data directory.";
     DiskBytes Gauge "coreline_disk_size_bytes" []
@@ -488,9 +529,9 @@ mod tests {
 
     fn table() -> String {
         let mut text = "\n| metric | kind | labels | |\n| --- | --- | --- | --- |\n".to_owned();
-        for family in Family::ALL {
-            let (labels, suffix) = (family.labels().join(", "), family.kind().suffix());
-            let (name, kind, help) = (family.name(), family.kind().name(), family.help());
+        for family in descriptions() {
+            let (labels, suffix) = (family.labels.join(", "), family.kind.suffix());
+            let (name, kind, help) = (family.name, family.kind.name(), family.help);
             writeln!(text, "| `{name}{suffix}` | {kind} | {labels} | {help} |").expect("a String takes it");
         }
         text.push('\n');
@@ -513,18 +554,20 @@ mod tests {
 
     #[test]
     fn names_are_valid_and_unique() {
+        for family in Family::ALL.iter().filter(|family| family.is_for_kafka_dashboards()) {
+            assert!(family.name().starts_with("kafka_"), "{family:?}");
+        }
         let mut names = BTreeSet::new();
-        for family in Family::ALL {
-            let name = family.name();
+        for family in descriptions() {
+            let name = family.name;
             assert!(names.insert(name), "{name} twice");
             assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_'), "{name}");
             let own = ["coreline_", "kafka_", "process_"].iter().any(|prefix| name.starts_with(prefix));
             assert!(own, "{name}");
-            assert!(!family.is_for_kafka_dashboards() || name.starts_with("kafka_"), "{name}");
             for suffix in ["_total", "_bucket", "_sum", "_created", "_info"] {
                 assert!(!name.ends_with(suffix), "{name}: {suffix} is the format's own");
             }
-            assert!(!family.help().contains(['\n', '\\', '"']), "{name}: its help would need escapes");
+            assert!(!family.help.contains(['\n', '\\', '"']), "{name}: its help would need escapes");
         }
     }
 
@@ -535,13 +578,13 @@ mod tests {
         let not_basic = ["minutes", "hours", "days", "weeks", "bits", "milliseconds", "microseconds", "kilobytes"];
         let types = ["counter", "gauge", "histogram", "summary"];
         let mut broken = Vec::new();
-        for family in Family::ALL {
-            let (name, is_summary) = (family.name(), family.kind() == Kind::Summary);
+        for family in descriptions() {
+            let (name, is_summary) = (family.name, family.kind == Kind::Summary);
             for word in name.split('_') {
                 assert!(![&not_basic[..], &types].concat().contains(&word), "{name}: {word}");
             }
-            assert_eq!(family.labels().contains(&"quantile"), is_summary, "{name}: only summaries have quantiles");
-            assert!(!family.labels().contains(&"le"), "{name}");
+            assert_eq!(family.labels.contains(&"quantile"), is_summary, "{name}: only summaries have quantiles");
+            assert!(!family.labels.contains(&"le"), "{name}");
             if name.ends_with("_count") && !is_summary || name.split('_').any(|word| short.contains(&word)) {
                 broken.push(name);
             }

@@ -1,6 +1,7 @@
 //! The text of a scrape, in OpenMetrics or in the older text format of Prometheus. Samples have the same names and
 //! labels in both; only the comments about counters differ.
 
+use super::metric_names::{Description, Metric, descriptions};
 use super::{BOUNDS_NANOS, Family, Kind, Summary, Times, Value};
 use std::fmt::{Display, Write};
 
@@ -30,7 +31,7 @@ impl Format {
 pub struct Page {
     format: Format,
     kafka_names: bool,
-    /// The samples of each family of [`Family::ALL`], as text.
+    /// The samples of each family of [`descriptions`], as text.
     families: Vec<String>,
 }
 
@@ -39,7 +40,7 @@ impl Page {
     /// dashboards.
     #[must_use]
     pub fn new(format: Format, kafka_names: bool) -> Self {
-        Self { format, kafka_names, families: vec![String::new(); Family::ALL.len()] }
+        Self { format, kafka_names, families: vec![String::new(); descriptions().count()] }
     }
 
     /// Returns true if the page has this family.
@@ -69,6 +70,12 @@ impl Page {
         self.put(family, labels, &Value::Whole(value));
     }
 
+    /// Adds a sample of a counter or a gauge.
+    pub fn add(&mut self, metric: Metric, labels: &[(&str, &str)], value: u64) {
+        let text = &mut self.families[Family::ALL.len() + metric as usize];
+        Lines { text, name: metric.name(), labels }.add(metric.kind().suffix(), None, value);
+    }
+
     /// Adds a floating-point number.
     pub fn real(&mut self, family: Family, labels: &[(&str, &str)], value: f64) {
         self.put(family, labels, &Value::Real(value));
@@ -78,9 +85,11 @@ impl Page {
     #[must_use]
     pub fn finish(self) -> Vec<String> {
         let mut pieces = Vec::with_capacity(2 * self.families.len() + 1);
-        for (family, samples) in Family::ALL.iter().zip(self.families).filter(|(_, samples)| !samples.is_empty()) {
-            let suffix = if self.format == Format::Text { family.kind().suffix() } else { "" };
-            let (name, kind, help) = (family.name(), family.kind().name(), family.help());
+        for (Description { name, kind, help, .. }, samples) in
+            descriptions().zip(self.families).filter(|(_, samples)| !samples.is_empty())
+        {
+            let suffix = if self.format == Format::Text { kind.suffix() } else { "" };
+            let kind = kind.name();
             pieces.push(format!("# HELP {name}{suffix} {help}\n# TYPE {name}{suffix} {kind}\n"));
             pieces.push(samples);
         }

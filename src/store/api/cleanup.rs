@@ -5,7 +5,9 @@ use super::log::PartitionLog;
 use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, DoubtHook, EndOffsets, ReadError};
 use coreline_formats::ids::Offset;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, TaskGroup};
+use std::rc::Rc;
+use std::time::Duration;
 
 impl<R: Runtime> PartitionLog<'_, R> {
     /// Answers DeleteRecords: moves the log start offset to `to` (`-1`: the high watermark). The new start is durable
@@ -55,6 +57,16 @@ impl<R: Runtime> LogStore<R> {
     /// would take over their log start if they led again. Only the first call has an effect.
     pub fn pause_retention_in_doubt(&self, hook: DoubtHook) {
         self.retention.pause_in_doubt(hook);
+    }
+
+    /// Refuses records from now on while the disk has less free space than `reserve_of` returns for its size.
+    pub fn keep_free(&self, reserve_of: impl Fn(u64) -> u64 + 'static) {
+        drop(self.rt.spawn(TaskGroup::Replication, "free space", Rc::clone(&self.commits.space).run(reserve_of)));
+    }
+
+    /// Sets `producer.id.expiration.check.interval.ms`.
+    pub fn expire_producers_every(&self, interval: Duration) {
+        self.retention.producer_check_interval.set(interval);
     }
 
     /// Changes how this shard compacts, from the next cleaning on.

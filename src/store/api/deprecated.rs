@@ -351,7 +351,7 @@ impl<R: Runtime> LogStore<R> {
     ) -> impl Future<
         Output = Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError>,
     > + use<R> {
-        Rc::clone(&self.replicas).receive_fetched(id, leader_epoch, records, false, gap)
+        Rc::clone(&self.replicas).receive_fetched(id, leader_epoch, records, false, (gap, Offset(0)))
     }
 
     #[deprecated(note = "use `log(id).refuse_waiting`")]

@@ -8,7 +8,7 @@ use crate::types::{Role, StoreStats, TopicIntake};
 use coreline_cluster::controller::core_balancing::PartitionLoad;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_formats::id_map::IdMap;
-use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::ids::{Offset, PartitionId, TopicId};
 use coreline_io::Runtime;
 use coreline_monitoring::metrics::Times;
 use std::sync::Arc;
@@ -191,10 +191,39 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Returns true if the disk has reached its reserve, or [has run out of space](Self::has_run_out_of_space).
+    #[must_use]
+    pub fn disk_is_full(&self) -> bool {
+        self.lifecycle.needs_space()
+    }
+
     /// Returns true if the last write found no disk space, or one in the last seconds: on a full disk, small writes
     /// still succeed now and then.
     #[must_use]
-    pub fn disk_is_full(&self) -> bool {
+    pub fn has_run_out_of_space(&self) -> bool {
         self.lifecycle.disk_was_full_recently()
+    }
+
+    /// Returns the number of producers in all loaded logs. It decreases only at a check for expired ones.
+    #[must_use]
+    pub fn producer_count(&self) -> usize {
+        self.counters.producers.get()
+    }
+
+    /// Returns each partition that this broker leads and whose oldest open transaction has had no batch since `before_ms`, with
+    /// the first offset of that transaction.
+    pub async fn late_transactions(&self, before_ms: i64) -> Vec<(PartitionId, Offset)> {
+        let late = |log: &mut Log| {
+            let (first, producer) = log.producers.states().open_transactions().next()?;
+            (log.producers.states().get(producer)?.last_timestamp < before_ms).then_some(first)
+        };
+        let mut found = Vec::new();
+        for partition in self.partitions.ids().filter_map(|id| self.partitions.get(id)) {
+            if partition.spec.borrow().role != Role::Follower && !partition.spec.borrow().config.is_mirrored {
+                found.extend(partition.with(late).flatten().map(|first| (partition.id, first)));
+            }
+            self.rt.yield_if_due().await;
+        }
+        found
     }
 }

@@ -17,3 +17,4 @@ pub(crate) mod relocation;
 mod replicas;
 mod shutdown;
 mod tiering;
+mod verify;

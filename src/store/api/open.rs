@@ -34,6 +34,7 @@ use crate::segments::SegmentWriter;
 use crate::shutdown::Shutdown;
 use crate::truncation::Truncation;
 use crate::types::{StoreError, StoreOptions};
+use crate::verification::Verifier;
 use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 
@@ -120,11 +121,13 @@ impl<R: Runtime> LogStore<R> {
         let flusher = Flusher::new(&common, &turns, &damage, &flush_queue, &locks, &segments, &loader);
         let appender = Appender::new(&common, &commits, &loader);
         let reader = Reader::new(&common, &damage, &cache, &files, &indexes, &commits, &loader);
+        let verifier = Verifier::new(&common, &files, &loader);
         let retention = Retention::new(
             &common,
             &cleaner_queue,
             &states,
             &files,
+            &flush_queue,
             &locks,
             &indexes,
             &removals,
@@ -143,6 +146,7 @@ impl<R: Runtime> LogStore<R> {
             &segments,
             &loader,
             &retention,
+            &commits.space,
         );
         let truncation = Truncation::new(
             &common,
@@ -266,6 +270,7 @@ impl<R: Runtime> LogStore<R> {
             loader,
             appender,
             reader,
+            verifier,
             retention,
             compactor,
             truncation,

@@ -191,10 +191,11 @@ impl<R: Runtime> PartitionLog<'_, R> {
         records: Bytes,
         gap: LeadingGap,
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError> {
-        self.receive_in_place(leader_epoch, records, false, gap).await
+        self.receive_in_place(leader_epoch, records, false, (gap, Offset(0))).await
     }
 
     /// As [`Self::receive_fetched`]. With `is_kept`, large batches are not copied, and keep the whole buffer of `records` in memory.
+    /// Batches below the leader's `high_watermark` are not new, and do not renew their producers.
     ///
     /// # Errors
     /// As there.
@@ -203,10 +204,16 @@ impl<R: Runtime> PartitionLog<'_, R> {
         leader_epoch: LeaderEpoch,
         records: Bytes,
         is_kept: bool,
-        gap: LeadingGap,
+        (gap, high_watermark): (LeadingGap, Offset),
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError> {
         let (store, alarm) = self.store().ok_or_else(|| self.refusal())?;
-        let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(self.id, leader_epoch, records, is_kept, gap));
+        let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(
+            self.id,
+            leader_epoch,
+            records,
+            is_kept,
+            (gap, high_watermark)
+        ));
         let commit = match alarm {
             None => receiving.await?,
             Some(alarm) => alarm.watch(Patience::UntilOffline, receiving).await??,

@@ -5,6 +5,7 @@ use crate::commit::replicate_before_fsync::refusal_after_retraction;
 use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Payload, QueuedAppend};
 use crate::partition::tail::OWNED_BYTES_MIN;
+use crate::shared::shared_disk::Space;
 use crate::types::{Acks, AppendError, Role, not_leader};
 use coreline_io::Runtime;
 use std::rc::Rc;
@@ -31,15 +32,25 @@ impl<R: Runtime> Committer<R> {
                     offer = Some(retracted);
                     return Err(error);
                 }
+                let producers = log.producers.states().len();
                 let done = match payload {
-                    Payload::Mirrored(batches) => log.append_mirrored(&spec, *batches, origin.now_ms)?,
+                    Payload::Mirrored(batches) => {
+                        self.space.admit(&spec.topic, Space::BelowReserve)?;
+                        log.append_mirrored(&spec, *batches, origin.now_ms)?
+                    }
                     // A coordinator may have added the partition to a transaction, which cannot have records here.
                     Payload::Marker(_) if spec.config.is_mirrored => log.skip_marker(),
                     // The handler has seen a promotion that this shard has not applied yet. The client tries again.
                     Payload::Batch(..) if spec.config.is_mirrored => return Err(not_leader()),
-                    Payload::Batch(accepted, txn) => log.append(&spec, accepted, &origin, txn)?,
+                    Payload::Batch(accepted, txn) => {
+                        self.space
+                            .admit(&spec.topic, Space::BelowReserve)
+                            .inspect_err(|_| log.producers.refuse(&accepted.header))?;
+                        log.append(&spec, accepted, &origin, txn)?
+                    }
                     Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,
                 };
+                self.counters.add_producers(log.producers.states().len().saturating_sub(producers));
                 let sender = sender.take().expect("not answered yet");
                 log.wait_for(done.end, done.appended, entered, origin.acks == Acks::All, sender);
                 offer = done.added.and_then(|_| self.offer(log, partition.has_light_batches.get()));
@@ -62,6 +73,7 @@ impl<R: Runtime> Committer<R> {
                     let records = done.end - done.appended.base_offset.0;
                     self.counters.count_appended(partition.id.topic, bytes, records);
                     self.gathered(bytes);
+                    self.space.appended(bytes);
                 }
                 self.activity.was_used(partition.id, done.added.unwrap_or(0), 0);
                 self.queue_commit(partition);

@@ -118,7 +118,7 @@ impl<R: Runtime> Committer<R> {
     }
 
     /// Runs a write that will free disk space. If the disk is full, spends the reserve and tries once more.
-    async fn with_reserve<T>(&self, write: impl AsyncFn() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+    pub(crate) async fn with_reserve<T>(&self, write: impl AsyncFn() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
         let times_spent = self.reserve.times_spent();
         let written = write().await;
         if written.is_ok() || !self.lifecycle.disk_is_full() {

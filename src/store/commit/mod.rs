@@ -37,6 +37,7 @@ use crate::common::Common;
 use crate::counters::Counters;
 use crate::disk_reserve::Reserve;
 use crate::flush_queue::FlushScheduler;
+use crate::free_space::FreeSpace;
 use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
@@ -61,6 +62,7 @@ pub(crate) struct Committer<R: Runtime> {
     budget: Rc<ReadBudget<R>>,
     activity: Rc<Activity>,
     reserve: Rc<Reserve>,
+    pub(crate) space: Rc<FreeSpace<R>>,
     cleaner_queue: Rc<CleanerQueue>,
     cache: Rc<BatchCache<R>>,
     journal: Rc<Journal<R>>,
@@ -102,6 +104,7 @@ impl<R: Runtime> Committer<R> {
             budget: Rc::clone(&common.budget),
             activity: Rc::clone(activity),
             reserve: Rc::clone(reserve),
+            space: FreeSpace::new(common, journal),
             cleaner_queue: Rc::clone(cleaner_queue),
             cache: Rc::clone(cache),
             journal: Rc::clone(journal),

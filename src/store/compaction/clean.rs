@@ -273,6 +273,7 @@ impl<R: Runtime> Compactor<R> {
                 }
                 let written = writer.push(&header, &bytes).await.map_err(|e| self.cleaned_write_failed(job, e))?;
                 self.counters.count(|s| s.compaction_written_bytes += written as u64);
+                self.space.admit_copy(written, writer.size()).map_err(|why| CleanError::NoSpace(why.to_owned()))?;
                 self.throttle(job, written).await?;
             }
         }

@@ -7,12 +7,14 @@
 //! | `clean` | cleans one partition: fills the offset map, copies the segments |
 //! | `files` | reads the batches of a segment, writes a cleaned segment |
 //! | `memory_and_rate_limits` | waits for the memory and the rate that all cleaners of the node share |
+//! | `deadline` | rolls the active segment for `max.compaction.lag.ms` |
 //! | `on_demand` | compaction on request |
 //! | `segment_replacement` | replaces old segments with the cleaned one |
 //!
 //! [`coreline_formats::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
 
 mod clean;
+mod deadline;
 mod files;
 mod memory_and_rate_limits;
 mod on_demand;
@@ -25,6 +27,7 @@ use crate::common::Common;
 use crate::corrupt_replicas::Damage;
 use crate::counters::Counters;
 use crate::files::PartitionFiles;
+use crate::free_space::FreeSpace;
 use crate::indexes::Indexes;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
@@ -57,8 +60,10 @@ const SLEEP_MAX: Duration = Duration::from_secs(3600);
 enum CleanError {
     /// The partition changed during the cleaning, or the store is stopping.
     Changed,
-    /// A temporary obstacle: the disk is full, the partition cannot be loaded, or its indexes are being rebuilt.
+    /// A temporary obstacle: the partition cannot be loaded, or its indexes are being rebuilt.
     Later(String),
+    /// The disk has no room for the copy of a segment. This is retried, too, but nobody should wait for it.
+    NoSpace(String),
     /// An error that a retry does not fix, for example a corrupt segment.
     Uncleanable(String),
 }
@@ -85,6 +90,7 @@ pub(crate) struct Compactor<R: Runtime> {
     segments: Rc<SegmentWriter<R>>,
     loader: Rc<Loader<R>>,
     retention: Rc<Retention<R>>,
+    space: Rc<FreeSpace<R>>,
     settings: RefCell<CleanerOptions>,
     shared: SharedCleaner,
 }
@@ -102,6 +108,7 @@ impl<R: Runtime> Compactor<R> {
         segments: &Rc<SegmentWriter<R>>,
         loader: &Rc<Loader<R>>,
         retention: &Rc<Retention<R>>,
+        space: &Rc<FreeSpace<R>>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
@@ -118,6 +125,7 @@ impl<R: Runtime> Compactor<R> {
             segments: Rc::clone(segments),
             loader: Rc::clone(loader),
             retention: Rc::clone(retention),
+            space: Rc::clone(space),
             settings: RefCell::new(common.options.cleaner.clone()),
             shared: common.options.shared_cleaner.clone(),
         })
@@ -295,7 +303,7 @@ impl<R: Runtime> Compactor<R> {
         let new = CleanerCheckpoint { compacted_end: end, ..self.checkpoint(partition).await? };
         partition.with(|log| log.cleaner_checkpoint = Some(Box::new(new)));
         match self.write_checkpoint(partition, new).await {
-            Err(CleanError::Later(_)) => Ok(()),
+            Err(CleanError::Later(_) | CleanError::NoSpace(_)) => Ok(()),
             written => written,
         }
     }

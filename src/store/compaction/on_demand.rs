@@ -7,7 +7,8 @@
 
 use crate::compaction::{CleanError, Compactor};
 use crate::partition::{Log, Partition, Segment};
-use crate::types::{CompactionState, EndOffsets, ReadError};
+use crate::reads::offsets::check_end_is_known;
+use crate::types::{CompactionState, EndOffsets, ReadError, Role};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::compaction::Assessment;
@@ -29,6 +30,9 @@ impl<R: Runtime> Compactor<R> {
             return Err(ReadError::new(ErrorCode::PolicyViolation, message));
         }
         let _ = self.checkpoint(&partition).await;
+        if partition.spec.borrow().role != Role::Follower {
+            self.partitions.with_log(&partition, |log, _| check_end_is_known(log))??;
+        }
         let high_watermark = self.partitions.with_log(&partition, |log, _| log.ends().high_watermark.0)?;
         self.cleaner_queue.request(id, high_watermark);
         // There is no `await` since the request was stored. So the caller learns the end offset that the compaction
@@ -68,7 +72,7 @@ impl<R: Runtime> Compactor<R> {
         config: &LogConfig,
     ) -> Result<(Assessment, u64), CleanError> {
         let asked = self.cleaner_queue.request_of(partition.id);
-        let Some(target) = asked else { return self.assess_partition(partition, config).await };
+        let Some(target) = asked else { return self.assess_with_deadline(partition, config).await };
         if !partition.is_ready() {
             self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
         }

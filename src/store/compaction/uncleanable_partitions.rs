@@ -14,7 +14,7 @@ const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 impl<R: Runtime> Compactor<R> {
     pub(super) fn clean_failed(&self, error: &coreline_io::IoError) -> CleanError {
         match error.kind {
-            IoErrorKind::StorageFull => CleanError::Later(error.to_string()),
+            IoErrorKind::StorageFull => CleanError::NoSpace(error.to_string()),
             _ => CleanError::Uncleanable(error.to_string()),
         }
     }
@@ -23,13 +23,16 @@ impl<R: Runtime> Compactor<R> {
         if matches!(error, CleanError::Uncleanable(_)) {
             self.cleaner_queue.cancel_request(partition.id);
         }
+        if let CleanError::NoSpace(why) = &error {
+            self.cleaner_queue.obstruct_request(partition.id, why);
+        }
         // Without a minimum wait, a backoff of 0 would make the cleaner retry in a tight loop. Other tasks, such as the
         // index rebuild that it waits for, would not run.
         let backoff = self.settings.borrow().backoff.max(RETRY_AFTER_MIN);
         let later = self.rt.wall_ms().saturating_add(backoff.as_millis() as i64);
         match error {
             CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
-            CleanError::Later(why) => {
+            CleanError::Later(why) | CleanError::NoSpace(why) => {
                 tracing::warn!(target: LOGGER, partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
                 if self.partitions.get_active(partition.id).is_some() {
                     self.cleaner_queue.failing.failed(partition, why);

@@ -97,6 +97,16 @@ impl ProducerSnapshots {
         old
     }
 
+    /// Drops the pending snapshots before `start`, because those batches will never be flushed.
+    pub(super) fn skip_pending(&mut self, start: i64) {
+        self.pending.retain(|(offset, _)| *offset >= start);
+    }
+
+    /// As [`Self::remove_before`], without keeping any.
+    pub(crate) fn remove_all_before(&mut self, first_segment: i64) -> Vec<i64> {
+        self.files.extract_if(.., |file| *file < first_segment).collect()
+    }
+
     /// Drops the snapshots after `end`, because the batches from there on were removed from the log.
     pub(super) fn truncate_pending(&mut self, end: i64) {
         self.pending.retain(|(offset, _)| *offset <= end);

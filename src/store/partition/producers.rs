@@ -227,6 +227,16 @@ impl Producers {
         states
     }
 
+    /// See [`ProducerStates::refuse`].
+    pub(crate) fn refuse(&mut self, header: &RecordBatchHeader) {
+        self.states.refuse(header);
+    }
+
+    /// See [`ProducerStates::active_at_least`].
+    pub(crate) fn active_at_least(&mut self, time_ms: i64) {
+        self.states.active_at_least(time_ms);
+    }
+
     /// Removes producers that are due. Returns the producer to continue with; `None` at the end.
     pub(crate) fn expire_some(&mut self, step: ExpiryStep) -> Option<ProducerId> {
         self.states.expire_some(step)

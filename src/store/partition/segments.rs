@@ -150,6 +150,11 @@ impl Segments {
     /// Removes the sealed segments that are wholly before `start`. Returns their base offsets and sizes.
     pub(super) fn remove_before(&mut self, start: i64, generation: u64) -> Vec<(i64, u64)> {
         let dead = self.list.windows(2).take_while(|pair| pair[1].base <= start && pair[0].is_sealed()).count();
+        self.remove_first(dead, generation)
+    }
+
+    /// Removes this many of the oldest segments. Returns their base offsets and sizes.
+    pub(super) fn remove_first(&mut self, dead: usize, generation: u64) -> Vec<(i64, u64)> {
         if dead > 0 {
             self.generation = generation;
         }

@@ -1,7 +1,7 @@
 //! Reads of batches and offsets.
 
 mod cursors;
-mod offsets;
+pub(crate) mod offsets;
 mod piece_cache;
 pub(crate) mod read;
 mod read_ahead;

@@ -423,7 +423,7 @@ fn largest_in(start: i64, header: &RecordBatchHeader, bytes: &[u8], than: i64) -
 }
 
 /// Fails while a new leader does not know how far consumers could read before its epoch (KIP-207).
-fn check_end_is_known(log: &Log) -> Result<(), ReadError> {
+pub(crate) fn check_end_is_known(log: &Log) -> Result<(), ReadError> {
     if !log.is_behind_its_epoch() {
         return Ok(());
     }

@@ -144,7 +144,8 @@ impl<R: Runtime> Loader<R> {
             let name = file_name(*offset, FileKind::Snapshot);
             let bytes =
                 self.files.small_file(&dir, &name, contents).await.map_err(StoreError::io("read a snapshot"))?;
-            if let Some(states) = ProducerStates::decode_snapshot(&bytes) {
+            if let Some(mut states) = ProducerStates::decode_snapshot(&bytes) {
+                states.expire_some(self.expiry());
                 return Ok((states, Some(*offset)));
             }
             tracing::warn!(path = %dir.join(&name).display(), "producer snapshot is corrupt; using an older one");

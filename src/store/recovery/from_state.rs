@@ -31,6 +31,7 @@ impl<R: Runtime> Loader<R> {
             return None;
         }
         let mut log = Log::from_state(state, to).filter(|log| start <= log.end())?;
+        log.producers.expire_some(self.expiry());
         if partition.spec.borrow().role != Role::Alone {
             // The file may have later epochs, from a flush that a crash has interrupted, and their records may be gone.
             // So the next flush writes it again.

@@ -9,6 +9,7 @@ use crate::lifecycle::{RETRY_AFTER, StoreState, storage_full};
 use crate::partition::pending_appends::QueuedAppend;
 use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::partition::{LoadedLog, Log, Partition, Phase, Segment};
+use crate::producer_lifetime::earliest_arrival_ms;
 use crate::recovery::Loader;
 use crate::recovery::directory_files::{list, small_files};
 use crate::recovery::journal_contents::Recovered;
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::batch;
+use coreline_formats::log::producer_state::ExpiryStep;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::decode_notes;
 use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
@@ -73,6 +75,11 @@ impl<R: Runtime> Loader<R> {
             }
             this.loads.tasks.set(this.loads.tasks.get() - 1);
         }));
+    }
+
+    /// Returns the step that removes the expired producers of a snapshot.
+    pub(super) fn expiry(&self) -> ExpiryStep {
+        ExpiryStep::all(self.rt.wall_ms(), self.options.producer_id_expiration_ms)
     }
 
     /// Returns the limit on concurrent loads. Each load opens some files in addition to those that stay open.
@@ -134,6 +141,8 @@ impl<R: Runtime> Loader<R> {
         let Some(queued) = queued else { return };
         match result {
             Ok(mut log) => {
+                log.producers.active_at_least(earliest_arrival_ms(&self.options, self.rt.wall_ms()));
+                self.counters.add_producers(log.producers.states().len());
                 if let Some(handed) = self.partitions.take_arriving(partition.id) {
                     if let Some(target) = handed.compaction_target {
                         self.cleaner_queue.request(partition.id, target);
@@ -280,7 +289,14 @@ impl<R: Runtime> Loader<R> {
         &'a self,
         partition: &'a Rc<Partition>,
     ) -> Result<WriteGuard<'a, R, Invalidated>, StoreError> {
-        self.files.invalidate(partition).await.map_err(StoreError::io("void the partition's state"))
+        let guard = match self.files.invalidate(partition).await {
+            // Only a loaded log can delete its records.
+            Err(full) if full.kind == IoErrorKind::StorageFull => {
+                self.files.invalidate_to_free_space(partition).await.or(Err(full))
+            }
+            other => other,
+        };
+        guard.map_err(StoreError::io("void the partition's state"))
     }
 
     /// Completes the log that was found on disk with the journal's part, and moves the log start.

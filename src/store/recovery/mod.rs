@@ -35,6 +35,7 @@ use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
 use crate::corrupt_replicas::Damage;
+use crate::counters::Counters;
 use crate::files::PartitionFiles;
 use crate::files::directories::Directories;
 use crate::flush_queue::FlushScheduler;
@@ -58,6 +59,7 @@ pub(crate) struct Loader<R: Runtime> {
     options: Rc<StoreOptions>,
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
     turns: Rc<Turns>,
     damage: Rc<Damage<R>>,
     cleaner_queue: Rc<CleanerQueue>,
@@ -103,6 +105,7 @@ impl<R: Runtime> Loader<R> {
             options: Rc::clone(&common.options),
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
             turns: Rc::clone(turns),
             damage: Rc::clone(damage),
             cleaner_queue: Rc::clone(cleaner_queue),

@@ -3,7 +3,9 @@
 use crate::partition::pending_appends::{AnswerSender, AppendResult};
 use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::partition::{Log, Partition};
+use crate::producer_lifetime::earliest_arrival_ms;
 use crate::replicas::Replicas;
+use crate::shared::shared_disk::Space;
 use crate::types::{AppendError, Appended, LeadingGap, PartitionSpec, Role};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
@@ -38,7 +40,7 @@ impl<R: Runtime> Replicas<R> {
         leader_epoch: LeaderEpoch,
         records: Bytes,
         is_kept: bool,
-        gap: LeadingGap,
+        (gap, high_watermark): (LeadingGap, Offset),
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static, AppendError> {
         let partition = self.loader.loaded(id).await?;
         let mut batches = whole_batches(&records)?;
@@ -50,7 +52,7 @@ impl<R: Runtime> Replicas<R> {
         }
         self.counters.count(|stats| stats.copied_bytes += copied);
         let Fetched { committed, end, last_epoch, start } =
-            self.add_fetched(&partition, leader_epoch, &batches, gap)?;
+            self.add_fetched(&partition, leader_epoch, &batches, (gap, high_watermark))?;
         Ok(async move {
             committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
             if let Some(start) = start {
@@ -68,7 +70,7 @@ impl<R: Runtime> Replicas<R> {
         partition: &Rc<Partition>,
         leader_epoch: LeaderEpoch,
         batches: &[(RecordBatchHeader, Bytes)],
-        gap: LeadingGap,
+        (gap, high_watermark): (LeadingGap, Offset),
     ) -> Result<Fetched, AppendError> {
         let spec = partition.spec.borrow().clone();
         if spec.role != Role::Follower || spec.leader_epoch != leader_epoch {
@@ -79,10 +81,19 @@ impl<R: Runtime> Replicas<R> {
             return Err(AppendError::stopping());
         }
         check_stays(partition)?;
+        if !batches.iter().all(|(header, _)| header.is_control()) {
+            self.commits.space.admit(&spec.topic, Space::BelowHalf)?;
+        }
         let (sender, committed) = oneshot();
         let now_ms = self.rt.wall_ms();
+        let arrival_ms = |header: &RecordBatchHeader| match header.base_offset < high_watermark {
+            true => header.max_timestamp.clamp(earliest_arrival_ms(&self.options, now_ms), now_ms),
+            false => now_ms,
+        };
         let added = partition.with(|log| {
-            let (added, start) = add_to_log(log, &spec, batches, gap, now_ms)?;
+            let producers = log.producers.states().len();
+            let (added, start) = add_to_log(log, &spec, batches, gap, arrival_ms)?;
+            self.counters.add_producers(log.producers.states().len().saturating_sub(producers));
             let end = Offset(log.end());
             let appended = Appended { base_offset: end, log_append_time_ms: -1, log_start_offset: Offset(log.start()) };
             log.wait_for(end.0, appended, Monotonic::default(), false, AnswerSender::new(sender, None));
@@ -93,6 +104,7 @@ impl<R: Runtime> Replicas<R> {
             stats.batches += added.batches;
             stats.bytes += added.bytes as u64;
         });
+        self.commits.space.appended(added.bytes);
         self.activity.was_used(partition.id, added.bytes, 0);
         // The leader has grouped these batches already, and producers wait for them.
         if added.bytes > 0 {
@@ -130,7 +142,7 @@ fn add_to_log(
     spec: &PartitionSpec,
     batches: &[(RecordBatchHeader, Bytes)],
     gap: LeadingGap,
-    now_ms: i64,
+    arrival_ms: impl Fn(&RecordBatchHeader) -> i64,
 ) -> Result<(Added, Option<i64>), AppendError> {
     if !log.end_is_told() {
         let message = "the log was truncated after these records were requested";
@@ -153,7 +165,7 @@ fn add_to_log(
     }
     let mut added = Added::default();
     for (header, bytes) in missing {
-        log.add_batch(&spec.config, header, bytes.clone(), now_ms);
+        log.add_batch(&spec.config, header, bytes.clone(), arrival_ms(header));
         if header.is_control() {
             // The coordinator forgets a transaction once its markers are on all in-sync replicas.
             log.sync_to_end();

@@ -13,6 +13,7 @@ use crate::checkpoints::states::Invalidated;
 use crate::partition::Partition;
 use crate::recovery::journal_contents::Recovered;
 use crate::replicas::{Replicas, check_follows};
+use crate::truncation::Flush;
 use crate::types::{ReadError, Role, StoreError, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -134,16 +135,17 @@ impl<R: Runtime> Replicas<R> {
     /// Empties a log that ends before `start`, and continues it there.
     async fn begin_after_end(self: &Rc<Self>, partition: &Rc<Partition>, start: Offset) -> Result<(), ReadError> {
         self.truncation
-            .change_files(partition, async || {
-                let guard = self.files.invalidate(partition).await.map_err(read_failed)?;
+            .change_after(Flush::IfSpace, partition, async || {
+                let guard = self.files.invalidate_to_free_space(partition).await.map_err(not_journaled)?;
                 // From here on, each load empties the log, however many of its files are left.
                 let entry = Entry::LogStart { partition: partition.id, start };
                 self.commits.journal_entry(entry).await.map_err(not_journaled)?;
-                let on_disk = partition.with(|log| {
+                let bases = partition.with(|log| {
                     log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log is being reset");
-                    log.segments.iter().rev().filter(|s| s.is_on_disk()).map(|s| s.base).collect::<Vec<_>>()
+                    // A write that found no space may have created one that does not count as written.
+                    log.segments.iter().rev().map(|s| s.base).collect::<Vec<_>>()
                 });
-                for base in on_disk.unwrap_or_default() {
+                for base in bases.unwrap_or_default() {
                     for kind in FileKind::SEGMENT.into_iter().rev() {
                         guard.rename_deleted(&self.files.segment_path(partition, base, kind)).await;
                     }

@@ -2,11 +2,14 @@
 
 use super::Retention;
 use crate::reads::read::with_ends;
-use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, store_failed};
+use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_io::Runtime;
 use std::rc::Rc;
+
+/// An active segment of this size is rolled if all its records are deleted, so that it can go. Kafka Streams deletes a few at a time.
+pub(super) const ROLL_BYTES_MIN: u64 = 1 << 20;
 
 impl<R: Runtime> Retention<R> {
     /// Moves the log start offset for DeleteRecords. As in Kafka, an offset before the log start offset is not an
@@ -30,6 +33,9 @@ impl<R: Runtime> Retention<R> {
             }
             Ok(to)
         })??;
+        if partition.with(|log| log.end() == start && log.segments.active().size >= ROLL_BYTES_MIN) == Some(true) {
+            self.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
+        }
         self.begin_at(&partition, start).await.map_err(store_failed)?;
         self.partitions.with_log(&partition, |log, _| log.ends().log_start)
     }

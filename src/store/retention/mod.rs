@@ -26,6 +26,7 @@ mod next_check;
 mod producer_expiration;
 pub(crate) mod tiered;
 mod untimed_segments;
+mod without_space;
 
 use crate::checkpoints::states::{Invalidated, StateCheckpoints};
 use crate::cleaner_queue::CleanerQueue;
@@ -35,6 +36,7 @@ use crate::counters::Counters;
 use crate::failing_partitions::FailingPartitions;
 use crate::files::guard::WriteGuard;
 use crate::files::{PartitionFiles, PartitionPath};
+use crate::flush_queue::FlushScheduler;
 use crate::indexes::Indexes;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
@@ -54,12 +56,14 @@ use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, pla
 use coreline_formats::log::segment::FileKind;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
 use coreline_jobs::Kind;
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The first pass comes this long after startup, unless the interval is shorter.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(30);
+/// The longest time between 2 passes while the disk needs space.
+const INTERVAL_WITHOUT_SPACE: Duration = Duration::from_secs(5);
 
 /// Deletes the old segments of a shard, and moves log start offsets.
 pub(crate) struct Retention<R: Runtime> {
@@ -71,6 +75,7 @@ pub(crate) struct Retention<R: Runtime> {
     cleaner_queue: Rc<CleanerQueue>,
     states: Rc<StateCheckpoints<R>>,
     files: Rc<PartitionFiles<R>>,
+    flush_queue: Rc<FlushScheduler<R>>,
     locks: Rc<SegmentLocks<R>>,
     indexes: Rc<Indexes<R>>,
     removals: Rc<Removals<R>>,
@@ -80,6 +85,8 @@ pub(crate) struct Retention<R: Runtime> {
     untimed: UntimedSegments,
     failing: FailingPartitions,
     is_in_doubt: OnceCell<DoubtHook>,
+    /// `producer.id.expiration.check.interval.ms`
+    pub(crate) producer_check_interval: Cell<Duration>,
 }
 
 impl<R: Runtime> Retention<R> {
@@ -89,6 +96,7 @@ impl<R: Runtime> Retention<R> {
         cleaner_queue: &Rc<CleanerQueue>,
         states: &Rc<StateCheckpoints<R>>,
         files: &Rc<PartitionFiles<R>>,
+        flush_queue: &Rc<FlushScheduler<R>>,
         locks: &Rc<SegmentLocks<R>>,
         indexes: &Rc<Indexes<R>>,
         removals: &Rc<Removals<R>>,
@@ -105,6 +113,7 @@ impl<R: Runtime> Retention<R> {
             cleaner_queue: Rc::clone(cleaner_queue),
             states: Rc::clone(states),
             files: Rc::clone(files),
+            flush_queue: Rc::clone(flush_queue),
             locks: Rc::clone(locks),
             indexes: Rc::clone(indexes),
             removals: Rc::clone(removals),
@@ -114,6 +123,7 @@ impl<R: Runtime> Retention<R> {
             untimed: UntimedSegments::default(),
             failing: FailingPartitions::new(&common.options.jobs, Kind::Retention),
             is_in_doubt: OnceCell::new(),
+            producer_check_interval: Cell::new(producer_expiration::CHECK_INTERVAL),
         })
     }
 
@@ -127,20 +137,21 @@ impl<R: Runtime> Retention<R> {
         let interval = self.options.retention_check_interval;
         let began = self.rt.now();
         let mut segments_at = began.plus(interval.min(FIRST_PASS_AFTER));
-        let mut producers_at = began.plus(producer_expiration::CHECK_INTERVAL);
+        let mut producers_checked = began;
         loop {
-            self.rt.sleep(segments_at.min(producers_at).since(self.rt.now())).await;
+            let producers_at = producers_checked.plus(self.producer_check_interval.get());
+            self.rt.sleep(segments_at.min(producers_at).since(self.rt.now()).min(INTERVAL_WITHOUT_SPACE)).await;
             if !self.lifecycle.is_running() {
                 return;
             }
-            if self.rt.now() >= segments_at {
+            if self.rt.now() >= segments_at || self.lifecycle.needs_space() {
                 self.retain_all().await;
                 segments_at = self.rt.now().plus(interval);
             }
             if self.rt.now() >= producers_at {
                 self.expire_producers().await;
                 self.partitions.forget_moved(self.rt.now());
-                producers_at = self.rt.now().plus(producer_expiration::CHECK_INTERVAL);
+                producers_checked = self.rt.now();
             }
         }
     }
@@ -189,14 +200,16 @@ impl<R: Runtime> Retention<R> {
             }
         }
         self.close_untimed(partition);
+        self.close_overdue(partition);
         let mut file_times = FileTimes::default();
         let is_in_doubt = || self.is_in_doubt.get().is_some_and(|hook| hook(partition.id));
         loop {
             let spec = partition.spec.borrow().clone();
             let now_ms = self.rt.wall_ms();
-            let decide = |log: &mut Log| plan(now_ms, policy(&spec), facts(log, &file_times.segments(log, now_ms)));
+            let decide = |log: &mut Log| plan_for(now_ms, &spec, facts(log, &file_times.segments(log, now_ms)));
             let Some(plan) = partition.with(decide) else { return Ok(()) };
             match plan {
+                Plan::Keep { .. } if self.must_discard(partition) => return self.delete_dead_segments(partition).await,
                 Plan::Keep { .. } => return Ok(()),
                 // The partition is leaving: the shard that it moves to continues.
                 _ if partition.leaving.get() => return Ok(()),
@@ -249,7 +262,7 @@ impl<R: Runtime> Retention<R> {
             let entry = Entry::LogStart { partition: partition.id, start: Offset(start) };
             self.commits.journal_entry(entry).await.map_err(StoreError::Refused)?;
         }
-        if self.cleaner_queue.is_cleaning(partition.id) && !self.lifecycle.disk_was_full_recently() {
+        if self.cleaner_queue.is_cleaning(partition.id) && !self.lifecycle.needs_space() {
             // Without these segments, the compaction would start over: with frequent deletions, it would never end. The
             // cleaner deletes them when it is done.
             return Ok(());
@@ -283,9 +296,17 @@ impl<R: Runtime> Retention<R> {
             None => Vec::new(),
         };
         self.remove_old_snapshots(partition).await;
-        self.locks.unlock(partition);
         self.removals.schedule(renamed, Duration::from_millis(u64::try_from(delay).unwrap_or(0)));
-        Ok(())
+        let discarded = if self.must_discard(partition) { self.discard(partition).await } else { Ok(()) };
+        self.locks.unlock(partition);
+        discarded
+    }
+
+    fn count_deleted(&self, dead: &[(i64, u64)]) {
+        self.counters.count(|stats| {
+            stats.retention_segments += dead.len() as u64;
+            stats.retention_bytes += dead.iter().map(|(_, size)| size).sum::<u64>();
+        });
     }
 
     /// Takes the segments before the log start offset out of the log, and renames their files. Returns the new names.
@@ -295,10 +316,7 @@ impl<R: Runtime> Retention<R> {
         partition: &Partition,
     ) -> Vec<PartitionPath> {
         let dead = partition.with(|log| log.take_dead_segments(self.partitions.next_generation())).unwrap_or_default();
-        self.counters.count(|s| {
-            s.retention_segments += dead.len() as u64;
-            s.retention_bytes += dead.iter().map(|(_, size)| size).sum::<u64>();
-        });
+        self.count_deleted(&dead);
         if !dead.is_empty() && partition.spec.borrow().config.compacted {
             // The dirty share of what is left may be large enough now.
             self.cleaner_queue.mark(partition.id);
@@ -358,6 +376,22 @@ fn policy(spec: &PartitionSpec) -> Policy {
     let config = &spec.config;
     let deletes = config.deletes && spec.role != Role::Follower && config.tiering.is_none();
     Policy { deletes, retention_ms: config.retention_ms, retention_bytes: config.retention_bytes }
+}
+
+/// Followers with full disks keep the high watermark inside a segment, and free nothing until the log start moves. So once that whole
+/// segment has expired, the start moves up to the high watermark.
+fn plan_for(now_ms: i64, spec: &PartitionSpec, log: LogFacts<'_>) -> Plan {
+    let planned = plan(now_ms, policy(spec), log);
+    let is_held_back = !spec.all_in_sync && log.start < log.high_watermark && log.high_watermark < log.end;
+    if !is_held_back || !matches!(planned, Plan::Keep { .. }) {
+        return planned;
+    }
+    // Records above the high watermark may yet be truncated, so they count for no size limit but 0.
+    let retention_bytes = if spec.config.retention_bytes == 0 { 0 } else { -1 };
+    match plan(now_ms, Policy { retention_bytes, ..policy(spec) }, LogFacts { high_watermark: log.end, ..log }) {
+        Plan::Delete { start, .. } => Plan::Delete { start: start.min(log.high_watermark), segments: 0, roll: false },
+        other => other,
+    }
 }
 
 fn facts<'a>(log: &Log, segments: &'a [SegmentFacts]) -> LogFacts<'a> {

@@ -1,7 +1,7 @@
 //! Forgets producers that have not written to a partition for `producer.id.expiration.ms`. A timer does this, so that
 //! partitions without new writes free the memory, too.
 //!
-//! Every ten minutes (Kafka's `producer.id.expiration.check.interval.ms`) all loaded partitions are checked, at most
+//! Every `producer.id.expiration.check.interval.ms`, all loaded partitions are checked, at most
 //! [`AT_A_TIME`] producers in one step. A partition without producers costs one comparison; one that is not loaded has
 //! none in memory.
 
@@ -20,11 +20,18 @@ impl<R: Runtime> Retention<R> {
     /// Removes expired producers and transaction verifications from all loaded partitions.
     pub(super) async fn expire_producers(&self) {
         let expiration_ms = self.options.producer_id_expiration_ms;
+        let mut left = 0;
         for id in self.partitions.ids() {
             let first = ExpiryStep { most: AT_A_TIME, ..ExpiryStep::all(self.rt.wall_ms(), expiration_ms) };
             self.in_steps(id, first, |log, step| log.producers.expire_some(step)).await;
             self.in_steps(id, first, |log, step| log.producers.expire_verifications(step)).await;
+            left += self
+                .partitions
+                .get(id)
+                .and_then(|partition| partition.with(|log| log.producers.states().len()))
+                .unwrap_or(0);
         }
+        self.counters.producers.set(left);
     }
 
     /// Runs `expire` until all producers of a partition are checked, and lets other tasks run in between. Stops early

@@ -27,13 +27,30 @@ impl<R: Runtime> SegmentWriter<R> {
         self.rt.spawn(TaskGroup::Replication, "roll a segment", rolling).await
     }
 
-    /// As [`Self::roll_at`], before all segments are deleted. The active one stays if a full disk has no space to close
-    /// it, or if the log has grown. The others can be deleted all the same.
+    /// As [`Self::roll_at`], before all segments are deleted. The active one stays if the log has grown. If a full
+    /// disk has no space to close it, it is [discarded](Self::discard_dead) later.
     pub(crate) async fn roll_if_possible(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<()> {
         match self.roll_at(partition, end).await {
             Err(error) if error.kind != IoErrorKind::StorageFull => Err(error),
-            _ => Ok(()),
+            Err(error) => {
+                self.lifecycle.space_ran_out("segment", &error);
+                Ok(())
+            }
+            Ok(_) => Ok(()),
         }
+    }
+
+    /// Takes the segments before the log start out of the log, although they are not flushed or sealed. Returns their base offsets and
+    /// sizes. The caller holds the segments lock until their files are durably gone.
+    pub(crate) fn discard_dead(&self, partition: &Rc<Partition>) -> Vec<(i64, u64)> {
+        let discarded =
+            partition.with(|log| (log.discard_dead(self.partitions.next_generation()), log.segments[0].base));
+        let Some(((dead, freed), first)) = discarded else { return Vec::new() };
+        self.journal.pending().flushed(freed.journaled);
+        self.cache.keep_in_memory(partition, freed.runs);
+        self.segments_synced(partition, first);
+        self.lifecycle.progressed();
+        dead
     }
 
     /// Seals the segments that are rolled and flushed. The caller holds the segments lock.

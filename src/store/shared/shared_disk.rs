@@ -1,11 +1,11 @@
-//! What the stores of a node know together about their disk: whether light clients use it, and the [window](DiskWindow).
+//! What the stores of a node know together about their disk: whether light clients use it, its free space, and the [window](DiskWindow).
 //!
 //! No shard ever waits for another one here, so a stopped core delays nobody.
 
 use coreline_io::Monotonic;
 use coreline_pacing::fair_share::disk_window::{DeviceModel, DiskWindow, Write};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,6 +13,14 @@ use std::time::Duration;
 const LIGHT_CLIENT_STAYS: Duration = Duration::from_secs(10);
 /// That time is extended only this often, so that cores rarely write to the same cache line.
 const EXTENDED_EVERY: Duration = Duration::from_secs(1);
+
+/// The free space of a disk, compared with its [reserve](crate::free_space).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Space {
+    Enough,
+    BelowReserve,
+    BelowHalf,
+}
 
 /// A handle to the state of one disk. All shards of a node have the same.
 #[derive(Clone, Debug)]
@@ -29,6 +37,11 @@ struct Inner {
     fixed_nanos: AtomicU64,
     write_nanos: AtomicU64,
     bytes_per_second: AtomicU64,
+    /// A [`Space`].
+    space: AtomicU8,
+    /// The stores that measure the free space, and the bytes that they have yet to flush.
+    stores: AtomicU64,
+    unflushed_bytes: AtomicU64,
 }
 
 impl Default for SharedDisk {
@@ -50,6 +63,9 @@ impl SharedDisk {
             fixed_nanos: AtomicU64::new(0),
             write_nanos: AtomicU64::new(0),
             bytes_per_second: AtomicU64::new(0),
+            space: AtomicU8::new(Space::Enough as u8),
+            stores: AtomicU64::new(0),
+            unflushed_bytes: AtomicU64::new(0),
         }))
     }
 
@@ -67,6 +83,34 @@ impl SharedDisk {
             bytes_per_second: self.0.bytes_per_second.load(Relaxed),
             write_time: Duration::from_nanos(self.0.write_nanos.load(Relaxed)),
         }
+    }
+
+    /// Returns true while the disk has less free space than its reserve, so that producers are refused.
+    #[must_use]
+    pub fn is_below_reserve(&self) -> bool {
+        self.space() != Space::Enough
+    }
+
+    pub(crate) fn space(&self) -> Space {
+        [Space::Enough, Space::BelowReserve, Space::BelowHalf][usize::from(self.0.space.load(Relaxed))]
+    }
+
+    pub(crate) fn set_space(&self, space: Space) {
+        self.0.space.store(space as u8, Relaxed);
+    }
+
+    pub(crate) fn add_store(&self) {
+        self.0.stores.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn stores(&self) -> u64 {
+        self.0.stores.load(Relaxed)
+    }
+
+    /// Replaces the unflushed bytes that a store has told `before`. Returns those of all stores.
+    pub(crate) fn update_unflushed(&self, before: u64, now: u64) -> u64 {
+        let change = now.wrapping_sub(before);
+        self.0.unflushed_bytes.fetch_add(change, Relaxed).wrapping_add(change)
     }
 
     pub(crate) fn note_light_client(&self, now: Monotonic) {

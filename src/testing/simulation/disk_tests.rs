@@ -6,6 +6,7 @@ use crate::cluster::{ClusterPlan, later_directory, node_id};
 use crate::disks::{DISK_A, DISK_B, Sickness, describe, request_move};
 use crate::groups::text;
 use crate::nemesis::ms;
+use crate::probe::Probe;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::racks;
 use crate::records::{self, Codec, RecordId};
@@ -600,18 +601,21 @@ fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNu
         cluster.create(OTHER, 2, &settings).await;
         cluster.write(5).await;
         let [first, second, last] = cluster.all_in_sync().await.replicas[..] else { panic!("3 replicas") };
+        let write_other = async |cluster: &mut Cluster| {
+            let mut probe = Probe::new(&cluster.world);
+            for index in 0..2 {
+                let id = RecordId { producer: 1, number: 0 };
+                let batch = records::encode(0, id, &[100], false, cluster.world.client.wall_ms(), Codec::None, None);
+                let write = async |_: &_| probe.send((OTHER, index), batch.clone(), ALL).await;
+                cluster.until("write to the other topic", write).await;
+            }
+        };
+        // An empty replica would not be elected.
+        write_other(cluster).await;
         cluster.kill(&[last]);
         cluster.all_tell("a follower leaves", |partition| partition.in_sync.len() == 2).await;
         cluster.write(10).await;
-        for index in 0..2 {
-            let id = RecordId { producer: 1, number: 0 };
-            let batch = records::encode(0, id, &[100], false, cluster.world.client.wall_ms(), Codec::None, None);
-            let write = async |world: &_| match produce_to(world, first, (OTHER, index), ALL, batch.clone()).await {
-                Err(_) => produce_to(world, second, (OTHER, index), ALL, batch.clone()).await,
-                written => written,
-            };
-            cluster.until("write to the other topic", write).await;
-        }
+        write_other(cluster).await;
         // High watermarks reach the disks.
         cluster.hosts.pass(ms(6000)).await;
         cluster.kill(&[first, second]);

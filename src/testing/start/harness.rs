@@ -102,7 +102,18 @@ impl Node {
         Self { pid, ready: String::new(), address: String::new(), lines, exit, ended: false, log }
     }
 
+    /// A thread of its own writes the log, so a response may overtake a message.
+    fn await_log(&self) {
+        let is_writing = |thread: fs::DirEntry| {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            stat.contains("(coreline-log) R") || stat.contains("(coreline-log) D")
+        };
+        let threads = || fs::read_dir(format!("/proc/{}/task", self.pid)).into_iter().flatten().flatten();
+        eventually("the log is not written", || (!threads().any(is_writing)).then_some(()));
+    }
+
     pub(super) fn log(&self) -> String {
+        self.await_log();
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
@@ -133,6 +144,7 @@ impl Node {
     }
 
     pub(super) fn kill(self) {
+        self.await_log();
         assert_eq!(self.end("KILL"), None);
     }
 

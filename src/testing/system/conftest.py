@@ -8,7 +8,7 @@ A program is one rotating test, unless it has a line that lists its tests, with 
     quick, rotating, long=MINUTES    the first word: the test runs on every commit, on 1 in 10, or with --long
     root, jvm, alone                 further markers
     xfail                            it must fail, because of a known fault that a comment names
-    jq, nft, nginx                   a tool that the program needs
+    jq, mkfs, nft, nginx             a tool that the program needs
     seaweedfs                        the object store is a bucket of SeaweedFS, and not a directory; it needs FUSE, and WEED may name the binary
     --FLAG, argument=WORD            an argument of the program
     NAME=VALUE                       an environment variable
@@ -37,6 +37,7 @@ def seaweedfs():
 # Each installs a tool, and may return environment variables for the program.
 NEEDS = {
     "jq": lambda: tools.apt("jq=jq", "curl=curl"),
+    "mkfs": lambda: tools.apt("mkfs.ext4=e2fsprogs", "mkfs.xfs=xfsprogs"),
     "nft": lambda: tools.apt("nft=nftables", "ip=iproute2"),
     "nginx": lambda: {"NGINX": os.environ.get("NGINX") or tools.nginx()},
     "seaweedfs": seaweedfs,

@@ -149,7 +149,11 @@ fn about_broker(status: &Status, broker: &Broker) -> Vec<Finding> {
                     reassign partitions to other brokers, or add disk space.";
         Some(Finding::new(mood, what, help, page()))
     });
-    problems.chain(behind).chain(disks).collect()
+    let warnings = broker
+        .warnings
+        .iter()
+        .map(|(_, what)| Finding::new(Mood::Doubtful, format!("Broker {id}: {what}"), "", page()));
+    problems.chain(warnings).chain(behind).chain(disks).collect()
 }
 
 /// Begins a sentence about some things.

@@ -201,7 +201,7 @@ impl<R: Runtime> MarkerWriter<R> {
         // Let other tasks add their orders to the first round.
         runtime.yield_now().await;
         loop {
-            if transactions.shard().store.disk_is_full() {
+            if transactions.shard().store.has_run_out_of_space() {
                 // All orders wait for the same moment. Each refused request has the coordinator loaded again, too: if every
                 // order had a pause of its own, the next one could always come first.
                 runtime.sleep(DISK_FULL_PAUSE).await;

@@ -4,7 +4,7 @@ use super::assignment::patiently;
 use super::{Layout, Stores};
 use coreline_cluster::controller::core_balancing::PartitionLoad;
 use coreline_cluster::stalls::write_times::WriteTimes;
-use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::ids::{Offset, PartitionId, TopicId};
 use coreline_io::Runtime;
 use coreline_pacing::fair_share::disk_window::DeviceModel;
 use coreline_store::{LogStore, Patience, ReadError, StoreError, StoreStats, Survey, TopicIntake};
@@ -149,6 +149,26 @@ impl<R: Runtime> Stores<R> {
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.all().any(|(store, _)| store.disk_is_full())
+    }
+
+    /// See [`LogStore::has_run_out_of_space`].
+    pub(crate) fn has_run_out_of_space(&self) -> bool {
+        self.all().any(|(store, _)| store.has_run_out_of_space())
+    }
+
+    /// Returns true if a disk has less free space than its reserve.
+    pub(crate) fn is_below_reserve(&self) -> bool {
+        self.all().any(|(store, _)| store.disk().is_below_reserve())
+    }
+
+    /// See [`LogStore::producer_count`].
+    pub(crate) fn producer_count(&self) -> u64 {
+        self.all().map(|(store, _)| store.producer_count() as u64).sum()
+    }
+
+    /// See [`LogStore::late_transactions`].
+    pub(crate) async fn late_transactions(&self, before_ms: i64) -> Vec<(PartitionId, Offset)> {
+        join_all(self.all().map(|(store, _)| store.late_transactions(before_ms))).await.concat()
     }
 
     /// Returns the model of the node's disk; of several, that of the one whose writes take longest.

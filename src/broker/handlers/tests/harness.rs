@@ -383,6 +383,7 @@ impl Node {
                     move_lock: Semaphore::new(1),
                     audit: None,
                     offset_resets: RefCell::default(),
+                    producer_ids: Default::default(),
                     lease: crate::lease::Lease::default(),
                     symptom: std::cell::Cell::default(),
                     security: Vec::new(),

@@ -5,7 +5,6 @@ use super::balancer_runs_and_moves::{Changes, refuse};
 use super::internal_topic_replication::factor_key;
 use super::{CommandError, Context};
 use crate::controller::balancing::{BalancingChange, Mode, Reason};
-use crate::controller::elections::ElectionSettings;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::rack_spread::RackSpread;
 use crate::controller::records::MetadataRecord;
@@ -37,11 +36,7 @@ fn check_partitions(
 }
 
 /// Checks that writes and changes of the metadata go on while a broker, and all others in maintenance, are down.
-pub(super) fn check_maintenance(
-    image: &ClusterImage,
-    broker: BrokerId,
-    settings: ElectionSettings,
-) -> Result<(), String> {
+pub(super) fn check_maintenance(image: &ClusterImage, broker: BrokerId, context: &Context<'_>) -> Result<(), String> {
     let stays = |id: BrokerId| id != broker && !image.balancing.is_in_maintenance(id);
     let problem = |topic: &TopicImage, partition: &PartitionImage| {
         if !partition.isr.contains(&broker) {
@@ -49,7 +44,7 @@ pub(super) fn check_maintenance(
         }
         let left: BrokerList = partition.isr.iter().copied().filter(|id| stays(*id) && image.is_active(*id)).collect();
         let others: BrokerList = partition.replicas.iter().copied().filter(|id| *id != broker).collect();
-        let rule = settings.of_topic(image, topic).rule_for_writes(image, partition);
+        let rule = context.elections.of_topic(image, topic).rule_for_writes(image, partition);
         let (lack, remedy) = match rule.shortfall(&left)? {
             Shortfall::Replicas { needed, in_sync } => (
                 format!("{in_sync} in-sync replicas, but min.insync.replicas is {needed}"),
@@ -65,7 +60,7 @@ pub(super) fn check_maintenance(
         Some(format!("would be left with {lack}. {}", if rule.is_enough(&others) { wait } else { remedy }))
     };
     check_partitions(image, problem)
-        .and_then(|()| check_quorum_without(image, broker))
+        .and_then(|()| check_quorum_without(image, broker, context))
         .map_err(|why| format!("broker {broker} cannot enter maintenance: {why}"))
 }
 
@@ -80,12 +75,12 @@ fn lacks_majority(
 }
 
 /// Checks that the quorum keeps its majority while a broker is down: now, and once the decommissioned voters have left it.
-fn check_quorum_without(image: &ClusterImage, broker: BrokerId) -> Result<(), String> {
+fn check_quorum_without(image: &ClusterImage, broker: BrokerId, context: &Context<'_>) -> Result<(), String> {
     if !image.is_voter(broker) {
         return Ok(());
     }
     // The metadata does not say whether a node runs that is only a controller.
-    let is_down = |id| image.last_epoch_of(id).is_some() && !image.is_active(id);
+    let is_down = |id| if image.brokers.contains_key(&id) { !image.is_active(id) } else { !(context.is_alive)(id) };
     let up = |id| id != broker && !image.balancing.is_in_maintenance(id) && !is_down(id);
     let later = || lacks_majority(image, |id| !image.balancing.is_leaving(id), up);
     let Some((voters, left)) = lacks_majority(image, |_| true, up).or_else(later) else { return Ok(()) };
@@ -170,7 +165,7 @@ pub(super) fn maintenance(
             refuse(format!("broker {broker} is being decommissioned: cancel that first"))
         }
         (None | Some(Mode::Unstable), true) => {
-            check_maintenance(image, broker, context.elections).or_else(refuse)?;
+            check_maintenance(image, broker, context).or_else(refuse)?;
             change(Some(Mode::Maintenance), "entered maintenance at an operator's request")
         }
     }

@@ -22,8 +22,9 @@ fn elect_one(image: &ClusterImage, id: PartitionId, context: &Context<'_>) -> Op
     let mut before = topic.partition(id.index.0)?.clone();
     let is_active = |broker| image.is_active(broker);
     let rules = context.election_rules(image, topic, &is_active);
+    let may_start = |broker| (context.may_have_ended)(broker) || (context.is_alive)(broker);
     if rules.settings.unclean
-        && let Ok(Some(leader)) = comparison.choose_unclean(image, id)
+        && let Some(leader) = comparison.choose_automatically(image, id, &may_start)
     {
         return ElectionRules { preferred: Some(leader), ..rules }.settle(&before, &before.isr);
     }

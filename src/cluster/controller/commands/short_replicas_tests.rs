@@ -173,11 +173,12 @@ fn a_second_unclean_election_keeps_what_was_written_after_the_first() {
 #[test]
 fn an_unclean_election_waits_for_each_running_replica_and_a_while_for_an_unreadable_one() {
     let moment = Duration::from_millis(1);
-    for (only, wait) in [(log(0, 30, 0), WAIT), (log(-1, 0, 0), LOADING_MAX)] {
+    // An empty log may be that of a new disk, which only an operator elects.
+    for (only, wait, expected) in [(log(0, 30, 0), WAIT, "1 | 1 | "), (log(-1, 0, 0), LOADING_MAX, "none | 3 | ")] {
         let mut cluster = without_complete_replica(true);
         cluster.report(1, only);
         assert_eq!([cluster.pass(LOADING_MAX), cluster.report(2, None)], ["none | 3 | "; 2]);
-        assert_eq!([cluster.pass(wait - moment), cluster.pass(moment)], ["none | 3 | ", "1 | 1 | "]);
+        assert_eq!([cluster.pass(wait - moment), cluster.pass(moment)], ["none | 3 | ", expected]);
     }
 }
 
@@ -373,4 +374,13 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn an_automatic_unclean_election_waits_a_bounded_time_for_a_replica_that_may_be_starting() {
+    let mut cluster = without_complete_replica(true);
+    cluster.unseen = vec![3];
+    cluster.report(1, log(0, 30, 0));
+    assert_eq!([cluster.report(2, log(0, 20, 0)), cluster.pass(WAIT * 9)], ["none | 3 | "; 2]);
+    assert_eq!(cluster.pass(WAIT), "1 | 1 | ");
 }

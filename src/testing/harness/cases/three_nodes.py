@@ -94,6 +94,24 @@ class Cluster(nodes.Cluster):
         self.start(*self.ids, seconds=seconds)
         until("all nodes are ready", lambda: all(self.health(i, "ready") == 200 for i in self.ids), seconds)
 
+    def own_disk(self, i, free_mib):
+        """Gives a new node a file system of 2 GiB with this much free space, and returns its path. FILE_SYSTEM may be xfs. Needs root."""
+        image, mount = self.home / f"disk{i}.image", self.home / f"disk{i}"
+        mount.mkdir()
+        run("truncate", "-s", "2G", image)
+        run(*(["mkfs.xfs"] if os.environ.get("FILE_SYSTEM") == "xfs" else ["mkfs.ext4", "-m0"]), "-q", image)
+        run("mount", "-o", "loop", image, mount)
+        self.mounts.append(mount)
+        run("fallocate", "-l", shutil.disk_usage(mount).free - (free_mib << 20), mount / "other-files")
+        self[i].data = mount / "data"
+        self[i].configure({"log.dirs": self[i].data})
+        return mount
+
+    def status(self, i):
+        """Returns the exit code and the text of `coreline status`."""
+        done = attempt(BINARY, "status", "--bootstrap-server", self.address(i))
+        return done.returncode, done.stdout
+
     def restart_cold(self, i):
         """Restarts a node, so that its records are neither in its own memory nor in the page cache."""
         self.stop(i)

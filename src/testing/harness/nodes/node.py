@@ -9,7 +9,7 @@ from pathlib import Path
 from signal import SIGKILL, SIGTERM, Signals
 from typing import Protocol, TypeVar
 
-from .commands import BINARY, PATIENCE_S, Failure, run, until
+from .commands import BINARY, PATIENCE_S, Failure, run, until, wait_for
 
 Self = TypeVar("Self", bound="Node")
 # A line of a properties file, or several settings by name. The value None removes a setting.
@@ -134,8 +134,17 @@ class Node:
         if (code := self.wait()) != 0:
             raise Failure(f"{self.name} has shut down with exit code {code}\n{self.tail()}")
 
+    def _is_logging(self) -> bool:
+        """A thread of its own writes the log, so a response may overtake a message."""
+        with suppress(OSError):
+            return self.process is not None and any(
+                re.search(r"\(coreline-log\) [RD]", stat.read_text()) for stat in Path(f"/proc/{self.process.pid}/task").glob("*/stat")
+            )
+        return False
+
     def output(self) -> str:
         """Returns what the last process has logged."""
+        wait_for(lambda: not self._is_logging(), 5)
         with self.log.open("rb") as log:
             log.seek(self._log_start)
             return log.read().decode(errors="replace")

@@ -24,6 +24,8 @@ tests:
       - {series: 'coreline_disk_full{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'coreline_disk_size_bytes{job="coreline", instance="a"}', values: '1000000x420'}
       - {series: 'coreline_disk_free_bytes{job="coreline", instance="a"}', values: '500000-1000x420'}
+      - {series: 'coreline_disk_full_in_seconds{job="coreline", instance="a", directory="/data"}', values: '3600x420'}
+      - {series: 'coreline_topic_log_bytes{job="coreline", instance="a", topic="orders"}', values: '0+1024x420'}
       - {series: 'coreline_flush_seconds_bucket{job="coreline", instance="a", shard="0", le="0.05"}', values: '0x420'}
       - {series: 'coreline_flush_seconds_bucket{job="coreline", instance="a", shard="0", le="0.1"}', values: '0+60x420'}
       - {series: 'coreline_flush_seconds_bucket{job="coreline", instance="a", shard="0", le="+Inf"}', values: '0+60x420'}
@@ -96,7 +98,7 @@ tests:
           - exp_labels: {severity: warning, job: coreline, instance: a}
             exp_annotations:
               summary: The disk of a will be full within a day
-              description: 78.12kiB are still free.
+              description: 78.12kiB are still free, enough for 1h 0m 0s. orders has grown by 60kiB in the last hour.
               manual: troubleshooting.md#the-disk-is-full
 
   - name: a healthy cluster of two, in which one node restarts

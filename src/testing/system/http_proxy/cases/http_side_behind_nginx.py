@@ -56,7 +56,7 @@ with Cluster(*ONE, *(f"coreline.http.{line}" for line in SETTINGS), count=1) as 
     links.append(requests.post(base + "console/actions/create-topic", data=form, headers=claimed, allow_redirects=False).headers["Location"])
     outside = sum(not urljoin(base, link).startswith(base) for link in links)
     by_name = [requests.get(base + "console/topics", headers={"Host": name}).status_code for name in (NAME, "other.example.org")]
-    clients = re.findall(r"console action .*client=([\d.]+)", cluster[1].log.read_text())
+    clients = re.findall(r"console action .*client=([\d.]+)", cluster[1].output())
     finish(
         (outside, len(events), by_name, clients) == (0, 2, [200, 421], ["127.0.0.1"]),
         f"{outside} of {len(links)} links leave the published path, {len(events)} of 2 streams had an event, "

@@ -1,0 +1,104 @@
+//! Writes standard error on a thread of its own. It is often a pipe whose reader may stop, and no shard must wait for that.
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Beyond this many waiting bytes, messages are dropped.
+const QUEUED_BYTES_MAX: usize = 512 << 10;
+/// The size that Linux lets any user give a pipe. It has room for the whole queue.
+const LAST_PIPE_BYTES: libc::c_int = 1 << 20;
+/// How long a process that exits waits for its last messages.
+const EXIT_WAIT: Duration = Duration::from_secs(3);
+
+struct Queue {
+    has_thread: bool,
+    is_exiting: bool,
+    messages: VecDeque<Vec<u8>>,
+    /// Also counts the message that is being written.
+    bytes: usize,
+    dropped: u64,
+}
+
+static QUEUE: Mutex<Queue> =
+    Mutex::new(Queue { has_thread: false, is_exiting: false, messages: VecDeque::new(), bytes: 0, dropped: 0 });
+static CHANGED: Condvar = Condvar::new();
+
+fn queue() -> MutexGuard<'static, Queue> {
+    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Starts the thread. From now on, the process must call [`finish`] before it exits.
+///
+/// # Errors
+/// The thread cannot be created.
+pub fn write_in_background() -> io::Result<()> {
+    let mut queue = queue();
+    if !queue.has_thread {
+        std::thread::Builder::new().name("coreline-log".into()).spawn(write_queued)?;
+        queue.has_thread = true;
+    }
+    Ok(())
+}
+
+/// Writes a message of whole lines. After [`write_in_background`], it never waits.
+pub fn write(message: &[u8]) {
+    let mut queue = queue();
+    if !queue.has_thread {
+        drop(queue);
+        // Standard error may be on a failed disk, and there is no other place to report that.
+        let _ = io::stderr().write_all(message);
+    } else if queue.bytes >= QUEUED_BYTES_MAX && !queue.is_exiting {
+        queue.dropped += 1;
+    } else {
+        queue.bytes += message.len();
+        queue.messages.push_back(message.to_vec());
+        drop(queue);
+        CHANGED.notify_all();
+    }
+}
+
+/// Returns the number of messages that were dropped, or could not be written.
+#[must_use]
+pub fn dropped() -> u64 {
+    queue().dropped
+}
+
+/// Waits until all messages are written, but no longer than `limit`.
+pub fn flush(limit: Duration) {
+    drop(CHANGED.wait_timeout_while(queue(), limit, |queue| queue.bytes > 0));
+}
+
+/// Writes the waiting messages of a process that is about to exit, and those of `last_words`. A full pipe is enlarged for them.
+pub fn finish(last_words: impl FnOnce()) {
+    queue().is_exiting = true;
+    last_words();
+    if queue().bytes > 0 {
+        // SAFETY: the call takes no pointer. It fails without effect if the descriptor is no pipe.
+        #[allow(unsafe_code)]
+        unsafe {
+            libc::fcntl(libc::STDERR_FILENO, libc::F_SETPIPE_SZ, LAST_PIPE_BYTES);
+        }
+        flush(EXIT_WAIT);
+    }
+}
+
+fn write_queued() {
+    let mut reported = 0;
+    loop {
+        let waited = CHANGED.wait_while(queue(), |queue| queue.messages.is_empty());
+        let Some(message) = waited.unwrap_or_else(PoisonError::into_inner).messages.pop_front() else { continue };
+        let is_written = io::stderr().write_all(&message).is_ok();
+        let mut queue = queue();
+        queue.bytes -= message.len();
+        queue.dropped += u64::from(!is_written);
+        let count = if is_written && queue.bytes == 0 { queue.dropped - reported } else { 0 };
+        drop(queue);
+        CHANGED.notify_all();
+        if count > 0 {
+            reported += count;
+            tracing::warn!(count, "dropped log messages, because standard error did not accept them in time");
+        }
+    }
+}

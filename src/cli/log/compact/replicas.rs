@@ -1,0 +1,128 @@
+//! Has each replica of a topic compacted. A follower may learn of the last records after the leader, and is then asked again.
+
+use coreline_client::in_words::not_hosted;
+use coreline_client::leaders::Leaders;
+use coreline_client::{call_coreline, error_reason, grouped};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactedPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// How long a follower may take to get the records that its leader had at the beginning.
+const FOLLOWS_WITHIN: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Default)]
+pub(super) struct Replica {
+    pub(super) broker: i32,
+    pub(super) state: CompactedPartition,
+    /// Its compaction ends at this offset: the command does not wait for records that are written later.
+    pub(super) end: i64,
+}
+
+impl Replica {
+    fn fail(&mut self, code: ErrorCode, why: String) {
+        (self.state.error_code, self.state.error_message, self.state.pending) = (code.code(), Some(why), false);
+    }
+}
+
+pub(super) struct Compaction {
+    cluster: Leaders,
+    topic: String,
+    /// The replicas of each partition, with the leader first.
+    pub(super) partitions: BTreeMap<i32, Vec<Replica>>,
+    /// The copies that no compaction reaches.
+    pub(super) copies: BTreeSet<String>,
+    began: Instant,
+}
+
+impl Compaction {
+    /// Asks all brokers: one that has no replica may still have an old copy. Without `begins`, nothing is compacted.
+    pub(super) fn new(mut cluster: Leaders, topic: &str, indexes: &[i32], begins: bool) -> Result<Self, String> {
+        let metadata = cluster.refresh(Some(&[topic]))?.clone();
+        let found =
+            metadata.topics.get(topic).filter(|found| found.error_code != ErrorCode::UnknownTopicOrPartition.code());
+        let found = found.ok_or_else(|| not_hosted("topic", topic))?;
+        if found.error_code != 0 {
+            return Err(error_reason(found.error_code, None));
+        }
+        let mut brokers: BTreeSet<i32> = metadata.nodes.iter().map(|node| node.id).collect();
+        let indexes = if indexes.is_empty() { (0..).take(found.replicas.len()).collect() } else { indexes.to_vec() };
+        let replicas_of = |&index: &i32| {
+            let at = usize::try_from(index).unwrap_or(usize::MAX);
+            // Any broker refuses a partition that does not exist.
+            let mut on =
+                found.replicas.get(at).cloned().unwrap_or_else(|| vec![brokers.first().copied().unwrap_or(-1)]);
+            on.sort_by_key(|broker| found.leaders.get(at) != Some(broker));
+            let state = CompactedPartition { index, ..CompactedPartition::default() };
+            (index, on.into_iter().map(|broker| Replica { broker, state: state.clone(), end: 0 }).collect())
+        };
+        let partitions: BTreeMap<i32, Vec<Replica>> = indexes.iter().map(replicas_of).collect();
+        brokers.extend(partitions.values().flatten().map(|replica| replica.broker));
+        let mut this =
+            Self { cluster, topic: topic.to_owned(), partitions, copies: BTreeSet::new(), began: Instant::now() };
+        brokers.into_iter().try_for_each(|broker| this.ask(broker, &indexes, begins))?;
+        this.partitions.values_mut().flatten().for_each(|replica| replica.end = replica.state.end);
+        this.began = Instant::now();
+        Ok(this)
+    }
+
+    /// Asks for the progress. Returns false once no replica has more to do. Without `waits`, only followers that are behind count.
+    pub(super) fn advance(&mut self, waits: bool) -> Result<bool, String> {
+        let mut asked = Vec::new();
+        for (index, replicas) in &mut self.partitions {
+            let end = replicas.first().map_or(0, |leader| leader.end);
+            for replica in replicas.iter_mut().filter(|replica| replica.state.error_code == 0) {
+                if replica.state.end < end && self.began.elapsed() > FOLLOWS_WITHIN {
+                    let why = format!(
+                        "it has the records only up to offset {} of {end}: repeat this once it is in sync",
+                        replica.state.end
+                    );
+                    replica.fail(ErrorCode::ReplicaNotAvailable, why);
+                } else if replica.end < end || waits && replica.state.pending {
+                    asked.push(((replica.broker, replica.end < end && replica.state.end >= end), *index));
+                }
+            }
+        }
+        let asked = grouped(asked);
+        asked.iter().try_for_each(|((broker, begins), indexes)| self.ask(*broker, indexes, *begins))?;
+        Ok(!asked.is_empty())
+    }
+
+    fn ask(&mut self, broker: i32, indexes: &[i32], begin: bool) -> Result<(), String> {
+        let request = CompactTopicRequest { topic: self.topic.clone(), partitions: indexes.to_vec(), begin };
+        let address = self.cluster.cluster().address_of(broker).map(drop).ok_or_else(|| "it is down".to_owned());
+        let states = match address.and_then(|()| call_coreline(self.cluster.client(broker)?, &request)) {
+            Ok(refused) if refused.error_code != 0 => {
+                return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
+            }
+            Ok(response) => {
+                self.copies.extend(response.error_message.iter().flat_map(|all| all.lines()).map(str::to_owned));
+                Ok(response.partitions.into_iter().map(|state| (state.index, state)).collect::<BTreeMap<_, _>>())
+            }
+            Err(why) => {
+                self.cluster.close(broker);
+                Err(format!("broker {broker} was not reached: {why}"))
+            }
+        };
+        for index in indexes {
+            for replica in
+                self.partitions.get_mut(index).into_iter().flatten().filter(|replica| replica.broker == broker)
+            {
+                match states.as_ref().map(|states| states.get(index)) {
+                    Ok(Some(state)) if state.error_code == ErrorCode::NotLeaderOrFollower.code() => replica.fail(
+                        ErrorCode::NotLeaderOrFollower,
+                        "its replica has just moved, or the broker is older than 0.5.0 and compacts only as a leader"
+                            .to_owned(),
+                    ),
+                    Ok(Some(state)) if begin => (replica.state, replica.end) = (state.clone(), state.end),
+                    Ok(Some(state)) => replica.state = state.clone(),
+                    Ok(None) => {
+                        replica.fail(ErrorCode::UnknownServerError, "the response lacks this partition".to_owned())
+                    }
+                    Err(why) => replica.fail(ErrorCode::BrokerNotAvailable, why.clone()),
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,24 @@
+//! What the scrubber needs of a log.
+
+use super::disk_failure_alarm::Patience;
+use super::log::PartitionLog;
+use crate::types::ReadError;
+use crate::verification::{Verified, VerifyFrom};
+use coreline_io::Runtime;
+
+impl<R: Runtime> PartitionLog<'_, R> {
+    /// Reads the next piece of the log from the disk, within the read budget, and verifies its batches.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`]; `NOT_LEADER_OR_FOLLOWER` if its files are being changed.
+    pub async fn verify(self, from: VerifyFrom) -> Result<Verified, ReadError> {
+        self.wait(Patience::UntilOffline, |store, id| store.verifier.verify(id, from)).await
+    }
+
+    /// Has this replica fetched again, if its segment with `offset` is still corrupt in a minute and the other replicas can spare it.
+    pub fn report_corruption(self, offset: i64) {
+        self.with(|store, id| {
+            store.partitions.get_active(id).map(|found| store.damage.read_has_failed(&found, offset, false))
+        });
+    }
+}

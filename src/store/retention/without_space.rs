@@ -1,0 +1,72 @@
+//! Deletes segments that a full disk has no space to flush and seal. Their last batches are only in the journal, and are dropped.
+//!
+//! The journal has the new log start already, so a load after a crash at any step finds the same records.
+
+use super::delete_records::ROLL_BYTES_MIN;
+use super::{Retention, io, policy};
+use crate::lifecycle::DISK_FULL_CODE;
+use crate::partition::{Log, Partition};
+use crate::types::StoreError;
+use coreline_formats::log::retention::Policy;
+use coreline_formats::log::segment::FileKind;
+use coreline_io::{IoErrorKind, Runtime};
+use std::rc::Rc;
+
+impl<R: Runtime> Retention<R> {
+    /// A follower with a full disk frees nothing until its leader deletes a segment, and an active one does not expire while it grows.
+    pub(super) fn close_overdue(&self, partition: &Partition) {
+        let spec = partition.spec.borrow();
+        let Policy { deletes: true, retention_ms, retention_bytes } = policy(&spec) else { return };
+        if spec.all_in_sync {
+            return;
+        }
+        partition.with(|log| {
+            let active = log.segments.active();
+            let age_ms = active.first_timestamp.map_or(0, |first_ms| self.rt.wall_ms().saturating_sub(first_ms));
+            let is_overdue = (0..age_ms).contains(&retention_ms)
+                || u64::try_from(retention_bytes).is_ok_and(|limit| limit < active.size);
+            is_overdue && active.size >= ROLL_BYTES_MIN && log.segments.close_before(i64::MAX)
+        });
+    }
+
+    pub(super) fn must_discard(&self, partition: &Partition) -> bool {
+        let is_dead = |log: &mut Log| log.has_dead_unsealed() && !log.is_held();
+        self.lifecycle.needs_space()
+            && self.lifecycle.is_open()
+            && !partition.leaving.get()
+            && partition.with(is_dead) == Some(true)
+    }
+
+    /// The caller holds the segments lock.
+    pub(super) async fn discard(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
+        let guard = self.files.invalidate_to_free_space(partition).await.map_err(StoreError::Refused)?;
+        if !self.must_discard(partition) {
+            return Ok(());
+        }
+        let dead = self.segments.discard_dead(partition);
+        self.count_deleted(&dead);
+        let write = async || self.segments.write_snapshots(partition).await.map_err(|_| DISK_FULL_CODE);
+        // If not even the reserve has room, the next flush writes the snapshot. A crash before that forgets these producers.
+        let _ = self.commits.with_reserve(write).await;
+        // An older snapshot may have a transaction open whose marker is deleted now.
+        let outdated = partition.with(|log| log.snapshots.remove_all_before(log.segments[0].base)).unwrap_or_default();
+        let snapshots = outdated.into_iter().map(|offset| (offset, FileKind::Snapshot)).collect();
+        let segments = dead.iter().flat_map(|(base, _)| FileKind::SEGMENT.map(|kind| (*base, kind))).collect();
+        for files in [snapshots, segments] as [Vec<_>; 2] {
+            for (base, kind) in files {
+                let path = self.files.segment_path(partition, base, kind);
+                let removed = guard.remove(&path).await;
+                self.files.forget(&path);
+                if let Some(error) = removed.err().filter(|error| error.kind != IoErrorKind::NotFound) {
+                    return Err(io("remove a deleted segment")(self.lifecycle.sync_failed(error)));
+                }
+            }
+            // Beside a later segment, a load would take the unfinished one for a corrupt one.
+            let synced = self.files.sync_dir(&guard.dir()).await;
+            synced.map_err(|error| io("remove a deleted segment")(self.lifecycle.sync_failed(error)))?;
+        }
+        // That writes the log start, and releases the journal.
+        self.flush_queue.push(partition);
+        Ok(())
+    }
+}
