@@ -329,6 +329,11 @@ impl SimHandle {
         self.core.net.heal(&self.core, b.state.index, a.state.index);
     }
 
+    /// Has a firewall forget the idle connections between two nodes. It drops their packets, and new connections work.
+    pub fn forget_idle_connections(&self, a: &SimNode, b: &SimNode) {
+        self.core.net.forget_idle(&self.core, a.state.index, b.state.index);
+    }
+
     /// Makes everything that two nodes send to each other take `extra` longer than usual; zero ends this. Bytes that are
     /// on their way keep their delay, and later ones do not overtake them.
     pub fn slow_down(&self, a: &SimNode, b: &SimNode, extra: Duration) {

@@ -7,6 +7,7 @@ use super::core::{Core, Shared};
 use super::node::NodeState;
 use super::rng::{SimRng, nanos_of};
 use super::runtime::SimRuntime;
+use crate::keepalive::DEAD_AFTER;
 use crate::{IoError, IoErrorKind, IoResult, ListenOptions, Listener, Net, Stream};
 use bytes::{Buf, Bytes, BytesMut};
 use std::cell::{Cell, RefCell};
@@ -73,6 +74,8 @@ struct EndState {
     shut: bool,
     /// The stream was dropped, or its process crashed.
     closed: bool,
+    /// A firewall drops all its packets.
+    is_forgotten: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -160,6 +163,16 @@ impl NetState {
         }
     }
 
+    /// Drops all further packets of the connections between two nodes on which nothing is under way, until keepalives find that out.
+    pub(super) fn forget_idle(&self, core: &Rc<Core>, a: usize, b: usize) {
+        let ends: Vec<_> = self.ends.borrow().iter().filter_map(Weak::upgrade).filter(|end| end.node == a).collect();
+        let pairs = ends.into_iter().filter_map(|end| Some([end.peer().filter(|peer| peer.node == b)?, end]));
+        for end in pairs.filter(|pair| pair.iter().all(|end| end.state.borrow().in_flight.is_empty())).flatten() {
+            end.state.borrow_mut().is_forgotten = true;
+            core.after(nanos_of(DEAD_AFTER), move || end.become_reset());
+        }
+    }
+
     fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cuts.borrow().contains(&(from, to))
     }
@@ -212,7 +225,7 @@ impl NetState {
 
     /// Delivers the bytes from `from` whose time has come, unless a partition holds them back.
     fn deliver(&self, core: &Rc<Core>, from: &Rc<End>) {
-        let Some(to) = node_of_peer(core, from) else { return };
+        let Some(to) = node_of_peer(core, from).filter(|_| !from.state.borrow().is_forgotten) else { return };
         if self.is_cut(from.node, to) {
             self.held.borrow_mut().push(from.clone());
             return;
@@ -240,7 +253,7 @@ impl NetState {
 
     /// Sends `end` a reset from node `from`. A reset is sent only once, so a partition loses it.
     fn reset_later(&self, core: &Rc<Core>, end: &Rc<End>, from: usize) {
-        if self.is_cut(from, end.node) {
+        if self.is_cut(from, end.node) || end.state.borrow().is_forgotten {
             return;
         }
         let (world, to, end) = (core.clone(), end.node, Rc::downgrade(end));

@@ -3,6 +3,7 @@
 use crate::admin::text;
 use crate::balancer;
 use crate::client::{Connection, Lost};
+use crate::cluster::node_id;
 use crate::epochs::ToldLeader;
 use crate::groups;
 use crate::oracle::{PartitionNumber, Time};
@@ -155,7 +156,7 @@ async fn topics(world: &World, connection: &Connection, last: bool) -> Result<Le
 fn missing_replicas(world: &World, is_internal: bool, partition: &MetadataResponsePartition) -> Option<usize> {
     let (in_sync, replicas) = (partition.isr_nodes.len(), partition.replica_nodes.len());
     // Internal topics are created with as many replicas as there are brokers, and get the others later.
-    let wanted = if is_internal { replicas.max(world.replicas() as usize) } else { replicas };
+    let wanted = if is_internal { replicas.max(world.replicas().min(3) as usize) } else { replicas };
     (in_sync < wanted).then(|| wanted - in_sync)
 }
 
@@ -201,7 +202,8 @@ fn questions(
             }
             let (told, start) = oracle.floor(partition, teller);
             // An earlier leader that does not know of the next one yet tells what it knew.
-            let may_lag = world.is_replicated() && !world.settled.get();
+            let is_replaced = world.newest(&topic.name, index as i32).is_none_or(|now| now.leader.0 != node_id(server));
+            let may_lag = world.is_replicated() && !world.settled.get() && is_replaced;
             all.push(Question {
                 life,
                 topic: topic.name.clone(),

@@ -105,11 +105,15 @@ pub(crate) async fn operates(world: Rc<World>) {
 }
 
 /// Restarts the decommissioned brokers that may join again. Without them, there may be too few for the replicas of a new topic.
-pub(crate) fn restart_returning(world: &World, hosts: &Hosts) {
-    for server in world.brokers().into_iter().filter(|server| is_on(world) && hosts.all[*server].is_ready()) {
-        let (image, id) = (world.metadata.image(), BrokerId(node_id(server)));
-        if !image.brokers.contains_key(&id) && image.balancing.mode(id) != Some(Mode::Retired) {
-            hosts.all[server].ask_to_stop();
+pub(crate) async fn restart_returning(world: &World, hosts: &mut Hosts) {
+    if !is_on(world) {
+        return;
+    }
+    let is_done = async || world.unfinished().into_iter().find(|task| task.starts_with(OPERATOR)).map_or(Ok(()), Err);
+    hosts.until("the operator takes all tasks back", is_done).await;
+    for server in world.brokers() {
+        if !world.metadata.image().brokers.contains_key(&BrokerId(node_id(server))) {
+            hosts.all[server].stop().await;
         }
     }
 }

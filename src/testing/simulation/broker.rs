@@ -339,7 +339,9 @@ impl Host {
     fn exited(&self, code: i32, message: &str) {
         self.world.trace(|| format!("{} exits with {code}: {message}", self.name()));
         let more = if self.is_ready() { &[][..] } else { &self.may_not_start };
-        if !self.may_exit_with.iter().chain(more).any(|r| i32::from(r.code()) == code) {
+        if !self.may_exit_with.iter().chain(more).any(|r| i32::from(r.code()) == code)
+            && !self.removes_second_copy(message)
+        {
             fail(format!("{} exited with code {code}: {message}", self.name()));
         }
     }
@@ -353,13 +355,28 @@ impl Host {
             .collect()
     }
 
-    /// Returns true if a partition has a directory on two disks, as at the end of a move. Only the metadata directory tells which
-    /// one counts, so a node that loses it then refuses to start.
+    /// Returns true if a partition has a directory on two disks.
     pub(crate) fn has_two_copies(&self) -> bool {
         let (files, mut names) = (self.node().files(), BTreeSet::new());
         let markers = files.iter().filter(|(path, _)| path.ends_with("partition.metadata"));
         let mut in_log_dirs = markers.flat_map(|(path, _)| self.log_dirs.iter().flat_map(|dir| path.strip_prefix(dir)));
         in_log_dirs.any(|name| !names.insert(name))
+    }
+
+    /// At the end of a move, a partition has a directory on two disks. A node that loses its metadata directory then refuses to start,
+    /// and the operator moves one of them away. Returns true for such a message.
+    fn removes_second_copy(&self, message: &str) -> bool {
+        let has_lost_files = self.world.files_removed.borrow().contains(&self.server);
+        let Some((before, after)) = message.split_once(" is in both ").filter(|_| has_lost_files) else { return false };
+        let found = after.split(' ').next().zip(before.rsplit(' ').next());
+        found.is_some_and(|(dir, name)| self.node().remove_path(Path::new(dir).join(name)))
+    }
+
+    /// Returns the bytes on the fullest disk. All disks have the same capacity.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        let files = self.node().files();
+        let on = |dir: &str| files.iter().filter(|(path, _)| path.starts_with(dir)).map(|(_, len)| *len).sum();
+        self.other_dirs().map(on).fold(on(DATA_DIR), u64::max)
     }
 
     /// Takes a directory away, with all its files.
@@ -532,9 +549,13 @@ impl Hosts {
 
     /// Repeats an attempt until it succeeds, and fails the run if it never does. Servers that have ended start again
     /// meanwhile.
-    pub(crate) async fn until(&mut self, what: &str, mut attempt: impl AsyncFnMut() -> Result<(), String>) {
+    pub(crate) async fn until<T>(&mut self, what: &str, mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
         let begun = self.world.handle.now();
-        while let Err(why) = attempt().await {
+        loop {
+            let why = match attempt().await {
+                Ok(done) => return done,
+                Err(why) => why,
+            };
             if self.world.handle.now().since(begun) > PATIENCE {
                 fail(format!("{what}: not within {PATIENCE:?}: {why}"));
             }

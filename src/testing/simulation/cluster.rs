@@ -399,7 +399,7 @@ impl Scenario {
 
 fn fault_of_cluster(rng: &SimRng, plan: &ClusterPlan, written: bool) -> (Duration, Fault) {
     let power = !written && rng.one_in(2);
-    let found = match rng.below(26) {
+    let found = match rng.below(27) {
         0..=2 => Fault::Crash { power, again: rng.below(2) as u32, slow: rng.one_in(4) },
         3 => Fault::Restart,
         4 => Fault::CrashWhileStopping { power },
@@ -413,6 +413,7 @@ fn fault_of_cluster(rng: &SimRng, plan: &ClusterPlan, written: bool) -> (Duratio
         22 | 23 => Fault::VerySlowDisk,
         24 => Fault::StoppedCore,
         25 => Fault::NoInodes,
+        26 => Fault::ForgottenConnections,
         _ => return fault(rng, written),
     };
     (Duration::from_millis(5 + rng.below(1500)), found)

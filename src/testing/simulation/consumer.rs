@@ -3,6 +3,7 @@
 
 use crate::auditor::EARLIEST;
 use crate::client::{Connection, Lost};
+use crate::cluster::node_id;
 use crate::links::Links;
 use crate::oracle::PartitionNumber;
 use crate::producer::REQUEST_TIMEOUT;
@@ -46,6 +47,8 @@ struct Position {
     floor: (i64, i64),
     /// When the current request was sent: the number of checks of the oracle.
     asked_at: u64,
+    /// When the current request was sent: the partition epoch, if the server was in the ISR.
+    in_sync_at: Option<i32>,
     /// The position is before the log start offset, which must be looked up.
     lost: bool,
     /// The partition is part of the current request, directly or by the session.
@@ -126,6 +129,7 @@ impl Consumer {
                 end: None,
                 floor: (0, 0),
                 asked_at: 0,
+                in_sync_at: None,
                 lost: false,
                 asked: false,
             });
@@ -319,6 +323,7 @@ impl Consumer {
                 continue;
             }
             position.asked_at = oracle.checks();
+            position.in_sync_at = in_sync_at(&self.world, self.server, position);
             position.floor = oracle.floor(position.partition, self.teller);
             if incremental && position.told == Some(position.next) {
                 continue;
@@ -417,7 +422,11 @@ impl Consumer {
             {
                 return Err(Lost);
             }
-            Some(ErrorCode::OffsetOutOfRange) if self.from_followers => return Err(Lost),
+            Some(ErrorCode::OffsetOutOfRange)
+                if self.from_followers && follower_may_lack(&self.world, self.server, position) =>
+            {
+                return Err(Lost);
+            }
             // The log start offset has moved past the position.
             Some(ErrorCode::OffsetOutOfRange) if may_be_before_start(&self.world, position) => {
                 position.lost = true;
@@ -464,4 +473,17 @@ fn may_be_before_start(world: &World, position: &Position) -> bool {
     let oracle = world.oracle.borrow();
     let moves = oracle.life_of(position.partition).cleanup.moves_start();
     moves || position.next < oracle.start(position.partition).1
+}
+
+fn in_sync_at(world: &World, server: ServerNumber, position: &Position) -> Option<i32> {
+    let now = world.newest(&position.topic, position.index)?;
+    now.isr.iter().any(|broker| broker.0 == node_id(server)).then_some(now.partition_epoch)
+}
+
+/// A follower has no tiered records, and may not know yet that it has left the ISR.
+fn follower_may_lack(world: &World, server: ServerNumber, position: &Position) -> bool {
+    let has_stayed = position.in_sync_at.is_some() && position.in_sync_at == in_sync_at(world, server, position);
+    !has_stayed
+        || may_be_before_start(world, position)
+        || world.oracle.borrow().life_of(position.partition).cleanup.tiered
 }

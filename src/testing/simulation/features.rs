@@ -13,6 +13,7 @@ const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
 const OWN_OF_GOVERNANCE: u64 = 0x7275_6c65;
 const OWN_OF_AUDIT: u64 = 0x0061_7564_6974;
 const OWN_OF_CORES: u64 = 0x0063_6f72_6573;
+const OWN_OF_SCRUB: u64 = 0x0073_6372_7562;
 
 /// The features that are on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +50,8 @@ pub(crate) struct Features {
     pub(crate) audit: bool,
     /// An operator changes `coreline.max.cores` of topics.
     pub(crate) limits_cores: bool,
+    /// The scrubber runs all the time. It must find nothing.
+    pub(crate) scrubs: bool,
     /// The interval of uploads and of backups.
     interval_ms: u64,
 }
@@ -94,6 +97,7 @@ impl Features {
         }
         settings
             .extend(self.governed.then(|| ("coreline.credential.encryption.key", crate::governance::KEY.to_owned())));
+        settings.extend(self.scrubs.then(|| ("coreline.scrub.interval.ms", (10 * self.interval_ms).to_string())));
         settings.extend(self.audit.then(|| ("coreline.audit.enable", "true".to_owned())));
         settings.extend(self.rack(server).map(|rack| ("broker.rack", rack)));
         settings.extend(self.prefers_latency.then(|| ("coreline.stall.keep.racks", "false".to_owned())));
@@ -143,6 +147,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
         deleted_keys: rng.one_in(if is_replicated { 2 } else { 8 }),
         archive: rng.one_in(if is_replicated { 3 } else { 8 }),
         upgrades_format: !rng.one_in(3),
+        scrubs: SimRng::new(seed ^ OWN_OF_SCRUB).one_in(3),
         ..Features::default()
     };
     scenario.features.upgrades_format |= wanted.trash || wanted.racks || wanted.cores;
@@ -158,6 +163,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
     }
     let has_users = rng.one_in(4) || wanted.users;
     if let Some(plan) = &mut scenario.cluster {
+        plan.has_old_format = plan.beginning == Beginning::Formatted && seed.is_multiple_of(2);
         // A server that begins alone has the default listeners.
         plan.has_users = has_users && plan.beginning != Beginning::Grown;
     }

@@ -5,9 +5,12 @@
 //! Each finale is described in the file of its name. To disable one temporarily, remove it from `CHOSEN`.
 
 use crate::balancer;
+use crate::bit_rot;
 use crate::broker::Hosts;
 use crate::cluster::{ClusterPlan, Replication, node_id};
 use crate::cut_off;
+use crate::erasure;
+use crate::full_disks;
 use crate::handovers;
 use crate::kills;
 use crate::lost_files;
@@ -19,6 +22,7 @@ use crate::retention;
 use crate::returned_disks;
 use crate::scenario::{Fault, Scenario, pick};
 use crate::shrinking;
+use crate::unfinished_copy;
 use crate::unreadable;
 use crate::world::World;
 use coreline_cluster::controller::voters::parse_directory_id;
@@ -57,6 +61,14 @@ pub(crate) enum Finale {
     OlderController,
     /// See [`returned_disks`].
     ReturnedDisks,
+    /// See [`full_disks`].
+    FullDisks,
+    /// See [`erasure`].
+    Erasure,
+    /// See [`bit_rot`].
+    BitRot,
+    /// See [`unfinished_copy`].
+    UnfinishedCopy,
     /// See [`moved_away`].
     MovedAway,
 }
@@ -73,6 +85,10 @@ const CHOSEN: &[Finale] = &[
     Finale::Restore,
     Finale::OlderController,
     Finale::ReturnedDisks,
+    Finale::FullDisks,
+    Finale::Erasure,
+    Finale::BitRot,
+    Finale::UnfinishedCopy,
     Finale::MovedAway,
 ];
 
@@ -90,6 +106,10 @@ impl Finale {
             "restore" => Some(Self::Restore),
             "older_controller" => Some(Self::OlderController),
             "returned_disks" => Some(Self::ReturnedDisks),
+            "full_disks" => Some(Self::FullDisks),
+            "erasure" => Some(Self::Erasure),
+            "bit_rot" => Some(Self::BitRot),
+            "unfinished_copy" => Some(Self::UnfinishedCopy),
             "moved_away" => Some(Self::MovedAway),
             _ => None,
         }
@@ -111,7 +131,7 @@ impl Finale {
 
     fn fits(self, scenario: &Scenario) -> bool {
         match self {
-            Self::Kills | Self::Unreadable => true,
+            Self::Kills | Self::Unreadable | Self::FullDisks | Self::Erasure | Self::BitRot => true,
             Self::Retention => !scenario.features.archive,
             // On a single node, or after an automatic unclean election, the empty replica leads, and that is final.
             Self::ReturnedDisks => {
@@ -123,7 +143,7 @@ impl Finale {
                 let is_of_three = |plan: &ClusterPlan| plan.servers.len() == 3 && plan.voters().count() == 3;
                 !scenario.loses_metadata() && scenario.cluster.as_ref().is_some_and(is_of_three)
             }
-            Self::MovedAway => {
+            Self::MovedAway | Self::UnfinishedCopy => {
                 let are_brokers = |plan: &ClusterPlan| plan.servers.iter().all(|server| server.role.is_broker());
                 Self::OlderController.fits(scenario) && scenario.cluster.as_ref().is_some_and(are_brokers)
             }
@@ -142,6 +162,9 @@ impl Finale {
 
 /// Plays a finale in which clients work. Afterwards all servers serve requests and there are no faults.
 pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
+    if matches!(world.scenario.finale, Some(Finale::Kills | Finale::Handovers)) {
+        world.brokers().into_iter().for_each(|server| world.oracle.borrow_mut().topics.cores_lag(server));
+    }
     match world.scenario.finale {
         Some(Finale::Kills) => kills::run(world, hosts).await,
         Some(Finale::Unreadable) => unreadable::run(world, hosts).await,
@@ -173,12 +196,28 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
     // These take a controller away, and need the votes of the others.
     if matches!(
         world.scenario.finale,
-        Some(Finale::Shrinking | Finale::LostFiles | Finale::OlderController | Finale::MovedAway)
+        Some(
+            Finale::Shrinking
+                | Finale::LostFiles
+                | Finale::OlderController
+                | Finale::MovedAway
+                | Finale::UnfinishedCopy
+        )
     ) {
         wait_for_restored_voter(world, hosts).await;
     }
     // These choose their victims by where the replicas are.
-    if matches!(world.scenario.finale, Some(Finale::Shrinking | Finale::LostFiles | Finale::MovedAway)) {
+    if matches!(
+        world.scenario.finale,
+        Some(
+            Finale::Shrinking
+                | Finale::LostFiles
+                | Finale::MovedAway
+                | Finale::UnfinishedCopy
+                | Finale::FullDisks
+                | Finale::BitRot
+        )
+    ) {
         balancer::switch_off(world, hosts).await;
     }
     match world.scenario.finale {
@@ -188,6 +227,10 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Restore) => restore::run(world, hosts).await,
         Some(Finale::OlderController) => older_controller::run(world, hosts).await,
         Some(Finale::ReturnedDisks) => returned_disks::run(world, hosts).await,
+        Some(Finale::FullDisks) => full_disks::run(world, hosts).await,
+        Some(Finale::Erasure) => erasure::run(world, hosts).await,
+        Some(Finale::BitRot) => bit_rot::run(world, hosts).await,
+        Some(Finale::UnfinishedCopy) => unfinished_copy::run(world, hosts).await,
         Some(Finale::MovedAway) => moved_away::run(world, hosts).await,
         _ => {}
     }

@@ -43,7 +43,7 @@
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
 //! | `broker`, `nemesis` | the machines of the servers, and the faults that happen to them |
-//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `restore`, `older_controller`, `returned_disks`, `moved_away` | chains of faults at the end of some seeds |
+//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `restore`, `older_controller`, `returned_disks`, `full_disks`, `erasure`, `bit_rot`, `unfinished_copy`, `moved_away` | chains of faults at the end of some seeds |
 //! | `all_logs` | the records that some finales must bring back |
 //! | `probe` | a client that finales use |
 //! | `client`, `links` | a connection, and the way of a client through a cluster |
@@ -70,6 +70,7 @@ mod archive;
 mod audit_log;
 mod auditor;
 mod balancer;
+mod bit_rot;
 mod broker;
 mod bucket;
 mod cleanup;
@@ -86,9 +87,11 @@ mod deleted_keys;
 mod disk_tests;
 mod disks;
 mod epochs;
+mod erasure;
 mod failover;
 mod features;
 mod finale;
+mod full_disks;
 mod governance;
 mod group_oracle;
 mod groups;
@@ -144,6 +147,7 @@ mod transaction_oracle;
 mod transactions;
 mod trash;
 mod unclean_topic;
+mod unfinished_copy;
 mod unreadable;
 mod world;
 

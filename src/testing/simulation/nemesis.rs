@@ -9,16 +9,18 @@
 //! Clusters also have these faults:
 //!
 //! - All nodes crash at once.
-//! - Links between nodes or to clients are cut, work in one direction only, or are slow.
+//! - Links between nodes or to clients are cut, work in one direction only, or are slow. Idle connections die silently.
 //! - A process is paused, or one core stops.
 //! - A disk hangs, is very slow, or runs out of inodes.
 //! - Clocks run fast or slow.
 //! - A node restarts with an empty disk: a controller, or a broker whose records are replicated elsewhere.
 
-use crate::broker::{DATA_DIR, Host, Hosts};
+use crate::broker::{Host, Hosts};
 use crate::cluster::node_id;
 use crate::disks::Sickness;
+use crate::operator::Task;
 use crate::replicas;
+use crate::returned_disks;
 use crate::scenario::{Fault, pick};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
@@ -55,7 +57,7 @@ pub(crate) struct Nemesis {
     rng: SimRng,
     /// Ends the faults that last until the next one is over.
     lasting: Vec<End>,
-    /// The server that has lost a disk, until it is known to have recovered.
+    /// The server that has lost a disk.
     emptied: Option<ServerNumber>,
 }
 
@@ -77,7 +79,7 @@ pub(crate) async fn others_have_all(world: &World, hosts: &mut Hosts, at: Server
     // By the time, not by attempts: one may take seconds, and an earlier fault lasts meanwhile.
     let until = world.handle.now().plus(ms(10_000));
     while world.handle.now() < until {
-        if replicas::others_will_have_all(world, at).await && !hosts.all[at].has_two_copies() {
+        if replicas::others_will_have_all(world, at).await {
             return true;
         }
         hosts.pass(ms(100)).await;
@@ -112,6 +114,7 @@ impl Nemesis {
 
     /// Causes all faults of the scenario. Afterwards all servers serve requests and there are no faults.
     pub(crate) async fn run(&mut self) {
+        let mut needs_election = false;
         for (after, fault) in self.world.scenario.faults.clone() {
             self.hosts.pass(after).await;
             let at = self.target(fault);
@@ -123,15 +126,21 @@ impl Nemesis {
             };
             self.world.fault(&format!("{whom}: {fault:?}"));
             let mut earlier = std::mem::take(&mut self.lasting);
-            if matches!(fault, Fault::Operator(_)) {
-                // An operator begins on a cluster that looks healthy.
+            if matches!(fault, Fault::Operator(task) if task != Task::Absence) {
+                // These tasks wait for servers, which a lasting fault may keep from serving.
                 earlier.drain(..).for_each(|end| end());
                 self.hosts.wait_until_ready().await;
             }
-            if let Some(emptied) = self.emptied.filter(|emptied| self.endangers_last_copy(fault, *emptied)) {
-                earlier.drain(..).for_each(|end| end());
-                wait_until_recovered(&self.world, &mut self.hosts, emptied).await;
-                self.emptied = None;
+            needs_election |= self.emptied.is_some_and(|emptied| self.endangers_last_copy(fault, emptied));
+            if fault.is_of_whole_disk() || fault.is_stall() {
+                // When a paused process goes on, one of its cores may answer before it has got the news from another.
+                self.world.oracle.borrow_mut().topics.cores_lag(at);
+            }
+            if matches!(fault, Fault::FailingDisk { .. } | Fault::FailingReads { .. }) {
+                self.world.failed_io.borrow_mut().insert((at, String::new()));
+            }
+            if matches!(fault, Fault::OneDisk(_)) {
+                self.world.sick_disks.borrow_mut().insert(at);
             }
             self.one(at, fault).await;
             earlier.into_iter().for_each(|end| end());
@@ -139,6 +148,11 @@ impl Nemesis {
         std::mem::take(&mut self.lasting).into_iter().for_each(|end| end());
         self.hosts.pass(self.world.scenario.quiet_after).await;
         self.hosts.wait_until_ready().await;
+        if needs_election {
+            // The offline disk is back, so the election must not lose a record.
+            self.hosts.pass(self.world.lease() * 2).await;
+            self.hosts.until("all partitions get leaders", async || returned_disks::elect(&self.world).await).await;
+        }
     }
 
     /// Returns true if a fault may take a disk offline while a partition has only 1 replica in its ISR and ELR beside that
@@ -214,6 +228,12 @@ impl Nemesis {
             Fault::RackCrash => self.rack_crash(at),
             Fault::RackCutOff => self.rack_cut_off(at).await,
             Fault::SlowNetwork => self.slow_network(at).await,
+            Fault::ForgottenConnections => {
+                self.others(at)
+                    .iter()
+                    .for_each(|other| self.world.handle.forget_idle_connections(self.host(at).node(), other));
+                self.lasts(Box::new(|| ())).await;
+            }
             Fault::Pause => {
                 let node = self.host(at).node().clone();
                 node.pause();
@@ -446,10 +466,11 @@ impl Nemesis {
         self.lasts(Box::new(end)).await;
     }
 
+    /// Another program takes the space for a moment. In [`crate::full_disks`], it stays taken.
     async fn full_disk(&mut self, at: ServerNumber) {
-        let used = self.used(at);
+        let used = self.host(at).used_bytes();
         self.host(at).node().set_disk_capacity(Some(used + self.rng.below(100_000)));
-        self.hosts.all[at].may_exit_with = DISK_EXITS.to_vec();
+        self.hosts.all[at].may_not_start = DISK_EXITS.to_vec();
         self.hosts.pass(ms(20 + self.rng.below(300))).await;
         if self.rng.one_in(3) {
             let power = !self.world.scenario.written && self.rng.one_in(2);
@@ -460,21 +481,14 @@ impl Nemesis {
     }
 
     async fn almost_full_disk(&mut self, at: ServerNumber) {
-        self.hosts.all[at].may_exit_with = DISK_EXITS.to_vec();
+        self.hosts.all[at].may_not_start = DISK_EXITS.to_vec();
         for _ in 0..1 + self.rng.below(8) {
             let left = self.rng.below(5000);
-            self.host(at).node().set_disk_capacity(Some(self.used(at) + left));
+            self.host(at).node().set_disk_capacity(Some(self.host(at).used_bytes() + left));
             let millis = self.rng.below(30);
             self.hosts.pass(ms(millis)).await;
         }
         self.has_room(at).await;
-    }
-
-    fn used(&self, at: ServerNumber) -> u64 {
-        let files = self.host(at).node().files();
-        let on = |dir: &str| files.iter().filter(|(path, _)| path.starts_with(dir)).map(|(_, len)| *len).sum();
-        // All disks have the same capacity.
-        self.host(at).other_dirs().map(on).fold(on(DATA_DIR), u64::max)
     }
 
     async fn has_room(&mut self, at: ServerNumber) {
@@ -482,7 +496,7 @@ impl Nemesis {
         // A start that has just failed takes a moment to end.
         self.hosts.pass(ms(if self.host(at).is_ready() { 1 } else { 20 })).await;
         self.hosts.all[at].check_exit();
-        self.hosts.all[at].may_exit_with.clear();
+        self.hosts.all[at].may_not_start.clear();
     }
 
     /// Makes all reads of one partition fail. This may end the process only if it must read the last block of a segment to
@@ -498,6 +512,7 @@ impl Nemesis {
         let has_it =
             |host: &Host| host.node().files().iter().any(|(path, _)| path.to_string_lossy().contains(&directory));
         let at = self.hosts.all.iter().position(has_it).unwrap_or(0);
+        self.world.failed_io.borrow_mut().insert((at, name.clone()));
         self.world.trace(|| format!("{name} cannot be read on {}", server_name(at)));
         self.hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
         self.host(at).node().disk_faults(|f| f.fail_every(DiskOp::Read, &directory));

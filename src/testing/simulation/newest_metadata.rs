@@ -1,22 +1,22 @@
 //! The newest metadata that any server has. No client could know it at once, and the checks use it only to tell when the broker
 //! may do what it otherwise must not: after an election of a coordinator, or an unclean one.
 
+use crate::unclean_topic;
 use coreline_broker::server::MetadataHook;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
-use coreline_formats::ids::{BrokerId, LeaderEpoch};
+use coreline_formats::ids::BrokerId;
 use coreline_io::Monotonic;
 use coreline_io::sim::polled_node;
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 #[derive(Default)]
 struct State {
     image: Arc<ClusterImage>,
     coordinator_elected_at: Option<Monotonic>,
-    /// By topic: the leader epoch of the last unclean election in its first partition.
-    unclean_elections: BTreeMap<String, LeaderEpoch>,
+    /// Each state of the partition of [`unclean_topic`], and whether an unclean election has led to it.
+    history: Vec<(PartitionImage, bool)>,
     /// See [`NewestMetadata::take_removed_replicas`].
-    removed_replicas: Vec<(String, BrokerId)>,
+    removed_replicas: Vec<(String, BrokerId, bool)>,
 }
 
 /// Behind a lock only because a server wants a hook that it could call from other threads.
@@ -48,12 +48,14 @@ impl NewestMetadata {
                     let Some((before, after)) = before.zip(after) else { continue };
                     for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
                         let removed = old.replicas.iter().filter(|id| !new.is_on(**id));
-                        state.removed_replicas.extend(removed.map(|id| (format!("{}-{index}", after.name), *id)));
+                        let added = old.adding.iter().filter(|id| new.isr.contains(id) && !old.isr.contains(id));
+                        let named = |id: &BrokerId| (format!("{}-{index}", after.name), *id, new.is_on(*id));
+                        state.removed_replicas.extend(removed.chain(added).map(named));
                     }
                     if let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
-                        && is_unclean(old, new)
+                        && *after.name == *unclean_topic::TOPIC
                     {
-                        state.unclean_elections.insert(after.name.to_string(), new.leader_epoch);
+                        state.history.push((new.clone(), is_unclean(old, new)));
                     }
                 }
             }
@@ -73,13 +75,13 @@ impl NewestMetadata {
         self.state().image.topic(topic)?.partitions.first().cloned()
     }
 
-    /// Returns the partitions that brokers have lost since the last call, by their names.
-    pub(crate) fn take_removed_replicas(&self) -> Vec<(String, BrokerId)> {
+    /// Returns the partitions that brokers have lost since the last call, by their names; with true, those that they have gained.
+    pub(crate) fn take_removed_replicas(&self) -> Vec<(String, BrokerId, bool)> {
         std::mem::take(&mut self.state().removed_replicas)
     }
 
-    pub(crate) fn last_unclean_election(&self, topic: &str) -> Option<LeaderEpoch> {
-        self.state().unclean_elections.get(topic).copied()
+    pub(crate) fn unclean_history(&self) -> Vec<(PartitionImage, bool)> {
+        self.state().history.clone()
     }
 
     pub(crate) fn coordinator_elected_at(&self) -> Option<Monotonic> {

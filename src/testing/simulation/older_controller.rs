@@ -25,12 +25,12 @@ use std::time::Duration;
 pub(crate) const TOPIC: &str = "later";
 
 /// Starts a server, and returns the message with which it exits.
-async fn refusal(world: &World, host: &mut Host) -> String {
+async fn refusal(world: &World, host: &mut Host, reason: ExitReason) -> String {
     host.start();
     for _ in 0..1000 {
         world.handle.sleep(ms(20)).await;
         if let Some(exit) = host.node().exited() {
-            host.may_exit_with = vec![ExitReason::Damaged];
+            host.may_exit_with = vec![reason];
             host.check_exit();
             host.may_exit_with.clear();
             return exit.message;
@@ -103,13 +103,17 @@ async fn play(world: &Rc<World>, hosts: &mut Hosts, [intact, restored, down]: [S
     [restored, down].into_iter().for_each(|server| hosts.all[server].start_after(Duration::ZERO));
     hosts.wait_for(|host| host.server != intact).await;
 
-    let message = refusal(world, &mut hosts.all[intact]).await;
+    let message = refusal(world, &mut hosts.all[intact], ExitReason::Damaged).await;
     if !message.contains(&format!("`coreline quorum recover {DATA_DIR} --yes`")) {
         fail(format!("the intact node does not name the recovery: {message}"));
     }
     kill(hosts, [restored, down]);
     assert!(recover(&hosts.all[intact]).image.topic(TOPIC).is_some());
+    hosts.all[intact].start_after(Duration::ZERO);
+    hosts.wait_for(|host| host.server == intact).await;
     for other in [restored, down] {
+        // Together, these two would be a second cluster.
+        refusal(world, &mut hosts.all[other], ExitReason::Fenced).await;
         replace_metadata(&hosts.all[other], later_directory(other, &hosts.all[other].cluster_id(), &world.rng()));
     }
     hosts.all.iter_mut().for_each(|host| host.start_after(Duration::ZERO));

@@ -85,7 +85,7 @@ impl Task {
         match self {
             Self::Absence => {
                 operator.shut_down().await;
-                operator.hosts.pass(ms(1500 + rng.below(3000))).await;
+                operator.hosts.pass(ms(1500 + rng.below(if rng.one_in(10) { 90_000 } else { 3000 }))).await;
             }
             Self::RestoredNode | Self::RestoredSnapshot => operator.restore(self == Self::RestoredNode).await,
             Self::Rejoin => operator.rejoin().await,
@@ -144,9 +144,6 @@ impl Operator<'_> {
 
     async fn restore(&mut self, follows_manual: bool) {
         self.wait_a_while().await;
-        if self.host().has_two_copies() {
-            return;
-        }
         let (copy, cluster_id) = (self.host().copy_files("/"), self.host().cluster_id());
         self.wait_a_while().await;
         if !others_have_all(self.world, self.hosts, self.at).await {

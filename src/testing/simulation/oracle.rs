@@ -132,7 +132,7 @@ impl Oracle {
     /// Checks the leader of a partition, which is given by topic id and index, in an answer to Metadata.
     pub(crate) fn leader_seen(&mut self, (topic, index): (Uuid, i32), told: ToldLeader) -> Verdict {
         self.checks += 1;
-        let (life, may_lag) = (self.topics.by_id(topic).map(|(_, life)| life), self.topics.may_lag());
+        let (life, may_lag) = (self.topics.by_id(topic).map(|(_, life)| life), self.topics.may_lag(told.server));
         let Some(&partition) = life.and_then(|life| life.partitions.get(index as usize)) else { return Ok(()) };
         let log = &mut self.logs[partition as usize];
         let mut verdict = log.leaders.seen(told, may_lag);
@@ -205,6 +205,15 @@ impl Oracle {
     /// know what the first one has told. Must be called before it gets one again.
     pub(crate) fn moving_away(&mut self, partition: String, teller: Teller) {
         self.moved_away.entry(partition).or_default().insert(teller);
+    }
+
+    /// Notes that a process has a new replica of a partition, which is in sync. What it tells from now on counts again.
+    pub(crate) fn moved_back(&mut self, partition: &str, teller: Teller) {
+        if self.moved_away.get_mut(partition).is_some_and(|from| from.remove(&teller)) {
+            for log in self.logs.iter_mut().filter(|log| log.name == partition) {
+                log.told.remove(&teller);
+            }
+        }
     }
 
     /// Notes a high watermark and a log start offset that a process has told.

@@ -40,6 +40,13 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario) -> Scenario {
         let fault = if rng.one_in(2) { Fault::RackCrash } else { Fault::RackCutOff };
         scenario.add_fault(&rng, fault);
     }
+    // With 2 sites, the manual advises 2 replicas in each.
+    if let Some(plan) = scenario.cluster.as_mut().filter(|_| scenario.features.racks == 2)
+        && plan.servers.iter().filter(|server| server.role.is_broker()).count() >= 4
+        && let Some(replication) = &mut plan.replication
+    {
+        replication.factor = 4;
+    }
     scenario
 }
 

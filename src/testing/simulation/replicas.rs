@@ -1,7 +1,8 @@
 //! Looks at each replica by itself: which brokers have all records of a partition, and whether their logs are the same.
 //!
 //! In the end, both before and after a restart of all nodes, the logs of all replicas are byte-identical, and compacted
-//! ones have the same value for each key. All replicas get in sync. A broker treats files as corrupt and fetches them
+//! ones, internal ones too, have the same value for each key and the same record at each offset.
+//! All replicas get in sync. A broker treats files as corrupt and fetches them
 //! again only if its disk has failed, or if it was restored with its old metadata.
 
 use crate::auditor::{EARLIEST, LATEST};
@@ -12,10 +13,12 @@ use crate::finale::Finale;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
 use crate::scenario::Fault;
+use crate::side_topic;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::{Buf, Bytes};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::batch;
 use coreline_io::Clock;
 use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -258,6 +261,22 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
             let (one, other) = (server_name(leader), server_name(other));
             fail(format!("the logs of {} on {one} and {other} differ: {what}", partition.name()));
         }
+        if is_compacted {
+            let [one, second] =
+                [&first, &second].map(|log| side_topic::records(&without_aborted(log)).split_off(&range.0));
+            if let Some(record) =
+                one.iter().find(|(offset, record)| second.get(offset).is_some_and(|found| found != *record))
+            {
+                fail(format!("{} on {} differs from its leader's {record:?}", partition.name(), server_name(other)));
+            }
+            if side_topic::values(&one) != side_topic::values(&second) {
+                world.doing(
+                    WHO,
+                    format!("{} on {} has other values than its leader", partition.name(), server_name(other)),
+                );
+                return Err(Lost);
+            }
+        }
         if plan.is_some() && is_compacted {
             let values = [&first, &second].map(|log| values(world, partition, log, range.0));
             if values[0] != values[1] {
@@ -274,6 +293,22 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
         }
     }
     Ok(())
+}
+
+/// Leaves out the records of aborted transactions, which each replica removes in its own time.
+fn without_aborted(log: &Batches) -> Batches {
+    let mut is_aborted = BTreeMap::new();
+    let stays = |(_, bytes): &(i64, Bytes)| {
+        let header = batch::parse_header(bytes).unwrap_or_else(|error| fail(error));
+        if header.is_control() {
+            let read = batch::for_each_as_stored(&header, bytes, usize::MAX, |marker| {
+                is_aborted.insert(header.producer_id, marker.key == Some(&[0; 4][..]));
+            });
+            read.unwrap_or_else(|error| fail(error));
+        }
+        !header.is_transactional() || is_aborted.get(&header.producer_id) != Some(&true)
+    };
+    log.clone().into_iter().rev().filter(stays).collect()
 }
 
 /// Returns the offset of the value of each key that a reader of a compacted log from offset `start` on ends up with. Replicas
@@ -303,19 +338,14 @@ fn values(world: &World, partition: &Partition, log: &Batches, start: i64) -> BT
 /// Checks that no broker has set the files of a partition aside as damaged, to fetch them again from others. Nobody else
 /// would notice that crashes and full disks have damaged them.
 pub(crate) fn none_is_damaged(world: &World) {
-    let may_damage = |fault: &Fault| {
-        matches!(fault, Fault::FailingDisk { .. } | Fault::FailingReads { .. } | Fault::UnreadablePartition)
-    };
-    let is_unreadable = world.scenario.finale == Some(Finale::Unreadable);
-    if is_unreadable || world.scenario.faults.iter().any(|(_, fault)| may_damage(fault)) {
-        return;
-    }
     // Against the manual, it has started with the metadata of its copy. If nobody has noticed that, it has dropped what its
     // journals had of partitions that have moved to other cores since.
     let restored = world.runs_on_snapshot.get();
     for server in world.brokers().into_iter().filter(|server| Some(*server) != restored) {
         let files = world.servers[server].machine.files();
-        let is_damaged = |path: &str| path.contains("-damaged/") && !may_be_outdated(world, path);
+        let is_damaged = |path: &str| {
+            path.contains("-damaged/") && !may_be_outdated(world, path) && !world.has_failed_io(server, path)
+        };
         if let Some((path, _)) = files.iter().find(|(path, _)| is_damaged(&path.to_string_lossy())) {
             fail(format!("{} took {} for damaged, but its disk has never failed", server_name(server), path.display()));
         }

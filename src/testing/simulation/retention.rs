@@ -11,7 +11,7 @@ use crate::auditor::{EARLIEST, LATEST};
 use crate::broker::{Host, Hosts};
 use crate::client::Connection;
 use crate::groups::text;
-use crate::nemesis::ms;
+use crate::nemesis::{DISK_EXITS, ms};
 use crate::probe::Probe;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
@@ -148,15 +148,19 @@ async fn delete_what_nobody_uses(world: &Rc<World>, hosts: &mut Hosts, rng: &Sim
         host.forget_states();
         host.may_exit_with = vec![ExitReason::SegmentFailed];
         host.node().jump_clock_ms(if trouble == Trouble::SlowDirectories { HOUR_MS } else { WEEK_MS });
-        let logs = paths_of_logs(world, host);
+        if trouble == Trouble::Unreadable && may_lose_a_disk(world, host) {
+            (host.keeps_offline_disks, host.may_exit_with) = (true, DISK_EXITS.to_vec());
+        }
         host.node().disk_faults(|f| match trouble {
             Trouble::NoRoom => f.no_room(DiskOp::Write, ".log"),
-            Trouble::Unreadable => logs.iter().for_each(|path| f.fail_every(DiskOp::Read, path)),
+            Trouble::Unreadable => f.fail_every(DiskOp::Read, "/topic-"),
             Trouble::SlowDirectories => f.slow(DiskOp::Meta, "/topic-", ms(200)),
         });
     }
     hosts.all.iter_mut().for_each(Host::start);
-    hosts.wait_until_ready().await;
+    if hosts.all.iter().all(|host| !host.keeps_offline_disks) {
+        hosts.wait_until_ready().await;
+    }
     if trouble == Trouble::SlowDirectories {
         hosts.until("set retention.ms", async || keep_nothing(world, due).await).await;
     } else {
@@ -168,26 +172,26 @@ async fn delete_what_nobody_uses(world: &Rc<World>, hosts: &mut Hosts, rng: &Sim
     hosts.pass(ms(rng.below(1000))).await;
     for host in &mut hosts.all {
         host.node().disk_faults(|f| f.clear());
+        if host.keeps_offline_disks {
+            host.crash_for(false, ms(1));
+            host.keeps_offline_disks = false;
+        }
     }
+    hosts.wait_until_ready().await;
     hosts.pass(ms(SOME_LOOKS_MS)).await;
     for partition in due {
         hosts.until("ask what retention has left", async || was_emptied(world, partition).await).await;
     }
 }
 
-/// Returns parts of paths that match the logs of a server. With several disks, they leave out what deleted topics have left:
-/// a server that cannot tell whose directory that is takes the whole disk offline.
-fn paths_of_logs(world: &World, host: &Host) -> Vec<String> {
+/// Returns true if a server has several disks, and a directory that a deleted topic has left. If it cannot read whose that is, it takes
+/// the whole disk offline.
+fn may_lose_a_disk(world: &World, host: &Host) -> bool {
     let (image, node) = (world.metadata.image(), host.node());
     let ids: Vec<_> = image.topics().map(|topic| partition_metadata::encode(topic.id).into_bytes()).collect();
     let files = node.files().into_iter().map(|(path, _)| path.to_string_lossy().into_owned());
-    let (own, left): (Vec<_>, Vec<_>) = files
-        .filter(|path| path.contains("/topic-") && path.ends_with("/partition.metadata"))
-        .partition(|path| node.file_contents(path).is_some_and(|file| ids.contains(&file)));
-    if left.is_empty() || host.log_dirs.len() == 1 {
-        return vec!["/topic-".to_owned()];
-    }
-    own.iter().map(|path| path.trim_end_matches("partition.metadata").to_owned()).collect()
+    let mut markers = files.filter(|path| path.contains("/topic-") && path.ends_with("/partition.metadata"));
+    host.log_dirs.len() > 1 && markers.any(|path| node.file_contents(path).is_none_or(|file| !ids.contains(&file)))
 }
 
 /// Sets `retention.ms` of all these topics to 0.

@@ -63,7 +63,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
 }
 
 /// Holds unclean elections for the partitions that have no leader.
-async fn elect(world: &World) -> Result<(), String> {
+pub(crate) async fn elect(world: &World) -> Result<(), String> {
     let all = side_topic::partitions(world).await?;
     let Some(offline) = all.iter().find(|partition| partition.leader.is_none()) else { return Ok(()) };
     let request = ElectLeadersRequest::default().with_election_type(UNCLEAN).with_topic_partitions(None);

@@ -20,7 +20,7 @@ use crate::operator;
 use crate::producer::Producer;
 use crate::racks;
 use crate::replicas;
-use crate::scenario::{Bias, Fault, Scenario};
+use crate::scenario::{Bias, Scenario};
 use crate::side_clients::SideClients;
 use crate::stuck_jobs;
 use crate::topic_cores;
@@ -232,12 +232,6 @@ async fn play(
     }
     world.oracle.borrow_mut().is_cluster = world.is_cluster();
     world.oracle.borrow_mut().is_replicated = world.is_replicated();
-    // When a paused process goes on, one of its cores may answer before it has got the news from another.
-    let lags = |fault: Fault| fault.is_of_whole_disk() || fault.is_stall();
-    let lag_in_finale = matches!(world.scenario.finale, Some(Finale::Kills | Finale::Handovers));
-    if lag_in_finale || world.scenario.faults.iter().any(|(_, fault)| lags(*fault)) {
-        world.oracle.borrow_mut().topics.cores_lag();
-    }
     nemesis.start();
     let spawn = |task| drop(world.client.spawn(TaskGroup::Requests, "workload", task));
     let group_oracle: Rc<RefCell<GroupOracle>> = Rc::default();
@@ -295,6 +289,7 @@ async fn play(
     finale::play(world, &mut nemesis.hosts).await;
     world.trace(|| "no more faults".to_owned());
     world.finishing.set(true);
+    balancer::restart_returning(world, &mut nemesis.hosts).await;
     finish(world, nemesis).await;
     // Before any restart, which would set a stuck follower or job going again.
     topic_cores::all_are_reached(world, &mut nemesis.hosts).await;
@@ -309,11 +304,15 @@ async fn play(
     let crash = world.scenario.last_crash.then_some(!world.scenario.written);
     nemesis.hosts.restart_all(crash).await;
     nemesis.hosts.wait_until_ready().await;
+    world.oracle.borrow_mut().topics.cores_have_caught_up();
     world.settled.set(true);
     check_all(world, transaction_oracle, group_oracle.clone()).await;
     sides.check_again();
     finish(world, nemesis).await;
     finale::play_last(world, &mut nemesis.hosts).await;
+    if world.scenario.finale == Some(Finale::FullDisks) {
+        check_all(world, transaction_oracle, group_oracle.clone()).await;
+    }
     if world.scenario.finale == Some(Finale::Restore) {
         if world.scenario.group_members > 0 {
             last(world, "a look at the restored group", groups::last_fetch(world.clone(), group_oracle)).await;
@@ -362,7 +361,6 @@ async fn last<T: 'static>(world: &Rc<World>, what: &'static str, client: impl Fu
 async fn finish(world: &Rc<World>, nemesis: &mut Nemesis) {
     let begun = world.handle.now();
     while !world.unfinished().is_empty() {
-        balancer::restart_returning(world, &nemesis.hosts);
         nemesis.hosts.pass(Duration::from_millis(5)).await;
         if world.handle.now().since(begun) > FINISH_MAX {
             fail(format!("clients are not done {FINISH_MAX:?} after the last fault: {:#?}", world.unfinished()));

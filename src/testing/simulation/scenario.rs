@@ -49,6 +49,8 @@ pub(crate) enum Fault {
     RackCutOff,
     /// The network between a server and the clients, another server, or all others is slow.
     SlowNetwork,
+    /// A firewall silently forgets the idle connections of a server.
+    ForgottenConnections,
     /// A process stands still, and its connections stay open.
     Pause,
     /// No write or sync of a server completes.

@@ -5,7 +5,6 @@ use crate::world::World;
 use crate::{
     acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, topic_cores, trash, unclean_topic,
 };
-use coreline_formats::ids::LeaderEpoch;
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,8 +16,6 @@ struct Expected {
     /// By topic and offset, the numbers of the records that must be there.
     records: BTreeMap<&'static str, BTreeMap<i64, u32>>,
     keys: deleted_keys::Keys,
-    /// The last election of [`unclean_topic`] that its `records` take into account.
-    unclean_election: Option<LeaderEpoch>,
 }
 
 pub(crate) struct SideClients {
@@ -88,7 +85,6 @@ impl SideClients {
     /// Starts the checks that follow the last write.
     pub(crate) fn check(&self) {
         self.second.iter().for_each(SecondCluster::check);
-        self.expected.borrow_mut().unclean_election = self.world.metadata.last_unclean_election(unclean_topic::TOPIC);
         self.check_again();
     }
 
@@ -96,12 +92,6 @@ impl SideClients {
     pub(crate) fn check_again(&self) {
         let expected = self.expected.borrow();
         for (topic, records) in expected.records.clone() {
-            // A shutdown of all nodes can elect a replica that the balancer is adding. All records precede that election.
-            if topic == unclean_topic::TOPIC
-                && self.world.metadata.last_unclean_election(topic) != expected.unclean_election
-            {
-                continue;
-            }
             let world = Rc::clone(&self.world);
             self.world.start(topic, async move {
                 if topic == trash::TOPIC {

@@ -24,12 +24,17 @@ use kafka_protocol::messages::create_topics_request::{
 };
 use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, TopicName};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 /// The names of all such topics.
-pub(crate) const ALL: [&str; 10] = [
+pub(crate) const ALL: [&str; 14] = [
     archive::TOPIC,
     deleted_keys::TOPIC,
+    crate::full_disks::TOPIC,
+    crate::erasure::TOPIC,
+    crate::bit_rot::TOPIC,
+    crate::unfinished_copy::TOPIC,
     crate::governance::TOPIC,
     older_controller::TOPIC,
     racks::TOPIC,
@@ -111,6 +116,22 @@ pub(crate) async fn partitions(world: &World) -> Result<Vec<Partition>, String> 
 pub(crate) async fn find(world: &World, topic: &str) -> Result<Partition, String> {
     let found = partitions(world).await?.into_iter().find(|partition| partition.topic.0.as_str() == topic);
     found.ok_or_else(|| format!("there is no topic {topic}"))
+}
+
+/// Returns the partition of a topic, if it has a leader and all its replicas are in sync.
+pub(crate) async fn in_sync(world: &World, topic: &str) -> Result<Partition, String> {
+    let found = find(world, topic).await?;
+    if found.leader.is_some() && found.in_sync.len() == found.replicas.len() {
+        Ok(found)
+    } else {
+        Err(format!("{found:?}"))
+    }
+}
+
+/// Returns the paths and sizes of a topic's segments on a server, also of those that await their removal.
+pub(crate) fn segments(world: &World, server: ServerNumber, topic: &str) -> Vec<(PathBuf, u64)> {
+    let is_segment = |path: &str| path.contains(&format!("/{topic}-0/")) && path.contains(".log");
+    world.servers[server].machine.files().into_iter().filter(|(path, _)| is_segment(&path.to_string_lossy())).collect()
 }
 
 /// Creates a topic, unless it exists.

@@ -95,7 +95,7 @@ pub(crate) struct Asked {
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     lives: Vec<Life>,
-    cores_lag: bool,
+    lagging: BTreeSet<ServerNumber>,
     intents: BTreeMap<String, Intent>,
     /// By name: the number of requests to create the topic.
     creations: BTreeMap<String, u32>,
@@ -136,20 +136,25 @@ impl Topics {
         self.all().find(|(_, l)| l.id == id)
     }
 
-    /// Allows cores not to know topics whose creation was not confirmed: a core with a full disk learns of them late.
-    pub(crate) fn cores_lag(&mut self) {
-        self.cores_lag = true;
+    /// Allows the cores of a server not to know topics whose creation was not confirmed: a core with a full disk learns of them late.
+    pub(crate) fn cores_lag(&mut self, server: ServerNumber) {
+        self.lagging.insert(server);
     }
 
-    /// Returns true if servers may tell less than before for a moment. See [`Topics::cores_lag`].
-    pub(crate) fn may_lag(&self) -> bool {
-        self.cores_lag
+    /// Ends that allowance for all servers.
+    pub(crate) fn cores_have_caught_up(&mut self) {
+        self.lagging.clear();
+    }
+
+    /// Returns true if a server may tell less than before for a moment. See [`Topics::cores_lag`].
+    pub(crate) fn may_lag(&self, server: ServerNumber) -> bool {
+        self.lagging.contains(&server)
     }
 
     /// Returns the number of partitions that all cores of a server know; `None` if they need not know the topic.
     fn known(&self, server: ServerNumber, life: &Life) -> Option<usize> {
         let settled = life.settled_at.get(&server).map_or(0, Vec::len);
-        let known = if self.cores_lag { settled } else { life.told.get(&server).copied().unwrap_or(0) };
+        let known = if self.may_lag(server) { settled } else { life.told.get(&server).copied().unwrap_or(0) };
         (life.is_there() && known > 0).then_some(known)
     }
 
@@ -343,7 +348,7 @@ mod tests {
         see(&mut t, &asked, &listed("t", 1, 3)).expect("an old answer");
         assert!(see_now(&mut t, &listed("t", 1, 3)).is_err(), "a new answer");
         assert!(t.listed(&t.asking(0), &[]).is_err(), "the second is missing");
-        t.cores_lag();
+        t.cores_lag(0);
         t.listed(&t.asking(0), &[]).expect("its creation was not confirmed");
         t.settled(1, 0, 1, 9);
         assert!(t.listed(&t.asking(0), &[]).is_err(), "its creation was confirmed");

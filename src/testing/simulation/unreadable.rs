@@ -41,6 +41,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         // Otherwise the next process may use the partition without a look at its files.
         host.forget_states();
     }
+    world.failed_io.borrow_mut().insert((at, partition.clone()));
     node.spoil_files(&format!("/{partition}/"));
     host.may_exit_with = vec![ExitReason::SegmentFailed];
     host.start();

@@ -6,6 +6,7 @@ use crate::newest_metadata::NewestMetadata;
 use crate::oracle::{Oracle, PartitionNumber, Verdict};
 use crate::scenario::Scenario;
 use crate::topics::{Life, ServerNumber};
+use coreline_cluster::controller::PartitionImage;
 use coreline_io::objects::SimObjects;
 use coreline_io::sim::{SimHandle, SimNode, SimRng, SimRuntime};
 use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
@@ -80,6 +81,10 @@ pub(crate) struct World {
     pub(crate) runs_on_snapshot: Cell<Option<ServerNumber>>,
     /// One entry for each time that files of a server were taken away.
     pub(crate) files_removed: RefCell<Vec<ServerNumber>>,
+    /// Where I/O errors were injected: the server, and the name of the partition, which is empty for all.
+    pub(crate) failed_io: RefCell<BTreeSet<(ServerNumber, String)>>,
+    /// The servers of which one of several disks has been sick.
+    pub(crate) sick_disks: RefCell<BTreeSet<ServerNumber>>,
     /// The number of faults that cut servers off or hold them up, and when the last one that is over has ended.
     cut_off: Cell<(u32, Option<Monotonic>)>,
     /// Reads fail only for this partition; the oracle had made this many checks when that began.
@@ -116,6 +121,8 @@ impl World {
             settled: Cell::new(false),
             runs_on_snapshot: Cell::default(),
             files_removed: RefCell::default(),
+            failed_io: RefCell::default(),
+            sick_disks: RefCell::default(),
             cut_off: Cell::default(),
             only_unreadable: Cell::default(),
             clock_ahead: Cell::default(),
@@ -159,9 +166,20 @@ impl World {
 
     /// Tells the oracle of the replicas that were removed, also by the balancer, which announces nothing.
     pub(crate) fn note_removed_replicas(&self) {
-        for (partition, broker) in self.metadata.take_removed_replicas() {
-            self.oracle.borrow_mut().moving_away(partition, self.teller(self.server_with_id(broker.0, None)));
+        for (partition, broker, is_back) in self.metadata.take_removed_replicas() {
+            let (mut oracle, teller) = (self.oracle.borrow_mut(), self.teller(self.server_with_id(broker.0, None)));
+            if is_back { oracle.moved_back(&partition, teller) } else { oracle.moving_away(partition, teller) }
         }
+    }
+
+    /// Returns true if I/O errors were injected into a server, for a partition that this path or message names.
+    pub(crate) fn has_failed_io(&self, server: ServerNumber, text: &str) -> bool {
+        self.failed_io.borrow().iter().any(|(at, partition)| *at == server && text.contains(partition))
+    }
+
+    /// Returns a partition as the newest metadata has it.
+    pub(crate) fn newest(&self, topic: &str, index: i32) -> Option<PartitionImage> {
+        self.metadata.image().topic(topic)?.partition(index).cloned()
     }
 
     /// Notes that a fault begins which cuts a server off, or holds it up.

@@ -1,0 +1,85 @@
+//! A value is erased on a quiet partition, by a deadline or on request, and must leave every replica. Then all producers must expire
+//! soon after a restart.
+
+use crate::broker::Hosts;
+use crate::client::Connection;
+use crate::nemesis::ms;
+use crate::producer::REQUEST_TIMEOUT;
+use crate::scenario::pick;
+use crate::side_topic::{self, Writer};
+use crate::small_cluster::{lost, scenario, with_seeded_cluster};
+use crate::world::{World, server_name};
+use coreline_formats::protocol::compact_topic::CompactTopicRequest;
+use kafka_protocol::messages::DescribeProducersRequest;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use std::rc::Rc;
+
+pub(crate) const TOPIC: &str = "erased";
+
+pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
+    let (rng, mut writer) = (world.rng(), Writer::new(world, TOPIC));
+    let on_request = rng.one_in(2);
+    let settings =
+        [("cleanup.policy", "compact"), ("max.compaction.lag.ms", if on_request { "86400000" } else { "2000" })];
+    hosts.until(TOPIC, async || side_topic::create(world, TOPIC, world.replicas(), &settings).await).await;
+    for value in [Some(&b"personal data"[..]), None] {
+        hosts.until("write a record", async || writer.send(1, value).await).await;
+    }
+    let at = pick(&rng, &world.brokers());
+    world.fault(&format!("a value is erased with {settings:?}, and {} crashes", server_name(at)));
+    hosts.all[at].crash_for(!world.scenario.written, ms(rng.below(1000)));
+    // The clock of a server may have been set back.
+    world.servers.iter().for_each(|server| server.machine.jump_clock_ms(600_000));
+    hosts.until("the value leaves all replicas", async || is_erased(world, on_request).await).await;
+
+    world.fault("all nodes restart with a short producer.id.expiration.ms");
+    for host in &mut hosts.all {
+        host.set("producer.id.expiration.ms", "1000");
+        host.set("producer.id.expiration.check.interval.ms", "1000");
+    }
+    hosts.restart_all(rng.one_in(2).then_some(false)).await;
+    hosts.until("all producers expire", async || has_no_producer(world).await).await;
+}
+
+async fn is_erased(world: &World, on_request: bool) -> Result<(), String> {
+    let partition = side_topic::find(world, TOPIC).await?;
+    for &replica in &partition.replicas {
+        let log = side_topic::read(world, &partition, Some(replica)).await?;
+        if log.records.values().any(|(_, value)| value.is_some()) {
+            let request = CompactTopicRequest { topic: TOPIC.to_owned(), partitions: Vec::new(), begin: on_request };
+            let connection = Connection::open_to(world, "operator", replica).await.map_err(lost)?;
+            return Err(format!(
+                "{connection:?} has {log:?}: {:?}",
+                connection.call(0, &request, REQUEST_TIMEOUT).await
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn has_no_producer(world: &World) -> Result<(), String> {
+    for partition in side_topic::partitions(world).await?.into_iter().filter(|found| found.topic.starts_with("topic-"))
+    {
+        let topic = TopicRequest::default().with_name(partition.topic).with_partition_indexes(vec![partition.index]);
+        let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+        let connection =
+            Connection::open_to(world, "operator", partition.leader.ok_or("no leader")?).await.map_err(lost)?;
+        let response = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        let found = &response.topics[0].partitions[0];
+        if found.error_code != 0 || !found.active_producers.is_empty() {
+            return Err(format!("{response:?}"));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn erased_values_leave_all_replicas() {
+    for seed in 0..4 {
+        with_seeded_cluster(seed, scenario(), &[], async |cluster| {
+            cluster.write(3).await;
+            run(&cluster.world, &mut cluster.hosts).await;
+            cluster.check_all().await;
+        });
+    }
+}

@@ -1,0 +1,112 @@
+//! A topic fills the disks of one of its replicas, or of all, and they stay full until its records are deleted. No node may exit,
+//! each can be restarted, and all resume by themselves.
+
+use crate::broker::Hosts;
+use crate::client::Connection;
+use crate::groups::text;
+use crate::nemesis::ms;
+use crate::producer::REQUEST_TIMEOUT;
+use crate::racks;
+use crate::scenario::pick;
+use crate::side_topic::{self, Writer};
+use crate::small_cluster::{lost, scenario, with_seeded_cluster};
+use crate::world::{World, server_name};
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::{DeleteRecordsRequest, TopicName};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+pub(crate) const TOPIC: &str = "ballast";
+const VALUE: &[u8] = &[7; 7000];
+/// Together, they take more than the journals of a core.
+const RECORDS: u32 = 200;
+
+pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
+    let (rng, mut writer) = (world.rng(), Writer::new(world, TOPIC));
+    let reserve = pick(&rng, &["0", "0", "100000"]);
+    hosts.all.iter_mut().for_each(|host| host.set("coreline.disk.reserve.bytes", reserve));
+    hosts.restart_all(None).await;
+    hosts.wait_until_ready().await;
+    hosts
+        .until(TOPIC, async || {
+            side_topic::create(world, TOPIC, world.replicas(), &[("file.delete.delay.ms", "1000")]).await
+        })
+        .await;
+    for number in 0..RECORDS {
+        hosts.until("write a record", async || writer.send(number, Some(VALUE)).await).await;
+    }
+    let replicas = hosts.until(TOPIC, async || side_topic::in_sync(world, TOPIC).await).await.replicas;
+    let full = if rng.one_in(2) { vec![pick(&rng, &replicas)] } else { replicas };
+    for host in full.iter().map(|at| &hosts.all[*at]) {
+        // The last block of each file is not full.
+        let used = host.used_bytes()
+            + host.node().files().iter().map(|(_, len)| len.next_multiple_of(4096) - len).sum::<u64>();
+        host.node().set_disk_capacity(Some(used + rng.below(200_000)));
+    }
+    world.fault(&format!("the disks of servers {full:?} fill up, with a reserve of {reserve}"));
+    let mut refused = 0;
+    for number in 0..RECORDS {
+        refused += u32::from(refused < 3 && writer.send(number, Some(VALUE)).await.is_err());
+        hosts.pass(ms(5)).await;
+    }
+    let crash_sometimes = |hosts: &mut Hosts| {
+        if rng.one_in(3) {
+            let at = pick(&rng, &full);
+            world.fault(&format!("{} crashes", server_name(at)));
+            hosts.all[at].crash_for(!world.scenario.written && rng.one_in(2), ms(1));
+        }
+    };
+    crash_sometimes(hosts);
+    let by_retention = rng.one_in(2);
+    world.fault(if by_retention { "the retention is lowered" } else { "all records are deleted" });
+    let delete = async || {
+        if by_retention {
+            racks::set(world, Some(TOPIC), "retention.ms", "1").await
+        } else {
+            delete_records(world).await
+        }
+    };
+    hosts.until("the deletion is accepted", delete).await;
+    hosts.pass(ms(rng.below(200))).await;
+    crash_sometimes(hosts);
+    let is_freed = async || {
+        let mut files =
+            full.iter().flat_map(|at| side_topic::segments(world, *at, TOPIC).into_iter().map(move |file| (at, file)));
+        let Some(left) = files.find(|(_, (_, bytes))| *bytes > 1 << 20) else { return Ok(()) };
+        // Records that were above the high watermark may be committed by now.
+        Err(format!("{left:?}, {:?}", if by_retention { Ok(()) } else { delete_records(world).await }))
+    };
+    hosts.until("the space is freed", is_freed).await;
+    hosts
+        .until("the topic keeps records again", async || racks::set(world, Some(TOPIC), "retention.ms", "-1").await)
+        .await;
+    hosts.until("all replicas resume", async || side_topic::in_sync(world, TOPIC).await).await;
+    hosts.wait_until_ready().await;
+    hosts.pass(ms(1000)).await;
+    let written = hosts.until("writes resume", async || writer.write().await).await;
+    hosts.all.iter().for_each(|host| host.node().set_disk_capacity(None));
+    hosts.restart_all(Some(!world.scenario.written)).await;
+    hosts.wait_until_ready().await;
+    side_topic::check_kept(world, TOPIC, &BTreeMap::from([written])).await;
+}
+
+async fn delete_records(world: &World) -> Result<(), String> {
+    let leader = side_topic::find(world, TOPIC).await?.leader.ok_or("no leader")?;
+    let all = DeleteRecordsPartition::default().with_offset(-1);
+    let topic = DeleteRecordsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![all]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
+    let connection = Connection::open_to(world, "operator", leader).await.map_err(lost)?;
+    let response = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    if response.topics[0].partitions[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
+}
+
+#[test]
+fn deletions_free_full_disks() {
+    for seed in 0..6 {
+        with_seeded_cluster(seed, scenario(), &[], async |cluster| {
+            cluster.write(3).await;
+            run(&cluster.world, &mut cluster.hosts).await;
+            cluster.check_all().await;
+        });
+    }
+}
