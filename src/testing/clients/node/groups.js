@@ -16,7 +16,10 @@ const main = async () => {
   await admin.createTopics({ topics: [{ topic: 'cgjs', numPartitions: 4 }] })
   const producer = kafka.producer()
   await producer.connect()
-  await producer.send({ topic: 'cgjs', messages: [...Array(40).keys()].map((i) => ({ partition: i % 4, value: String(i) })) })
+  // If one partition of a new topic is not ready, the client sends the records of all others again, too.
+  for (const partition of [0, 1, 2, 3]) {
+    await producer.send({ topic: 'cgjs', messages: [...Array(10).keys()].map((i) => ({ partition, value: String(4 * i + partition) })) })
+  }
   await producer.disconnect()
   const got = []
   const member = async () => {
