@@ -29,6 +29,7 @@ const TABLES: &[&[Definition]] = &[
     super::tiering::KEYS,
     super::backup::KEYS,
     super::mirror_keys::KEYS,
+    super::founding::KEYS,
 ];
 
 /// All keys of a broker, in the order of the documentation.

@@ -21,6 +21,7 @@ pub mod dynamic_stores;
 mod environment;
 mod explain;
 mod find_key;
+pub mod founding;
 mod general_broker_keys;
 mod group;
 mod http_keys;
