@@ -1,5 +1,6 @@
 //! The allocator of the binary. It counts the allocations of each thread, for a metric of allocations per request.
 
+use crate::aligned_blocks::{self, block_for, buffer_in};
 use crate::free_lists::{self, Class};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -24,7 +25,8 @@ fn rounded(layout: Layout) -> Layout {
     Class::of(layout).map_or(layout, Class::layout)
 }
 
-// SAFETY: each block is one of `System`, with the `rounded` layout. Neither counting nor the lists allocate or unwind.
+// SAFETY: each block is one of `System`, with the `rounded` layout, or lies in one with the layout of `block_for`.
+// Neither counting nor the lists allocate or unwind.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for CountingAllocator {
     #[inline]
@@ -33,7 +35,12 @@ unsafe impl GlobalAlloc for CountingAllocator {
         match Class::of(layout).and_then(free_lists::take) {
             Some(block) => block.as_ptr(),
             // SAFETY: the caller keeps the contract of `alloc`, which is the same for `System`.
-            None => unsafe { System.alloc(rounded(layout)) },
+            None => unsafe {
+                match block_for(layout) {
+                    Some(block) => buffer_in(System.alloc(block), layout),
+                    None => System.alloc(rounded(layout)),
+                }
+            },
         }
     }
 
@@ -41,7 +48,12 @@ unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count();
         // SAFETY: the caller keeps the contract of `alloc_zeroed`, which is the same for `System`.
-        unsafe { System.alloc_zeroed(rounded(layout)) }
+        unsafe {
+            match block_for(layout) {
+                Some(block) => buffer_in(System.alloc_zeroed(block), layout),
+                None => System.alloc_zeroed(rounded(layout)),
+            }
+        }
     }
 
     #[inline]
@@ -50,11 +62,12 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // within both blocks, which are distinct.
         unsafe {
             let new_layout = Layout::from_size_align_unchecked(size, layout.align());
-            if Class::of(layout).or(Class::of(new_layout)).is_none() {
+            let (class, new_class) = (Class::of(layout), Class::of(new_layout));
+            if class.or(new_class).is_none() && block_for(layout).or(block_for(new_layout)).is_none() {
                 count();
                 return System.realloc(memory, layout, size);
             }
-            if Class::of(layout) == Class::of(new_layout) {
+            if class.is_some() && class == new_class {
                 return memory;
             }
             let moved = self.alloc(new_layout);
@@ -68,11 +81,12 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
     #[inline]
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        // SAFETY: the caller gives up a block of this allocator, which has the `rounded` layout.
+        // SAFETY: the caller gives up a block of this allocator, and its layout tells how it was allocated.
         unsafe {
-            match Class::of(layout) {
-                Some(class) => free_lists::free(memory, class),
-                None => System.dealloc(memory, layout),
+            match (Class::of(layout), block_for(layout)) {
+                (Some(class), _) => free_lists::free(memory, class),
+                (None, Some(block)) => aligned_blocks::free(memory, block),
+                (None, None) => System.dealloc(memory, layout),
             }
         }
     }

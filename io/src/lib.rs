@@ -11,6 +11,7 @@
 //! them. Only [`Net::Parcel`] and [`bytes::Bytes`] may move to another core. All backends pass the same tests
 //! (`tests/suite`).
 
+mod aligned_blocks;
 pub mod allocations;
 pub mod append_buf;
 pub mod blocking;
