@@ -5,7 +5,7 @@ use bytes::Bytes;
 use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameHeader, Lap, decode_frame, unknown_kind};
 use coreline_io::{BLOCK, File, IoResult, Runtime};
 
-const READ_BYTES: usize = 4 << 20;
+pub(crate) const READ_BYTES: usize = 4 << 20;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
 /// Writes the readable bytes in `from..to` again, the same bytes at the same place, so that the next sync covers them.

@@ -6,6 +6,7 @@ use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::{HighWatermarks, saved_checkpoints};
 use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::StateCheckpoints;
+use crate::checkpoints::states::file::SavedStates;
 use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
@@ -20,6 +21,7 @@ use crate::flusher::{FLUSH_WORKERS, Flusher};
 use crate::hand_over::HandOver;
 use crate::indexes::Indexes;
 use crate::journal::Journal;
+use crate::journal::ring::journal_dir;
 use crate::partition::truncation_lock::Turns;
 use crate::partition_load::Activity;
 use crate::reads::Reader;
@@ -48,12 +50,13 @@ impl<R: Runtime> LogStore<R> {
         options.check();
         let common = Common::new(runtime, options);
         let Common { rt, options, lifecycle, .. } = &common;
-        let replay = replay(rt, options).await?;
+        let saved_states = SavedStates::read(rt, &journal_dir(options)).await;
+        let replay = replay(rt, options, &|id| saved_states.as_ref()?.end_of(id)).await?;
         let journal = Journal::new(&common, replay.ring, replay.costs);
         let refused_files = list_refused(rt, journal.dir()).await?;
         let states = StateCheckpoints::new(&common, journal.dir());
-        if replay.has_states {
-            states.recover(replay.is_clean).await?;
+        if let Some(saved) = saved_states {
+            states.recover(saved, replay.is_clean).await?;
         }
         let saved_high_watermarks = saved_checkpoints(rt, options).await?;
 

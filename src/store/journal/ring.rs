@@ -142,7 +142,7 @@ impl<F> State<F> {
 }
 
 /// `journal/shard-0003`
-pub(super) fn journal_dir(options: &StoreOptions) -> PathBuf {
+pub(crate) fn journal_dir(options: &StoreOptions) -> PathBuf {
     options.data_dir.join("journal").join(format!("shard-{:04}", options.shard))
 }
 
@@ -546,6 +546,11 @@ impl<R: Runtime> Journal<R> {
     pub(crate) fn needs_free_file(&self) -> bool {
         let state = self.state.borrow();
         state.free.is_empty() && state.current.as_ref().map_or(state.begun, |current| current.was_refused.get())
+    }
+
+    /// Returns the oldest lap that a partition keeps from being freed.
+    pub(crate) fn oldest_lap_of(&self, id: PartitionId) -> Option<Lap> {
+        self.state.borrow().laps.iter().find(|lap| lap.live.contains_key(&id)).map(|lap| lap.lap)
     }
 
     /// Returns the first partition after `last` that keeps the oldest lap from being freed.

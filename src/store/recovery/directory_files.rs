@@ -2,6 +2,7 @@
 
 use crate::file_names::{EPOCHS_FILE, LOG_START_FILE, METADATA_FILE, REWRITTEN_FILE, TXN_INDEXES_FILE};
 use crate::files::PartitionPath;
+use crate::files::scan::SCAN_BYTES;
 use crate::partition::index_builder::IndexBuilder;
 use crate::partition::{Directory, Partition};
 use crate::recovery::Loader;
@@ -166,6 +167,21 @@ pub(super) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
     let named = entries.iter().enumerate().filter(|(_, e)| named.contains(&e.name.as_str())).map(|(at, _)| at);
     let files = FileKind::ALL.into_iter().filter_map(newest).chain(named);
     files.filter(|at| entries[*at].len <= SMALL_FILE_BYTES).collect()
+}
+
+/// Estimates the memory that a load needs for the files that were not read with the directory.
+pub(super) fn buffer_bytes(listing: &Listing, contents: &DirContents) -> usize {
+    let last = listing.logs.last_key_value().map(|(base, _)| *base);
+    let (mut segments, mut indexes) = (0, 0);
+    for entry in contents.entries.iter().filter(|entry| !contents.files.contains_key(&entry.name)) {
+        match parse_file_name(&entry.name) {
+            Some((_, FileKind::Log)) => segments += entry.len,
+            Some((base, FileKind::OffsetIndex | FileKind::TimeIndex)) if Some(base) == last => indexes += entry.len,
+            _ => {}
+        }
+    }
+    // A scan joins the rest of one piece with the next, and the offset index is copied.
+    usize::try_from(2 * (segments.min(SCAN_BYTES as u64) + indexes)).unwrap_or(usize::MAX)
 }
 
 pub(super) fn list(entries: &[DirEntry]) -> Listing {

@@ -1,21 +1,34 @@
 //! The contents of the journal when the store was opened, by partition. The load of a partition takes the partition's
 //! part.
+//!
+//! Most of a journal was flushed long before the crash. Such batches are left out, so that a recovery needs about as much memory
+//! as the unflushed records took before, however long the journal is:
+//!
+//! ```text
+//! journal     [0 ‥ 40)  [40 ‥ 70)  flushed to 70  [70 ‥ 90)
+//! in memory   left out: 0 ‥ 70                    [70 ‥ 90)
+//! ```
+//! If the segments turn out to lack them, the load [reads them again](super::left_out_batches).
 
 use bytes::Bytes;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
+use coreline_formats::log::journal::Lap;
 use coreline_formats::log::segment_mark::SegmentMark;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// The journal's part of a partition.
 #[derive(Debug, Default)]
 pub(crate) struct Recovered {
     /// First offset, last offset and bytes of each batch, in order. A batch of a follower also takes the offsets before
     /// it that compaction has removed on the leader. Between the others there may be gaps: segments have the missing
-    /// records.
+    /// records. Each batch has a buffer of its own: a slice would keep a large piece of the journal in memory.
     pub(crate) batches: Vec<(i64, i64, Bytes)>,
+    /// The offsets of the earlier batches that the journal has, too. Empty if there are none.
+    pub(crate) left_out: Range<i64>,
     /// The new log start offset, if the start moved.
     pub(crate) log_start: Option<i64>,
 }
@@ -49,25 +62,70 @@ impl FlushNote {
 pub(super) struct ReplayedEntries {
     pub(super) recovered: IdMap<Recovered>,
     pub(super) flushed: IdMap<FlushNote>,
+    /// The size of the batches in memory, and of those that were truncated or deleted.
+    pub(super) batch_bytes: usize,
+    /// Oldest first.
+    pub(super) laps: Vec<ReplayedLap>,
+}
+
+/// A lap that was read at startup.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplayedLap {
+    pub(super) lap: Lap,
+    pub(super) file: usize,
+    pub(super) frames: u64,
+}
+
+/// What [`Recovered::add`] has added.
+#[derive(Debug)]
+pub(super) struct Added {
+    /// The offset after the last batch.
+    pub(super) end: i64,
+    /// The size of the batches that were not left out.
+    pub(super) bytes: usize,
 }
 
 impl Recovered {
-    /// Adds batches at the end, and drops earlier batches with the same or later offsets. Returns the offset after the
-    /// last added batch.
-    pub(crate) fn add(&mut self, base_offset: i64, bytes: &Bytes) -> Result<Option<i64>, batch::BatchError> {
+    /// Adds batches at the end, and drops earlier batches with the same or later offsets. Leaves out those below `flushed`.
+    pub(super) fn add(&mut self, base_offset: i64, bytes: &[u8], flushed: i64) -> Result<Added, batch::BatchError> {
         self.cut(base_offset);
-        if self.batches.is_empty() {
-            // Of very many partitions, most have one batch. A vector would begin with space for four.
-            self.batches.reserve_exact(1);
-        }
-        let mut next = base_offset;
+        let mut added = Added { end: base_offset, bytes: 0 };
         for found in batch::batches(bytes) {
             let (header, range) = found?;
             let last = header.last_offset().0;
-            self.batches.push((next, last, bytes.slice(range)));
-            next = last + 1;
+            if last < flushed && self.batches.is_empty() {
+                self.extend_left_out(added.end..last + 1);
+            } else {
+                if self.batches.is_empty() {
+                    // Of very many partitions, most have one batch. A vector would begin with space for four.
+                    self.batches.reserve_exact(1);
+                }
+                added.bytes += range.len();
+                self.batches.push((added.end, last, Bytes::copy_from_slice(&bytes[range])));
+            }
+            added.end = last + 1;
         }
-        Ok((next > base_offset).then_some(next))
+        Ok(added)
+    }
+
+    /// Leaves out the batches below `flushed`, and returns their size.
+    pub(super) fn leave_out(&mut self, flushed: i64) -> usize {
+        let count = self.batches.partition_point(|batch| batch.1 < flushed);
+        let Some(last) = count.checked_sub(1) else { return 0 };
+        self.extend_left_out(self.batches[0].0..self.batches[last].1 + 1);
+        let bytes = self.batches.drain(..count).map(|batch| batch.2.len()).sum();
+        self.batches.shrink_to_fit();
+        bytes
+    }
+
+    fn extend_left_out(&mut self, offsets: Range<i64>) {
+        let start = if self.left_out.is_empty() { offsets.start } else { self.left_out.start };
+        self.left_out = start..offsets.end;
+    }
+
+    /// Returns the offset after the batches that were left out.
+    pub(super) fn left_out_end(&self) -> Option<i64> {
+        (!self.left_out.is_empty()).then_some(self.left_out.end)
     }
 
     /// Returns true if the batches continue a log that ends at `end`, without a gap, and reach the log start offset if
@@ -80,7 +138,8 @@ impl Recovered {
             }
             expected = last + 1;
         }
-        self.log_start.is_none_or(|start| start <= expected)
+        self.left_out_end().is_none_or(|left_out| left_out <= end)
+            && self.log_start.is_none_or(|start| start <= expected)
     }
 
     /// Returns the first offset after a gap in a log that ends at `end` in the segments. Gaps before `start`, the log
@@ -98,7 +157,8 @@ impl Recovered {
 
     /// Returns where a log ends that ends at `end` in the segments.
     pub(super) fn end_after(&self, end: i64) -> i64 {
-        self.batches.last().map_or(end, |batch| end.max(batch.1 + 1))
+        let own = self.batches.last().map(|batch| batch.1 + 1).or(self.left_out_end());
+        own.map_or(end, |own| own.max(end))
     }
 
     /// Returns the offset where the batches after the last gap begin.
@@ -110,6 +170,7 @@ impl Recovered {
     /// Drops the batches whose last offset is `to` or later.
     pub(crate) fn cut(&mut self, to: i64) {
         while self.batches.pop_if(|(_, last, _)| *last >= to).is_some() {}
+        self.left_out.end = self.left_out.end.min(to);
     }
 }
 
@@ -137,6 +198,7 @@ impl Unsettled {
 pub(crate) struct JournalContents {
     recovered: RefCell<IdMap<Recovered>>,
     flushed: RefCell<IdMap<FlushNote>>,
+    laps: Vec<ReplayedLap>,
     /// Partitions whose segments cannot be trusted before their first load.
     unsettled: Unsettled,
     /// True if the journal held nothing, or once [`Self::became_empty`] has returned true.
@@ -145,9 +207,20 @@ pub(crate) struct JournalContents {
 
 impl JournalContents {
     pub(super) fn new(found: ReplayedEntries, unsettled: Unsettled) -> Self {
-        let ReplayedEntries { recovered, flushed } = found;
+        let ReplayedEntries { recovered, flushed, laps, .. } = found;
         let is_empty = Cell::new(recovered.is_empty());
-        Self { recovered: RefCell::new(recovered), flushed: RefCell::new(flushed), unsettled, is_empty }
+        Self { recovered: RefCell::new(recovered), flushed: RefCell::new(flushed), laps, unsettled, is_empty }
+    }
+
+    /// Returns the laps that were read at startup, oldest first. Their files may have been reused since.
+    pub(super) fn laps(&self) -> &[ReplayedLap] {
+        &self.laps
+    }
+
+    /// Returns the size of all batches that are in memory.
+    #[cfg(test)]
+    pub(crate) fn batch_bytes(&self) -> usize {
+        self.recovered.borrow().values().flat_map(|found| &found.batches).map(|batch| batch.2.len()).sum()
     }
 
     /// Returns true if the partition's segments may contain data that no sync covers.
@@ -163,7 +236,7 @@ impl JournalContents {
         self.recovered.borrow().keys().collect()
     }
 
-    /// Returns those of the `wanted` partitions that have batches in the journal.
+    /// Returns those of the `wanted` partitions that have batches in the journal, and perhaps not in their segments.
     pub(crate) fn ids_with_records(&self, wanted: impl Fn(PartitionId) -> bool) -> Vec<PartitionId> {
         let recovered = self.recovered.borrow();
         recovered.entries().filter(|(id, found)| !found.batches.is_empty() && wanted(*id)).map(|(id, _)| id).collect()
@@ -192,13 +265,14 @@ impl JournalContents {
         self.flushed.borrow_mut().get_or_default(id).flushed(to, None);
     }
 
-    /// Drops the batches of a partition before the last gap: the segments have them, in the directory with the topic's
-    /// name. Another directory could not hold both sides of the gap.
+    /// Drops the batches of a partition that are left out or before the last gap: the segments have them, in the directory
+    /// with the topic's name. Another directory could not hold both sides of the gap.
     pub(crate) fn keep_last_run(&self, id: PartitionId) {
         if let Some(recovered) = self.recovered.borrow_mut().get_mut(&id)
             && let Some(start) = recovered.last_run()
         {
             recovered.batches.retain(|batch| batch.0 >= start);
+            recovered.left_out = Range::default();
         }
     }
 

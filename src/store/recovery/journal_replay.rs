@@ -12,13 +12,13 @@
 //! The first frame of this process begins a new lap, so a torn frame stays where it is, and everything after it stays
 //! stale.
 
-use crate::checkpoints::states::file::STATES_FILE;
 use crate::frame_reader::{FrameReader, write_again};
 use crate::journal::ring::{LapState, Live, Ring, file_name, make_dir, parse_file_name};
 use crate::recovery::clean_shutdown::take_clean_mark;
-use crate::recovery::journal_contents::{JournalContents, Recovered, ReplayedEntries, Unsettled};
+use crate::recovery::journal_contents::{JournalContents, Recovered, ReplayedEntries, ReplayedLap, Unsettled};
 use crate::types::{StoreError, StoreOptions};
 use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::PartitionId;
 use coreline_formats::log::journal::{Entry, Lap};
 use coreline_formats::log::recovery_time::RecoveryCosts;
 use coreline_io::{File, OpenOptions, Runtime};
@@ -31,8 +31,6 @@ pub(crate) struct Replay {
     pub(crate) contents: JournalContents,
     /// The measured cost of reading the journal.
     pub(crate) costs: RecoveryCosts,
-    /// The journal's directory has a file of state checkpoints.
-    pub(crate) has_states: bool,
     /// The store was closed cleanly.
     pub(crate) is_clean: bool,
 }
@@ -48,16 +46,29 @@ pub(super) struct RingFile {
     frames_before: Option<u64>,
 }
 
-/// Reads the journal of `options.shard`.
-pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<Replay, StoreError> {
+/// Decides which batches are left out of memory.
+#[derive(Clone, Copy)]
+struct FlushProofs<'a> {
+    /// Returns the offset at which the state checkpoint of a partition ends.
+    state_end: &'a dyn Fn(PartitionId) -> Option<i64>,
+    /// A load from a state needs all batches after it, also flushed ones. Above this size, as after a full disk has refused
+    /// new states, they are left out all the same, and the load reads the directory.
+    batch_bytes_max: usize,
+}
+
+/// Reads the journal of `options.shard`. `state_end` returns the offset at which the state checkpoint of a partition ends.
+pub(crate) async fn replay<R: Runtime>(
+    rt: &R,
+    options: &StoreOptions,
+    state_end: &dyn Fn(PartitionId) -> Option<i64>,
+) -> Result<Replay, StoreError> {
     super::journal_damage::check_directories(rt, options).await?;
     let dir = make_dir(rt, options).await?;
-    let (mut found, mut has_states) = (Vec::new(), false);
+    let mut found = Vec::new();
     for entry in rt.list_dir(&dir).await.map_err(StoreError::io("list the journal"))? {
         if let Some(file) = parse_file_name(&entry.name) {
             found.push(first_frame(rt, &dir, file).await?);
         }
-        has_states |= entry.name == STATES_FILE;
     }
     // Files without a valid first frame hold nothing. They sort first, so they are reused first.
     found.sort_by_key(|f| (f.lap, f.file));
@@ -69,12 +80,15 @@ pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result
     let noted = if clean { Lap::default() } else { super::journal_damage::check_ring(rt, &dir, &found).await? };
     let live_from = found.last().and_then(|f| f.live_from).unwrap_or_default().max(noted);
     let mut in_frames = ReplayedEntries::default();
+    let proofs = FlushProofs { state_end, batch_bytes_max: options.unflushed_bytes_max.saturating_mul(2) };
     let (mut laps, mut free) = (VecDeque::new(), VecDeque::new());
     let (mut frames, began) = (None, rt.now());
     for (n, file) in found.iter().enumerate() {
         match file.lap.filter(|lap| !clean && *lap >= live_from) {
             Some(lap) => {
-                let read = read_lap(rt, &dir, file.file, lap, End::of(lap, found.get(n + 1)), &mut in_frames).await?;
+                let end = End::of(lap, found.get(n + 1));
+                let read = read_lap(rt, &dir, (file.file, lap), end, proofs, &mut in_frames).await?;
+                in_frames.laps.push(ReplayedLap { lap, file: file.file, frames: read.frames });
                 frames = Some(read.frames);
                 laps.push_back(LapState { lap, file: file.file, full: true, bytes: read.bytes, live: read.live });
             }
@@ -86,7 +100,7 @@ pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result
     // `last` covers the lap of the clean mark, too: each new lap must be newer than the mark.
     let ring = Ring { laps, free, last, frames };
     let unsettled = mark.map_or(Unsettled::All, |mark| Unsettled::Only(mark.unsettled));
-    Ok(Replay { ring, contents: JournalContents::new(in_frames, unsettled), costs, has_states, is_clean: clean })
+    Ok(Replay { ring, contents: JournalContents::new(in_frames, unsettled), costs, is_clean: clean })
 }
 
 pub(super) async fn open<R: Runtime>(rt: &R, dir: &Path, file: usize) -> Result<R::File, StoreError> {
@@ -140,9 +154,9 @@ struct LapRead {
 async fn read_lap<R: Runtime>(
     rt: &R,
     dir: &Path,
-    number: usize,
-    lap: Lap,
+    (number, lap): (usize, Lap),
     end: End,
+    proofs: FlushProofs<'_>,
     found: &mut ReplayedEntries,
 ) -> Result<LapRead, StoreError> {
     let file = open(rt, dir, number).await?;
@@ -153,7 +167,7 @@ async fn read_lap<R: Runtime>(
         sequence += 1;
         whole = reader.position();
         for entry in entries {
-            apply(entry, found, &mut live)?;
+            apply(entry, proofs, found, &mut live)?;
         }
         rt.yield_if_due().await;
     }
@@ -173,15 +187,22 @@ async fn read_lap<R: Runtime>(
     Ok(LapRead { live, frames: sequence, bytes: reader.position() })
 }
 
-fn apply(entry: Entry, found: &mut ReplayedEntries, live: &mut IdMap<Live>) -> Result<(), StoreError> {
+fn apply(
+    entry: Entry,
+    proofs: FlushProofs<'_>,
+    found: &mut ReplayedEntries,
+    live: &mut IdMap<Live>,
+) -> Result<(), StoreError> {
     let partitions = &mut found.recovered;
     match entry {
         Entry::Batches { partition, base_offset, bytes } => {
-            let end = partitions.get_or_default(partition).add(base_offset.0, &bytes);
-            let end = end.map_err(|e| StoreError::Corrupt(format!("journal, {partition}: {e}")))?;
-            if let Some(end) = end {
+            let flushed = (proofs.state_end)(partition).unwrap_or(0);
+            let added = partitions.get_or_default(partition).add(base_offset.0, &bytes, flushed);
+            let added = added.map_err(|e| StoreError::Corrupt(format!("journal, {partition}: {e}")))?;
+            found.batch_bytes += added.bytes;
+            if added.end > base_offset.0 {
                 let live = live.get_or_default(partition);
-                live.end = live.end.max(end);
+                live.end = live.end.max(added.end);
             }
         }
         Entry::Truncate { partition, to } => {
@@ -190,7 +211,12 @@ fn apply(entry: Entry, found: &mut ReplayedEntries, live: &mut IdMap<Live>) -> R
                 note.cut(to.0);
             }
         }
-        Entry::Flushed { partition, to, mark } => found.flushed.get_or_default(partition).flushed(to.0, mark),
+        Entry::Flushed { partition, to, mark } => {
+            found.flushed.get_or_default(partition).flushed(to.0, mark);
+            if found.batch_bytes > proofs.batch_bytes_max || (proofs.state_end)(partition).is_none() {
+                found.batch_bytes -= partitions.get_mut(&partition).map_or(0, |recovered| recovered.leave_out(to.0));
+            }
+        }
         Entry::LogStart { partition, start } => {
             let recovered = partitions.get_or_default(partition);
             recovered.log_start = recovered.log_start.max(Some(start.0));
@@ -210,7 +236,7 @@ fn apply(entry: Entry, found: &mut ReplayedEntries, live: &mut IdMap<Live>) -> R
 fn keep_live(laps: &mut VecDeque<LapState>, partitions: &IdMap<Recovered>) {
     for lap in laps {
         lap.live.retain(|id, live| match partitions.get(&id) {
-            Some(found) if !found.batches.is_empty() || found.log_start.is_some() => {
+            Some(found) if found.end_after(0) > 0 || found.log_start.is_some() => {
                 live.end = live.end.min(found.end_after(0));
                 true
             }

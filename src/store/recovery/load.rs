@@ -7,14 +7,12 @@ use crate::files::guard::WriteGuard;
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::{RETRY_AFTER, StoreState, storage_full};
 use crate::partition::pending_appends::QueuedAppend;
-use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::partition::{LoadedLog, Log, Partition, Phase, Segment};
 use crate::producer_lifetime::earliest_arrival_ms;
 use crate::recovery::Loader;
-use crate::recovery::directory_files::{list, small_files};
+use crate::recovery::directory_files::{buffer_bytes, list, small_files};
 use crate::recovery::journal_contents::Recovered;
 use crate::types::{AppendError, ReadError, Role, StoreError};
-use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::batch;
@@ -205,8 +203,8 @@ impl<R: Runtime> Loader<R> {
         partition.changed.notify_all();
     }
 
-    /// Returns freed memory to the system, once partitions have taken all that the journal held. The journal was read
-    /// in large pieces, and some of them stay in memory until they are flushed.
+    /// Returns freed memory to the system, once partitions have taken all that the journal held. Its batches stay in
+    /// memory until they are flushed.
     fn give_back_memory_once(self: &Rc<Self>) {
         let Some(give_back) = self.options.give_back_memory else { return };
         if !self.contents.became_empty() {
@@ -240,6 +238,9 @@ impl<R: Runtime> Loader<R> {
             // replaced.
             self.files.forget_dir(&self.files.dir(partition));
         }
+        if self.refused.contains(partition.id) {
+            self.read_left_out_if_possible(partition).await;
+        }
         let is_kept = self.refused.restore(partition.id).await?;
         let loaded = self.load_files(partition).await;
         if loaded.as_ref().is_err_and(|error| !error.is_full()) && self.lifecycle.is_running() {
@@ -247,24 +248,41 @@ impl<R: Runtime> Loader<R> {
             if is_kept {
                 self.contents.take(partition.id);
             } else {
+                self.read_left_out_if_possible(partition).await;
                 self.refused.save(partition).await;
             }
         }
         loaded
     }
 
+    /// For the file of a refused partition. A journal that cannot be read again must not keep its other records from moving there.
+    async fn read_left_out_if_possible(&self, partition: &Partition) {
+        if let Err(error) = self.read_left_out(partition.id).await {
+            tracing::warn!(partition = %partition.dir_name(), %error, "failed to read the journal's copy of flushed records");
+        }
+    }
+
+    /// Returns the log according to the partition's state, or else its directory.
+    async fn load_on_disk(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<OnDisk, StoreError> {
+        if let Some(known) = self.log_from_checkpoint(partition) {
+            return Ok(known);
+        }
+        // This invalidates the partition's state, because from here on the journal may free records that the state does not
+        // cover.
+        let guard = self.write_guard(partition).await?;
+        let found = self.load_segments(&guard, partition).await?;
+        self.states.needs_checkpoint(partition);
+        Ok(found)
+    }
+
     async fn load_files(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Log, StoreError> {
         self.refused.check(partition.id)?;
-        let mut on_disk = match self.log_from_checkpoint(partition) {
-            Some(known) => known,
-            None => {
-                // This invalidates the partition's state, because from here on the journal may free records that the
-                // state does not cover.
-                let guard = self.write_guard(partition).await?;
-                let found = self.load_segments(&guard, partition).await?;
-                self.states.needs_checkpoint(partition);
-                found
+        let mut on_disk = loop {
+            let on_disk = self.load_on_disk(partition).await?;
+            if !self.needs_left_out(partition, &on_disk) {
+                break on_disk;
             }
+            self.read_left_out(partition.id).await?;
         };
         self.check_records(partition, &on_disk)?;
         if on_disk.settle {
@@ -452,6 +470,7 @@ impl<R: Runtime> Loader<R> {
             empty.contents = contents;
             return Ok(empty);
         }
+        let _memory = self.loads.reserve(buffer_bytes(&listing, &contents)).await;
         self.rebuild_indexes(partition, &mut listing).await?;
         let loaded = self.load_end(partition, &mut listing, &contents, start.max(journaled_start)).await?;
         let (mut log, synced, producers_to) = loaded;
@@ -557,10 +576,7 @@ fn replay_into(
             )));
         }
         batch::check_crc(&header, bytes).map_err(|e| StoreError::Corrupt(format!("journal: {e}")))?;
-        // The tail keeps the buffer of a large batch, which is a slice of a large piece of the journal. A copy frees
-        // that piece.
-        let own = if bytes.len() >= OWNED_BYTES_MIN { Bytes::copy_from_slice(bytes) } else { bytes.clone() };
-        log.replay_batch(&config, &header, own, (producers_to, committed));
+        log.replay_batch(&config, &header, bytes.clone(), (producers_to, committed));
     }
     if let Some(start) = recovered.log_start {
         log.move_start(start);

@@ -233,7 +233,6 @@ impl<R: Runtime> Loader<R> {
                     scan_whole(bytes, segment.base, start, |header, bytes, at| found.add(header, bytes, at, is_last))
                 }
                 None => {
-                    let _turn = self.loads.scans.acquire(1).await;
                     if is_last && start > 0 && marked.is_none() {
                         segment.first_timestamp = self.files.first_timestamp(partition, segment.base).await?;
                     }

@@ -136,7 +136,7 @@ impl<R: Runtime> Loader<R> {
 }
 
 /// Returns true if the log has a segment file, which may be empty.
-fn has_segments(OnDisk { log, contents, .. }: &OnDisk) -> bool {
+pub(super) fn has_segments(OnDisk { log, contents, .. }: &OnDisk) -> bool {
     let name = file_name(log.segments[0].base, FileKind::Log);
     log.segments[0].is_on_disk() || contents.entries.iter().any(|file| file.name == name)
 }

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `journal_replay`, `journal_damage`, `journal_contents` | reads the journal, tells corruption from a torn write, keeps the records until they are loaded |
+//! | `left_out_batches` | reads flushed records from the journal again, if the segments lack them |
 //! | `clean_shutdown`, `power_loss`, `older_version` | how the last process ended, and what that invalidates |
 //! | `load`, `load_queue` | loads a partition |
 //! | `from_state` | a load that does not read the directory |
@@ -16,6 +17,7 @@ mod from_state;
 pub(crate) mod journal_contents;
 mod journal_damage;
 pub(crate) mod journal_replay;
+mod left_out_batches;
 mod load;
 mod load_queue;
 mod log_end;
@@ -122,7 +124,7 @@ impl<R: Runtime> Loader<R> {
             commits: Rc::clone(commits),
             contents: Rc::clone(contents),
             refused: Rc::clone(refused),
-            loads: Loads::default(),
+            loads: Loads::new(common.options.unflushed_bytes_max),
         })
     }
 }

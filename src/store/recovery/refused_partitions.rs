@@ -19,6 +19,7 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::recovery::journal_contents::{JournalContents, Recovered};
 use crate::types::{StoreError, StoreOptions};
+use bytes::Bytes;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FileBuilder, Lap};
 use coreline_formats::log::{batch, partition_metadata};
@@ -172,7 +173,7 @@ impl<R: Runtime> RefusedRecords<R> {
                     Entry::Flushed { to, .. } => self.contents.was_flushed(id, to.0),
                     Entry::Batches { base_offset, bytes, .. } => {
                         let header = batch::parse_header(&bytes).map_err(|e| StoreError::Corrupt(e.to_string()))?;
-                        found.batches.push((base_offset.0, header.last_offset().0, bytes));
+                        found.batches.push((base_offset.0, header.last_offset().0, Bytes::copy_from_slice(&bytes)));
                     }
                     _ => {}
                 }

@@ -19,7 +19,7 @@ use crate::checkpoints::states::Invalidated;
 use crate::file_names::LOG_START_FILE;
 use crate::files::guard::WriteGuard;
 use crate::files::shared_io::Unsynced;
-use crate::frame_reader::write_again;
+use crate::frame_reader::{READ_BYTES, write_again};
 use crate::partition::{Log, Partition, Segment};
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::Recovered;
@@ -94,7 +94,11 @@ impl<R: Runtime> Loader<R> {
                     file.write_at(at, &[bytes, Bytes::from_static(&ZEROS[..padding])]).await.map_err(failed)?;
                 }
             }
-            None => write_again(&self.rt, &*file, from, to).await.map_err(failed)?,
+            None => {
+                // A write copies what was read.
+                let _memory = self.loads.reserve(2 * to.saturating_sub(from).min(READ_BYTES as u64) as usize).await;
+                write_again(&self.rt, &*file, from, to).await.map_err(failed)?;
+            }
         }
         // A segment may end with a block that is padded with zeros, as after every write. Indexes need their exact
         // length.

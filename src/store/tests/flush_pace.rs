@@ -25,6 +25,8 @@ async fn open_with_backlog(node: &SimNode, flush_pace_bytes: usize) -> (Store, R
     let options = StoreOptions {
         flush_pace_bytes,
         flush_bytes: 16 << 20,
+        // Half of this goes directly to the segment whenever no flush is under way.
+        direct_bytes_min: 48 << 10,
         unflushed_bytes_max: 16 << 20,
         cache_bytes_max: 16 << 20,
         journal_file_bytes: 8 << 20,

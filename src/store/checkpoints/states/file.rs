@@ -9,6 +9,7 @@ use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FRAME_BYTES, FRAME_HEADER_LEN, FileBuilder, FrameHeader, Lap};
 use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime};
+use std::path::Path;
 use std::rc::Rc;
 
 pub(crate) const STATES_FILE: &str = "states";
@@ -35,10 +36,37 @@ pub(super) enum Request {
     Remove,
 }
 
+/// The file as a startup finds it. It is read before the journal, and changed only after that has turned out to be whole.
+pub(crate) struct SavedStates<R: Runtime>(Result<(R::File, Result<FileContents, StoreError>), StoreError>);
+
+impl<R: Runtime> SavedStates<R> {
+    /// Reads the file in `journal_dir`. Returns `None` if there is none.
+    pub(crate) async fn read(rt: &R, journal_dir: &Path) -> Option<Self> {
+        let file = match rt.open(&journal_dir.join(STATES_FILE), OpenOptions::default()).await {
+            Ok(file) => file,
+            Err(error) if error.kind == IoErrorKind::NotFound => return None,
+            Err(error) => return Some(Self(Err(StoreError::io("read the partitions' states")(error)))),
+        };
+        let read = async {
+            let contents = read_states::<R>(rt, &file).await?;
+            let damaged = contents.damaged || is_corrupt_frame::<R>(&file, contents.position).await?;
+            Ok(FileContents { damaged, ..contents })
+        };
+        let contents = read.await;
+        Some(Self(Ok((file, contents))))
+    }
+
+    /// Returns the offset at which the state of a partition ends.
+    pub(crate) fn end_of(&self, id: PartitionId) -> Option<i64> {
+        let Ok((_, Ok(FileContents { states, damaged: false, .. }))) = &self.0 else { return None };
+        states.get(&id).map(|(to, _)| *to)
+    }
+}
+
 impl<R: Runtime> StateCheckpoints<R> {
-    /// Reads the file, which must exist. After a clean shutdown its states are not valid, and it is removed instead.
-    pub(crate) async fn recover(&self, is_clean: bool) -> Result<(), StoreError> {
-        if is_clean { self.remove().await } else { self.read_again().await }
+    /// Takes over the file. After a clean shutdown its states are not valid, and it is removed instead.
+    pub(crate) async fn recover(&self, saved: SavedStates<R>, is_clean: bool) -> Result<(), StoreError> {
+        if is_clean { self.remove().await } else { self.use_unless_corrupt(saved).await }
     }
 
     /// Removes the file, because its states must not be used.
@@ -48,17 +76,11 @@ impl<R: Runtime> StateCheckpoints<R> {
         self.rt.sync_dir(dir).await.map_err(StoreError::io("remove the partitions' states"))
     }
 
-    /// Reads the file, and makes the last frame durable, whose sync may have failed. Each frame before it was synced
+    /// Makes the last frame durable, whose sync may have failed. Each frame before it was synced
     /// before the next one was written. Removes the file if it is corrupt, or if the device cannot read it.
-    async fn read_again(&self) -> Result<(), StoreError> {
-        let file = self.rt.open(&self.path, OpenOptions::default()).await;
-        let file = file.map_err(StoreError::io("read the partitions' states"))?;
-        let read = async {
-            let contents = read_states::<R>(&self.rt, &file).await?;
-            let damaged = contents.damaged || is_corrupt_frame::<R>(&file, contents.position).await?;
-            Ok::<_, StoreError>(FileContents { damaged, ..contents })
-        };
-        let why = match read.await {
+    async fn use_unless_corrupt(&self, saved: SavedStates<R>) -> Result<(), StoreError> {
+        let (file, read) = saved.0?;
+        let why = match read {
             Ok(contents) if !contents.damaged => return self.take_over(&file, contents).await,
             Ok(contents) => format!("the frame at byte {} is invalid", contents.position),
             Err(StoreError::Io { source, .. }) if source.kind == IoErrorKind::Device => source.to_string(),
