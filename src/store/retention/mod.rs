@@ -200,13 +200,14 @@ impl<R: Runtime> Retention<R> {
             }
         }
         self.close_untimed(partition);
-        self.close_overdue(partition);
+        self.close_overdue(partition, policy(&partition.spec.borrow()));
         let mut file_times = FileTimes::default();
         let is_in_doubt = || self.is_in_doubt.get().is_some_and(|hook| hook(partition.id));
         loop {
             let spec = partition.spec.borrow().clone();
             let now_ms = self.rt.wall_ms();
-            let decide = |log: &mut Log| plan_for(now_ms, &spec, facts(log, &file_times.segments(log, now_ms)));
+            let decide =
+                |log: &mut Log| plan_for(now_ms, &spec, policy(&spec), facts(log, &file_times.segments(log, now_ms)));
             let Some(plan) = partition.with(decide) else { return Ok(()) };
             match plan {
                 Plan::Keep { .. } if self.must_discard(partition) => return self.delete_dead_segments(partition).await,
@@ -380,15 +381,15 @@ fn policy(spec: &PartitionSpec) -> Policy {
 
 /// Followers with full disks keep the high watermark inside a segment, and free nothing until the log start moves. So once that whole
 /// segment has expired, the start moves up to the high watermark.
-fn plan_for(now_ms: i64, spec: &PartitionSpec, log: LogFacts<'_>) -> Plan {
-    let planned = plan(now_ms, policy(spec), log);
+fn plan_for(now_ms: i64, spec: &PartitionSpec, policy: Policy, log: LogFacts<'_>) -> Plan {
+    let planned = plan(now_ms, policy, log);
     let is_held_back = !spec.all_in_sync && log.start < log.high_watermark && log.high_watermark < log.end;
     if !is_held_back || !matches!(planned, Plan::Keep { .. }) {
         return planned;
     }
     // Records above the high watermark may yet be truncated, so they count for no size limit but 0.
-    let retention_bytes = if spec.config.retention_bytes == 0 { 0 } else { -1 };
-    match plan(now_ms, Policy { retention_bytes, ..policy(spec) }, LogFacts { high_watermark: log.end, ..log }) {
+    let retention_bytes = if policy.retention_bytes == 0 { 0 } else { -1 };
+    match plan(now_ms, Policy { retention_bytes, ..policy }, LogFacts { high_watermark: log.end, ..log }) {
         Plan::Delete { start, .. } => Plan::Delete { start: start.min(log.high_watermark), segments: 0, roll: false },
         other => other,
     }

@@ -3,10 +3,10 @@
 
 use crate::partition::{Log, Partition};
 use crate::retention::untimed_segments::{FileTimes, has_no_times};
-use crate::retention::{Retention, facts, is_rebuilding};
+use crate::retention::{Retention, facts, is_rebuilding, plan_for};
 use crate::types::{ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use coreline_formats::log::retention::{LocalFacts, Plan, Policy, plan};
+use coreline_formats::log::retention::{LocalFacts, Plan, Policy};
 use coreline_io::Runtime;
 use std::rc::Rc;
 
@@ -19,6 +19,8 @@ impl<R: Runtime> Retention<R> {
         policy: Policy,
     ) -> Result<LocalFacts, ReadError> {
         let partition = self.loader.loaded(id).await?;
+        check_leads(&partition, epoch)?;
+        self.close_overdue(&partition, policy);
         let due = self.due_start(&partition, policy).await?;
         check_leads(&partition, epoch)?;
         self.partitions.with_log(&partition, |log, _| {
@@ -40,8 +42,8 @@ impl<R: Runtime> Retention<R> {
     async fn due_start(self: &Rc<Self>, partition: &Rc<Partition>, policy: Policy) -> Result<Option<i64>, ReadError> {
         let mut times = FileTimes::default();
         loop {
-            let now_ms = self.rt.wall_ms();
-            let decide = |log: &mut Log| plan(now_ms, policy, facts(log, &times.segments(log, now_ms)));
+            let (now_ms, spec) = (self.rt.wall_ms(), partition.spec.borrow().clone());
+            let decide = |log: &mut Log| plan_for(now_ms, &spec, policy, facts(log, &times.segments(log, now_ms)));
             let is_read = match partition.with(decide) {
                 Some(Plan::Delete { start, .. }) => return Ok(Some(start)),
                 None | Some(Plan::Keep { .. }) => false,

@@ -3,7 +3,7 @@
 //! The journal has the new log start already, so a load after a crash at any step finds the same records.
 
 use super::delete_records::ROLL_BYTES_MIN;
-use super::{Retention, io, policy};
+use super::{Retention, io};
 use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::{Log, Partition};
 use crate::types::StoreError;
@@ -14,10 +14,9 @@ use std::rc::Rc;
 
 impl<R: Runtime> Retention<R> {
     /// A follower with a full disk frees nothing until its leader deletes a segment, and an active one does not expire while it grows.
-    pub(super) fn close_overdue(&self, partition: &Partition) {
-        let spec = partition.spec.borrow();
-        let Policy { deletes: true, retention_ms, retention_bytes } = policy(&spec) else { return };
-        if spec.all_in_sync {
+    pub(super) fn close_overdue(&self, partition: &Partition, policy: Policy) {
+        let Policy { deletes: true, retention_ms, retention_bytes } = policy else { return };
+        if partition.spec.borrow().all_in_sync {
             return;
         }
         partition.with(|log| {
