@@ -59,6 +59,12 @@ pub fn write(message: &[u8]) {
     }
 }
 
+/// Writes a message of a process that is about to exit. It is not dropped, however many others wait.
+pub fn write_last(message: &[u8]) {
+    queue().is_exiting = true;
+    write(message);
+}
+
 /// Returns the number of messages that were dropped, or could not be written.
 #[must_use]
 pub fn dropped() -> u64 {

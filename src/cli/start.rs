@@ -106,16 +106,26 @@ fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHan
 }
 
 fn fail(reason: ExitReason, message: &str) -> ExitCode {
-    standard_error::finish(|| ());
-    super::print_error(message);
-    // On a line of its own, because many messages end with a command to copy.
-    crate::terminal::note(format_args!("Exit code {}: see {} in the manual.", reason.code(), reason.manual_section()));
-    ExitCode::from(reason.code())
+    let (code, message) = (reason.code(), crate::terminal::without_controls(message, false));
+    // The code has a line of its own, because many messages end with a command to copy.
+    let lines = format!("coreline: {message}\nExit code {code}: see {} in the manual.\n", reason.manual_section());
+    standard_error::write_last(lines.as_bytes());
+    ExitCode::from(code)
 }
 
 /// Runs the node until a signal stops it.
 #[must_use]
 pub fn run(args: &StartArgs) -> ExitCode {
+    // Before the first message: after a restart, standard error may still be the pipe that the last process has filled.
+    let code = match standard_error::write_in_background() {
+        Ok(()) => prepare_and_serve(args),
+        Err(cause) => fail(ExitReason::Host, &format!("failed to start the thread that writes the log: {cause}")),
+    };
+    standard_error::finish(|| ());
+    code
+}
+
+fn prepare_and_serve(args: &StartArgs) -> ExitCode {
     let mut config = match read_config(args) {
         Ok(config) => config,
         Err(message) => return fail(ExitReason::Configuration, &message),
@@ -203,13 +213,7 @@ pub fn run(args: &StartArgs) -> ExitCode {
         return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
     }
     install_panic_hook();
-    if let Err(cause) = standard_error::write_in_background() {
-        return fail(ExitReason::Host, &format!("failed to start the thread that writes the log: {cause}"));
-    }
-    let code =
-        serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()), shutdown);
-    standard_error::finish(|| ());
-    code
+    serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()), shutdown)
 }
 
 /// The assumed memory if the system does not report it.
@@ -462,11 +466,17 @@ fn open_descriptors() -> u64 {
 /// Prints the only line of standard output when the node is ready. Scripts wait for it and parse it. Tells systemd, too.
 fn announce(config: &BrokerConfig, ready: &Ready, http: Option<SocketAddr>) {
     let line = ready_line(config, ready, http);
-    // A script that has read the line may look for the messages of the startup.
-    standard_error::flush(std::time::Duration::from_millis(100));
-    service_manager::tell_ready(&line);
-    let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    let tell = move || {
+        // A script that has read the line may look for the messages of the startup.
+        standard_error::flush(std::time::Duration::from_millis(100));
+        service_manager::tell_ready(&line);
+        let mut out = std::io::stdout().lock();
+        let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    };
+    // This is a shard, and standard output may be a full pipe.
+    if std::thread::Builder::new().name("coreline-ready".into()).spawn(tell.clone()).is_err() {
+        tell();
+    }
 }
 
 /// Returns the line for a node that is ready. With several listeners it begins with the address of the first one and
