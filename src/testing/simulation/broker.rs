@@ -164,6 +164,7 @@ impl Host {
         let scenario = self.world.scenario.clone();
         let processes = &self.world.servers[self.server].processes;
         processes.set(processes.get() + 1);
+        self.world.excuses.borrow_mut().process_starts(self.server, || self.node().files());
         let has_other_disks = self.has_unlisted_disk || self.other_dirs().next().is_some();
         self.world.servers[self.server].has_other_disks.set(has_other_disks);
         self.world.trace(|| format!("{} starts with {} shards", self.name(), self.shards));
@@ -536,6 +537,7 @@ impl Hosts {
         let until = self.world.handle.now().plus(time);
         while self.world.handle.now() < until {
             self.world.note_removed_replicas();
+            self.world.end_lags();
             for host in &mut self.all {
                 host.check_exit();
                 if host.process.is_none() && self.world.handle.now() >= host.starts_at {

@@ -162,9 +162,8 @@ impl Finale {
 
 /// Plays a finale in which clients work. Afterwards all servers serve requests and there are no faults.
 pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
-    if matches!(world.scenario.finale, Some(Finale::Kills | Finale::Handovers)) {
-        world.brokers().into_iter().for_each(|server| world.oracle.borrow_mut().topics.cores_lag(server));
-    }
+    let has_stalls = matches!(world.scenario.finale, Some(Finale::Kills | Finale::Handovers));
+    let lags = Vec::from_iter(world.brokers().into_iter().filter(|_| has_stalls).map(|server| world.cores_lag(server)));
     match world.scenario.finale {
         Some(Finale::Kills) => kills::run(world, hosts).await,
         Some(Finale::Unreadable) => unreadable::run(world, hosts).await,
@@ -173,6 +172,7 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
         _ => return,
     }
     hosts.wait_until_ready().await;
+    lags.into_iter().for_each(|end| end());
 }
 
 /// A controller that refuses to start from a snapshot of its machine is formatted again. Waits until its new directory has

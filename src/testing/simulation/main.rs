@@ -20,8 +20,9 @@
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `features`, `bucket` | the optional features of a seed; the object store and its faults |
 //! | `side_clients`, `side_topic` | starts the clients of those features; the topics that they have for themselves |
-//! | `queue`, `second_cluster`, `acls`, `unclean_topic`, `deleted_keys`, `archive`, `trash` | those clients, each with its checks |
+//! | `queue`, `second_cluster`, `acls`, `unclean_topic`, `unclean_transactions`, `deleted_keys`, `archive`, `trash` | those clients, each with its checks |
 //! | `operator` | tasks of the manual, and mistakes in them |
+//! | `excuses` | what a fault of a disk or a stall excuses, where and until when |
 //! | `newest_metadata` | the newest metadata that any server has |
 //! | `coverage` | how often pairs of features and rare events were reached |
 //! | `stuck_jobs` | checks that background work finishes |
@@ -88,6 +89,7 @@ mod disk_tests;
 mod disks;
 mod epochs;
 mod erasure;
+mod excuses;
 mod failover;
 mod features;
 mod finale;
@@ -147,6 +149,7 @@ mod transaction_oracle;
 mod transactions;
 mod trash;
 mod unclean_topic;
+mod unclean_transactions;
 mod unfinished_copy;
 mod unreadable;
 mod world;

@@ -55,7 +55,7 @@ pub(crate) struct Nemesis {
     pub(crate) hosts: Hosts,
     client: SimNode,
     rng: SimRng,
-    /// Ends the faults that last until the next one is over.
+    /// Ends the fault that lasts until the next one is over.
     lasting: Vec<End>,
     /// The server that has lost a disk.
     emptied: Option<ServerNumber>,
@@ -114,7 +114,7 @@ impl Nemesis {
 
     /// Causes all faults of the scenario. Afterwards all servers serve requests and there are no faults.
     pub(crate) async fn run(&mut self) {
-        let mut needs_election = false;
+        let (mut needs_election, mut before) = (false, None);
         for (after, fault) in self.world.scenario.faults.clone() {
             self.hosts.pass(after).await;
             let at = self.target(fault);
@@ -126,23 +126,34 @@ impl Nemesis {
             };
             self.world.fault(&format!("{whom}: {fault:?}"));
             let mut earlier = std::mem::take(&mut self.lasting);
-            if matches!(fault, Fault::Operator(task) if task != Task::Absence) {
-                // These tasks wait for servers, which a lasting fault may keep from serving.
-                earlier.drain(..).for_each(|end| end());
+            if let Fault::Operator(task) = fault
+                && task != Task::Absence
+            {
+                // A server that is cut off or paused may neither start nor stop, and some tasks wait for others.
+                let lets_servers_work = matches!(before, Some(Fault::ClockSpeed | Fault::ForgottenConnections));
+                let is_local = task.is_local() && self.hosts.all.iter().all(Host::is_ready);
+                if !(lets_servers_work || is_local) {
+                    earlier.drain(..).for_each(|end| end());
+                }
                 self.hosts.wait_until_ready().await;
             }
             needs_election |= self.emptied.is_some_and(|emptied| self.endangers_last_copy(fault, emptied));
-            if fault.is_of_whole_disk() || fault.is_stall() {
-                // When a paused process goes on, one of its cores may answer before it has got the news from another.
-                self.world.oracle.borrow_mut().topics.cores_lag(at);
-            }
+            // When a paused process goes on, one of its cores may answer before it has got the news from another.
+            let lag = (fault.is_of_whole_disk() || fault.is_stall()).then(|| self.world.cores_lag(at));
             if matches!(fault, Fault::FailingDisk { .. } | Fault::FailingReads { .. }) {
-                self.world.failed_io.borrow_mut().insert((at, String::new()));
+                self.world.excuses.borrow_mut().io_fails(at, "");
             }
             if matches!(fault, Fault::OneDisk(_)) {
-                self.world.sick_disks.borrow_mut().insert(at);
+                self.world.excuses.borrow_mut().disk_is_sick(at);
             }
             self.one(at, fault).await;
+            self.world.excuses.borrow_mut().disks_work();
+            match lag {
+                Some(end) if self.lasting.is_empty() => end(),
+                Some(end) => self.lasting.push(Box::new(end)),
+                None => {}
+            }
+            before = Some(fault);
             earlier.into_iter().for_each(|end| end());
         }
         std::mem::take(&mut self.lasting).into_iter().for_each(|end| end());
@@ -512,7 +523,7 @@ impl Nemesis {
         let has_it =
             |host: &Host| host.node().files().iter().any(|(path, _)| path.to_string_lossy().contains(&directory));
         let at = self.hosts.all.iter().position(has_it).unwrap_or(0);
-        self.world.failed_io.borrow_mut().insert((at, name.clone()));
+        self.world.excuses.borrow_mut().io_fails(at, &name);
         self.world.trace(|| format!("{name} cannot be read on {}", server_name(at)));
         self.hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
         self.host(at).node().disk_faults(|f| f.fail_every(DiskOp::Read, &directory));

@@ -79,6 +79,14 @@ impl Task {
         matches!(self, Self::RestoredNode | Self::RestoredSnapshot | Self::Rejoin)
     }
 
+    /// Returns true if the task waits for no other server, so that one of them may be cut off or paused meanwhile.
+    pub(crate) const fn is_local(self) -> bool {
+        matches!(
+            self,
+            Self::UnmountedDisk | Self::UnlistedDisk | Self::NewDisk | Self::UnsetStore | Self::UnmountedStore
+        )
+    }
+
     /// Does the task. All servers serve when it begins.
     pub(crate) async fn run(self, world: &World, hosts: &mut Hosts, at: ServerNumber, rng: &SimRng) {
         let mut operator = Operator { world, hosts, at, rng };

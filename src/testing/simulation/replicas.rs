@@ -9,6 +9,7 @@ use crate::auditor::{EARLIEST, LATEST};
 use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
 use crate::deleted_keys;
+use crate::excuses::damaged_directory;
 use crate::finale::Finale;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
@@ -344,7 +345,8 @@ pub(crate) fn none_is_damaged(world: &World) {
     for server in world.brokers().into_iter().filter(|server| Some(*server) != restored) {
         let files = world.servers[server].machine.files();
         let is_damaged = |path: &str| {
-            path.contains("-damaged/") && !may_be_outdated(world, path) && !world.has_failed_io(server, path)
+            let is_excused = |directory| world.excuses.borrow().may_have_set_aside(server, directory);
+            damaged_directory(path).is_some_and(|directory| !is_excused(directory)) && !may_be_outdated(world, path)
         };
         if let Some((path, _)) = files.iter().find(|(path, _)| is_damaged(&path.to_string_lossy())) {
             fail(format!("{} took {} for damaged, but its disk has never failed", server_name(server), path.display()));

@@ -3,7 +3,8 @@
 use crate::second_cluster::SecondCluster;
 use crate::world::World;
 use crate::{
-    acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, topic_cores, trash, unclean_topic,
+    acls, admin, archive, bucket, deleted_keys, governance, queue, racks, side_topic, topic_cores, trash,
+    unclean_topic, unclean_transactions,
 };
 use coreline_io::sim::SimWorld;
 use std::cell::RefCell;
@@ -71,6 +72,7 @@ impl SideClients {
         }
         if features.unclean {
             self.start_writer(unclean_topic::TOPIC, unclean_topic::run(Rc::clone(world)));
+            world.start(unclean_transactions::WHO, unclean_transactions::run(Rc::clone(world)));
         }
         if features.deleted_keys {
             let (own, expected) = (Rc::clone(world), Rc::clone(&self.expected));

@@ -17,11 +17,9 @@ pub(crate) async fn none_is_left(world: &World, hosts: &mut Hosts) {
         world.reach(Reach::JobsOutwaited);
     }
     for server in world.brokers() {
-        // As in Kafka, the cleaner gives a partition up after a failed read or write, and says so.
         let counts = |row: &ProblemRow| {
             row.cause.strip_prefix(STUCK).is_some_and(|kind| {
-                kind != "compaction"
-                    || !(world.has_failed_io(server, &row.message) || world.sick_disks.borrow().contains(&server))
+                kind != "compaction" || !world.excuses.borrow().may_give_up_compaction(server, &row.message)
             })
         };
         let none_is_stuck = async || {

@@ -141,6 +141,11 @@ impl Topics {
         self.lagging.insert(server);
     }
 
+    /// Ends that allowance for a server.
+    pub(crate) fn have_caught_up(&mut self, server: ServerNumber) {
+        self.lagging.remove(&server);
+    }
+
     /// Ends that allowance for all servers.
     pub(crate) fn cores_have_caught_up(&mut self) {
         self.lagging.clear();

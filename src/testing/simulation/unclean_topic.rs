@@ -35,10 +35,13 @@ impl Written {
     }
 }
 
+pub(crate) async fn create(world: &World) -> Result<(), String> {
+    side_topic::create(world, TOPIC, 2, &[&SETTINGS, side_topic::tiered(world)].concat()).await
+}
+
 /// Returns the records that no election may have given up.
 pub(crate) async fn run(world: Rc<World>) -> BTreeMap<i64, u32> {
-    let settings = [&SETTINGS, side_topic::tiered(&world)].concat();
-    world.retry(TOPIC, async || side_topic::create(&world, TOPIC, 2, &settings).await).await;
+    world.retry(TOPIC, async || create(&world).await).await;
     let (rng, mut writer) = (world.rng(), Writer::new(&world, TOPIC));
     let (mut acknowledged, mut is_last) = (Vec::<Written>::new(), false);
     while !is_last {

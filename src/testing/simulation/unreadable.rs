@@ -41,7 +41,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         // Otherwise the next process may use the partition without a look at its files.
         host.forget_states();
     }
-    world.failed_io.borrow_mut().insert((at, partition.clone()));
+    world.excuses.borrow_mut().io_fails(at, &partition);
     node.spoil_files(&format!("/{partition}/"));
     host.may_exit_with = vec![ExitReason::SegmentFailed];
     host.start();
@@ -67,6 +67,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     node.repair_files();
     hosts.pass(ms(20)).await;
     hosts.all[at].may_exit_with.clear();
+    world.excuses.borrow_mut().disks_work();
 }
 
 /// Returns true for the partitions of a topic that a node may have created by itself before others joined it.

@@ -1,6 +1,7 @@
 //! The state that all tasks of a run share: the servers, the client's machine, the oracle, random numbers, the trace.
 
 use crate::coverage::{Reach, Reached};
+use crate::excuses::Excuses;
 use crate::nemesis::CLOCK_SPEED_MIN;
 use crate::newest_metadata::NewestMetadata;
 use crate::oracle::{Oracle, PartitionNumber, Verdict};
@@ -81,10 +82,7 @@ pub(crate) struct World {
     pub(crate) runs_on_snapshot: Cell<Option<ServerNumber>>,
     /// One entry for each time that files of a server were taken away.
     pub(crate) files_removed: RefCell<Vec<ServerNumber>>,
-    /// Where I/O errors were injected: the server, and the name of the partition, which is empty for all.
-    pub(crate) failed_io: RefCell<BTreeSet<(ServerNumber, String)>>,
-    /// The servers of which one of several disks has been sick.
-    pub(crate) sick_disks: RefCell<BTreeSet<ServerNumber>>,
+    pub(crate) excuses: RefCell<Excuses>,
     /// The number of faults that cut servers off or hold them up, and when the last one that is over has ended.
     cut_off: Cell<(u32, Option<Monotonic>)>,
     /// Reads fail only for this partition; the oracle had made this many checks when that began.
@@ -121,8 +119,7 @@ impl World {
             settled: Cell::new(false),
             runs_on_snapshot: Cell::default(),
             files_removed: RefCell::default(),
-            failed_io: RefCell::default(),
-            sick_disks: RefCell::default(),
+            excuses: RefCell::default(),
             cut_off: Cell::default(),
             only_unreadable: Cell::default(),
             clock_ahead: Cell::default(),
@@ -172,9 +169,19 @@ impl World {
         }
     }
 
-    /// Returns true if I/O errors were injected into a server, for a partition that this path or message names.
-    pub(crate) fn has_failed_io(&self, server: ServerNumber, text: &str) -> bool {
-        self.failed_io.borrow().iter().any(|(at, partition)| *at == server && text.contains(partition))
+    /// Allows the cores of a server to lag behind each other, until shortly after the result is called.
+    pub(crate) fn cores_lag(self: &Rc<Self>, server: ServerNumber) -> impl FnOnce() + 'static {
+        self.oracle.borrow_mut().topics.cores_lag(server);
+        self.excuses.borrow_mut().lag_begins(server);
+        let world = Rc::clone(self);
+        move || world.excuses.borrow_mut().lag_ends(server, world.handle.now())
+    }
+
+    /// Tells the oracle of the servers whose cores must agree again.
+    pub(crate) fn end_lags(&self) {
+        for server in self.excuses.borrow_mut().take_caught_up(self.handle.now()) {
+            self.oracle.borrow_mut().topics.have_caught_up(server);
+        }
     }
 
     /// Returns a partition as the newest metadata has it.
