@@ -7,6 +7,7 @@ use crate::cores::resolve::{enter_named, replica_of};
 use crate::net::RequestContext;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use coreline_formats::protocol::topic_name::{
     DAMAGED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory, parse_directory_aside,
@@ -16,6 +17,7 @@ use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{CompactionState, ReadError};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
@@ -107,22 +109,33 @@ async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes:
         let found = aside.or_else(|| parse_directory(name).filter(has_left));
         found.is_some_and(|(of, index)| *topic.directory == *of && indexes.contains(&index))
     };
+    // The journal's records of a replica that could not be loaded: `<topic id>-<partition>`, perhaps with an ending.
+    let prefix = format!("{}-", encode_id(topic.id));
+    let is_refused_part = |name: &str| {
+        let index = name.strip_prefix(&prefix).and_then(|rest| rest.split('.').next()?.parse().ok());
+        index.is_some_and(|index| indexes.contains(&index))
+    };
     let mut copies = Vec::new();
     for directory in shard.config.log_dirs() {
         let Some(Ok(entries)) = within(&shard.runtime, LISTED_WITHIN, shard.runtime.list_dir(directory)).await else {
             copies.push(format!("{} on broker {me}, which cannot be listed", directory.display()));
             continue;
         };
+        let name = |path: PathBuf| format!("{} on broker {me}", path.display());
         for entry in entries {
-            copies.extend(
-                is_copy(&entry.name).then(|| format!("{} on broker {me}", directory.join(&entry.name).display())),
-            );
+            copies.extend(is_copy(&entry.name).then(|| name(directory.join(&entry.name))));
             shard.runtime.yield_if_due().await;
         }
+        // Most disks have no such directory.
+        let refused = directory.join("journal").join("refused");
+        let files = within(&shard.runtime, LISTED_WITHIN, shard.runtime.list_dir(&refused)).await;
+        let files = files.and_then(Result::ok).unwrap_or_default();
+        copies
+            .extend(files.iter().filter(|file| is_refused_part(&file.name)).map(|file| name(refused.join(&file.name))));
     }
     if let Some(more @ 1..) = copies.len().checked_sub(NAMED_MAX) {
         copies.truncate(NAMED_MAX);
-        copies.push(format!("{more} more directories on broker {me}"));
+        copies.push(format!("{more} more copies on broker {me}"));
     }
     copies.extend(
         shard

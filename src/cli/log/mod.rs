@@ -127,7 +127,8 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
         "log-start-offset-checkpoint" => Some(Kind::LogStart),
         "snapshot" | "snapshot-copy" | FIRST_USERS => Some(Kind::MetadataSnapshot),
         // These files consist of frames, as the journal files do.
-        "states" => Some(Kind::Journal),
+        "states" | "journal-part" => Some(Kind::Journal),
+        _ if path.parent().is_some_and(|directory| directory.ends_with("refused")) => Some(Kind::Journal),
         _ if name.strip_prefix("high-watermarks-").is_some_and(|n| all_digits(n, 4)) => Some(Kind::Journal),
         _ if name.strip_suffix(".journal").is_some_and(|n| all_digits(n, 6)) => Some(Kind::Journal),
         _ if name.strip_prefix("log-").is_some_and(|n| all_digits(n, 20)) => Some(Kind::MetadataLog),

@@ -9,7 +9,7 @@ With --control, the topic has one replica, on the broker that gets the command.
 # tests: rotating
 import subprocess
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness.cases.three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from harness.cases.three_nodes import BINARY, CONTROL, Cluster, attempt, finish, wait_for
 
 
 def compact(node):
@@ -40,7 +40,13 @@ with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.st
     code, before = compact(1).returncode, erased_values()
     assert not [path for path in cluster.home.glob("node*/customers-*/*.log") if b"personal data" in path.read_bytes()]
     cluster.stop(1)
+    topic_id = next(cluster.home.glob("node*/customers-0/partition.metadata")).read_text().split()[-1]
+    refused = cluster[2].data / "journal" / "refused" / f"{topic_id}-0.1-stray"
+    refused.parent.mkdir()
+    refused.touch()
     without = compact(2)
+    assert refused.name in without.stdout + without.stderr, "the journal records of an earlier replica are named"
+    assert "unknown file type" not in attempt(BINARY, "log", "dump", refused).stderr
     assert without.returncode == 1 and "broker 1 was not reached" in without.stdout, without
     cluster.start(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
