@@ -3,6 +3,7 @@
 
 use crate::changes::{Changes, listed};
 use crate::event::{Action, Verb};
+use coreline_formats::protocol::close_connections::{CloseConnectionsRequest, CloseConnectionsResponse};
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse};
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use coreline_formats::protocol::share::redrive::{RedriveRequest, RedriveResponse, Verdict};
@@ -140,6 +141,19 @@ impl Audited for CompactTopicRequest {
         let codes = response.partitions.iter().map(|partition| partition.error_code);
         let action = Action::new(Verb::Update, "topic", "compaction started");
         changes.add_result(action, &topic, overall(response.error_code, codes), "");
+    }
+}
+
+impl Audited for CloseConnectionsRequest {
+    type Asked = String;
+
+    fn asked(&self) -> Option<String> {
+        (!self.validate_only).then(|| self.principal.clone())
+    }
+
+    fn add_changes(principal: String, response: &CloseConnectionsResponse, changes: &mut Changes) {
+        let action = Action::new(Verb::Update, "user", "connections closed");
+        changes.add_result(action, &principal, response.error_code, format_args!("{} closed", response.connections));
     }
 }
 

@@ -27,6 +27,7 @@ mod alter_replica_log_dirs;
 mod alter_roles;
 mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
+mod close_connections;
 mod compact_topic;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -456,6 +457,11 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeNode => {
                 call.respond(describe_node::handle(&shard.image(), shard.runtime.backend(), call.decode().await?))
             }
+            ApiKey::DescribeConnections if version > 0 => call.respond(
+                context
+                    .audited(audit, call.decode().await?, |asked| close_connections::handle(shard, context, asked))
+                    .await,
+            ),
             ApiKey::DescribeConnections => {
                 call.respond(describe_connections::handle(shard, context, call.decode().await?).await)
             }

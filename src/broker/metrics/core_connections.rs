@@ -4,6 +4,8 @@ use super::steps::Steps;
 use crate::Shard;
 use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsResponse, LISTED_MAX};
 use coreline_io::Runtime;
+use coreline_security::Principal;
+use std::net::SocketAddr;
 
 /// Connections in one step of the work.
 const STEP: usize = 16;
@@ -29,4 +31,33 @@ pub async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str) -> Des
         }
         steps.pause().await;
     }
+}
+
+/// Which connections to close.
+#[derive(Clone, Debug)]
+pub(crate) struct Disconnect {
+    pub(crate) principal: Principal,
+    /// The client that has asked, and waits for the response.
+    pub(crate) spared: SocketAddr,
+    pub(crate) only_counts: bool,
+}
+
+/// Closes connections of a core, in short steps. Returns their number.
+pub(crate) async fn disconnect_on_core<R: Runtime>(shard: &Shard<R>, disconnect: &Disconnect) -> i64 {
+    let (mut count, mut next) = (0, 0);
+    let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
+    let mut closes = |principal: &Principal, peer: SocketAddr| {
+        let is_meant = *principal == disconnect.principal && peer != disconnect.spared;
+        count += i64::from(is_meant);
+        is_meant && !disconnect.only_counts
+    };
+    'all: loop {
+        for _ in 0..STEP {
+            let open = shard.meters.open_connections();
+            let Some(number) = open.and_then(|open| open.close_from(next, &mut closes)) else { break 'all };
+            next = number + 1;
+        }
+        steps.pause().await;
+    }
+    count
 }

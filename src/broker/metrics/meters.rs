@@ -8,9 +8,11 @@ use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_io::Monotonic;
 use coreline_monitoring::traffic::{Client, ClientTable, Slot, Summary};
+use coreline_security::Principal;
 use coreline_security::quota::QuotaKey;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -18,6 +20,12 @@ use std::time::Duration;
 pub trait OpenConnections {
     /// Describes the connection with the lowest number from `first` on, except for its core. Returns its number, too.
     fn describe_from(&self, first: u64, config: &BrokerConfig, now: Monotonic) -> Option<(u64, ConnectionRow)>;
+
+    /// Closes the connection with the lowest number from `first` on, if `closes` returns true for its user and its client's
+    /// address. Returns its number; `None` if there is no further connection that can be closed.
+    fn close_from(&self, _first: u64, _closes: &mut dyn FnMut(&Principal, SocketAddr) -> bool) -> Option<u64> {
+        None
+    }
 }
 
 /// By API and code: the error's name, and how many responses held it.

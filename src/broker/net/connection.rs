@@ -41,10 +41,10 @@ use coreline_formats::protocol::{ApiKey, Request};
 use coreline_io::{JoinHandle, Monotonic, Runtime, Stream};
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_monitoring::traffic::{Client, Slot};
-use coreline_security::Rights;
 use coreline_security::quota::QuotaKey;
 use coreline_security::server_login::{Expected, Turn};
 use coreline_security::time_quota::on_core;
+use coreline_security::{Principal, Rights};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
@@ -159,6 +159,11 @@ impl<S: Stream> Connection<S> {
     #[must_use]
     pub fn peer(&self) -> SocketAddr {
         self.session.borrow().peer
+    }
+
+    /// Returns who the client is.
+    pub(super) fn principal(&self) -> Arc<Principal> {
+        Arc::clone(&self.session.borrow().identity.principal)
     }
 
     /// Returns the slot of the connection.

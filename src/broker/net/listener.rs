@@ -22,7 +22,7 @@ use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -137,6 +137,15 @@ impl<R: Runtime, V> OpenConnections for Server<R, V> {
     fn describe_from(&self, first: u64, config: &BrokerConfig, now: Monotonic) -> Option<(u64, ConnectionRow)> {
         let open = self.connections.open.borrow();
         open.range(first..).next().map(|(id, connection)| (*id, connection.describe(config, now)))
+    }
+
+    fn close_from(&self, first: u64, closes: &mut dyn FnMut(&Principal, SocketAddr) -> bool) -> Option<u64> {
+        let next = self.connections.open.borrow().range(first..).next().map(|(id, open)| (*id, Rc::clone(open)));
+        let (id, connection) = next?;
+        if !connection.is_closing() && closes(&connection.principal(), connection.peer()) {
+            connection.close_now();
+        }
+        Some(id)
     }
 }
 

@@ -408,7 +408,7 @@ static APIS: &[Api] = &[
     api(ApiKey::ReplicaLoads, 0, 0, 1, schema::REPLICA_LOADS),
     api(ApiKey::DescribeClientMetrics, 0, 0, 1, schema::telemetry::DESCRIBE_CLIENT_METRICS),
     api(ApiKey::PaceMoves, 0, 0, 1, schema::PACE_MOVES),
-    api(ApiKey::DescribeConnections, 0, 0, 1, schema::DESCRIBE_CONNECTIONS),
+    api(ApiKey::DescribeConnections, 0, 1, 2, schema::DESCRIBE_CONNECTIONS),
     api(ApiKey::DescribeMirror, 0, 0, 1, schema::mirror::DESCRIBE_MIRROR),
     api(ApiKey::AlterMirror, 0, 0, 1, schema::mirror::ALTER_MIRROR),
     api(ApiKey::RestoreRecords, 0, 0, 1, schema::RESTORE_RECORDS),

@@ -134,6 +134,9 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::AlterRoles => by_codec::<super::roles::AlterRolesRequest>(request, body),
         ApiKey::DescribeRacks => by_codec::<super::describe_racks::DescribeRacksRequest>(request, body),
         ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
+        ApiKey::DescribeConnections if request.header.api_version == super::close_connections::VERSION => {
+            by_codec::<super::close_connections::CloseConnectionsRequest>(request, body)
+        }
         ApiKey::DescribeConnections => {
             by_codec::<super::describe_connections::DescribeConnectionsRequest>(request, body)
         }

@@ -8,6 +8,7 @@ pub mod api_versions;
 pub mod backup;
 pub mod balance;
 pub mod client_frame;
+pub mod close_connections;
 pub mod codec;
 pub mod compact_topic;
 pub mod consumer_protocol;

@@ -591,7 +591,8 @@ pub(super) const DESCRIBE_ROLES: Schema = &[text("role"), text("user")];
 pub(super) const ALTER_ROLES: Schema =
     &[text("role"), field("users", Kind::Texts), int8("are_members"), int8("validate_only")];
 
-pub(super) const DESCRIBE_CONNECTIONS: Schema = &[text("filter")];
+pub(super) const DESCRIBE_CONNECTIONS: Schema =
+    &[text("filter").to(0), text("principal").from(1), int8("validate_only").from(1)];
 
 pub(super) const DESCRIBE_LOAD: Schema = &[int8("with_topics")];
 
