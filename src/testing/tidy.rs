@@ -30,8 +30,18 @@ const IGNORED: &[&str] = &["target", "node_modules", "corpus", "artifacts", ".py
 const LINES_MAX: usize = 1000;
 
 /// The crates below `src` without I/O, clock and randomness. They depend on no other crate of the workspace.
-const WITHOUT_IO: &[&str] =
-    &["cluster", "config", "coordinators", "formats", "monitoring", "pacing", "registry", "rest", "security"];
+const WITHOUT_IO: &[&str] = &[
+    "cluster",
+    "config",
+    "coordinators",
+    "desired-state",
+    "formats",
+    "monitoring",
+    "pacing",
+    "registry",
+    "rest",
+    "security",
+];
 
 /// The crates below `src` that run in the simulation, and so have I/O, clock and randomness only through their runtime.
 const FEATURES: &[&str] = &["audit", "backup", "balancer", "host", "mirror", "scrub", "share-groups", "tiering"];

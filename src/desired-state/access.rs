@@ -1,0 +1,172 @@
+//! What a change of rights does besides the obvious: it may widen access, lock its own user out, or have no effect.
+
+use crate::plan::Plan;
+use crate::state::State;
+use crate::summary::acl_in_words;
+use crate::write::resource_key;
+use coreline_formats::protocol::topic_name;
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::acl_hosts::{Hosts, address};
+use coreline_security::acl_matching::{Client, Verdict};
+use coreline_security::roles::ENABLE;
+use coreline_security::{Acl, Acls, Groups, Principal};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Says why a denial denies nothing, and what to write instead. `are_groups_off` is true if that is known.
+#[must_use]
+pub fn ineffective_denial(acl: &Acl, are_groups_off: bool) -> Option<String> {
+    let (Principal { kind, name: who }, name) = (&acl.principal, &acl.name);
+    let is_wildcard = acl.pattern == PatternKind::Literal && name == WILDCARD;
+    let why = if acl.permission != Permission::Deny {
+        return None;
+    } else if !acl.principal.is_user() && !acl.principal.is_group() {
+        let right = if ["group", "role"].contains(&kind.trim().to_lowercase().as_str()) { "Group" } else { "User" };
+        format!("no client has the type {kind:?}; write {right}:{}", who.trim())
+    } else if who != who.trim() {
+        format!("spaces are part of a name; write {kind}:{}", who.trim())
+    } else if who.contains('*') && who != WILDCARD {
+        format!("* in a principal is not a pattern; name each user, put them into a role, or write {kind}:*")
+    } else if acl.principal.is_group() && are_groups_off {
+        format!("groups and roles are off; run 'coreline setting set {ENABLE}=true'")
+    } else if let Some((prefix, _)) = name.split_once('*').filter(|_| !is_wildcard) {
+        match prefix {
+            "" => "* stands for all names only by itself, and not as a prefix; write the literal name *".to_owned(),
+            _ => format!(
+                "* in a name is not a pattern; write the prefix {prefix}, with --resource-pattern-type prefixed or, in a file, as \
+                 {}",
+                resource_key(&Acl { pattern: PatternKind::Prefixed, ..acl.clone() })
+            ),
+        }
+    } else if acl.resource == ResourceKind::Topic
+        && !is_wildcard
+        && topic_name::check(&format!("_{name}")).is_err_and(is_characters)
+    {
+        "no topic can have this name; name one topic in each ACL".to_owned()
+    } else if Hosts::parse(&acl.host) == Hosts::One(None) {
+        "host names are not resolved; write an IP address, a range such as 10.0.0.0/8, or *".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!("'{}' denies nothing: {why}", acl_in_words(acl)))
+}
+
+fn is_characters(error: topic_name::TopicNameError) -> bool {
+    matches!(error, topic_name::TopicNameError::Characters(_))
+}
+
+/// The ACLs and roles of a cluster, as its authorizer sees them.
+#[derive(Clone, Debug)]
+pub struct Rights(Acls);
+
+impl Rights {
+    /// Takes the ACLs and roles of a state.
+    #[must_use]
+    pub fn of(state: &State, are_groups_on: bool) -> Self {
+        let mut acls = Acls::default();
+        acls.roles_mut().configure(ENABLE, Some(&are_groups_on.to_string()));
+        state.acls.iter().flatten().for_each(|acl| acls.set(acl, true));
+        for (role, users) in state.roles.iter().flatten() {
+            users.iter().for_each(|user| acls.roles_mut().set(role, user, true));
+        }
+        Self(acls)
+    }
+
+    /// Returns the rights after the additions of a plan, and after all of it. An interrupted run may leave either.
+    fn during(&self, plan: &Plan) -> [Self; 2] {
+        let mut added = self.0.clone();
+        if let Some(edit) = plan.settings.get(ENABLE) {
+            added.roles_mut().configure(ENABLE, edit.to.as_deref());
+        }
+        plan.added_members.iter().for_each(|(role, user)| added.roles_mut().set(role, user, true));
+        plan.added_acls.iter().for_each(|acl| added.set(acl, true));
+        let mut done = added.clone();
+        plan.removed_members.iter().for_each(|(role, user)| done.roles_mut().set(role, user, false));
+        plan.removed_acls.iter().for_each(|acl| done.set(acl, false));
+        [Self(added), Self(done)]
+    }
+
+    /// Returns true if groups and roles have an effect after a plan.
+    #[must_use]
+    pub fn are_groups_on_after(&self, plan: &Plan) -> bool {
+        let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
+        plan.settings.get(ENABLE).map_or(self.0.roles().are_enabled(), |edit| edit.to.as_ref().is_some_and(is_true))
+    }
+
+    /// Names the changes after which clients may do more, although no ACL was added for them.
+    #[must_use]
+    pub fn exposures(&self, plan: &Plan) -> Vec<String> {
+        let [_, Self(after)] = self.during(plan);
+        let is_denial = |acl: &&Acl| acl.permission == Permission::Deny;
+        let mut found: Vec<String> =
+            plan.removed_acls.iter().filter(is_denial).map(|acl| format!("deletes '{}'", acl_in_words(acl))).collect();
+        let resource = |acl: &Acl| format!("{} {}", resource_key(acl), acl.name);
+        let guarded: BTreeSet<String> = after.iter().map(resource).collect();
+        let emptied: BTreeSet<String> = plan.removed_acls.iter().map(resource).collect();
+        found.extend(emptied.difference(&guarded).map(|resource| {
+            format!("deletes the last ACL of {resource}, which allow.everyone.if.no.acl.found would open to everyone")
+        }));
+        let denied = after.iter().filter(is_denial).filter(|acl| acl.principal.is_group());
+        let denied: BTreeSet<&str> = denied.map(|acl| acl.principal.name.as_str()).collect();
+        let freed = plan.removed_members.iter().filter(|(role, _)| denied.contains(role.as_str()));
+        found.extend(freed.map(|(role, user)| format!("frees {user} from the denials of role {role}")));
+        if self.0.roles().are_enabled() && !after.roles().are_enabled() && !denied.is_empty() {
+            found.push(format!("switches off {ENABLE}, and with it the denials of all groups and roles"));
+        }
+        found
+    }
+
+    /// Returns a principal that the user may be, and that could no longer change ACLs during or after a plan.
+    #[must_use]
+    pub fn locked_out(&self, plan: &Plan, user: &User) -> Option<Principal> {
+        let stages = self.during(plan);
+        // Alter restores every other permission, and a run begins with Describe.
+        let verdicts = |rights: &Self, principal: &Principal, address| {
+            let groups: Groups = principal.is_group().then_some(&principal.name).into_iter().collect();
+            let client = Client { principal, address, groups: &groups };
+            [Operation::Alter, Operation::Describe].map(|wanted| rights.0.decide(client, wanted, CLUSTER))
+        };
+        let has_rights = |(principal, address): &(Principal, Option<IpAddr>)| {
+            let allows =
+                |verdict| verdict == Verdict::Allowed || verdict == Verdict::NoAcl && user.is_open != Some(false);
+            verdicts(self, principal, *address).into_iter().all(allows)
+        };
+        let loses_them = |(principal, address): &(Principal, Option<IpAddr>)| {
+            let stays_open = user.is_open.unwrap_or(verdicts(self, principal, *address)[0] == Verdict::NoAcl);
+            let allows = |verdict| verdict == Verdict::Allowed || verdict == Verdict::NoAcl && stays_open;
+            !stages.iter().all(|stage| verdicts(stage, principal, *address).into_iter().all(allows))
+        };
+        let is_super = |principal: &Principal| user.super_users.as_ref().map(|all| all.contains(principal));
+        let of_cluster = self.0.iter().filter(|acl| acl.resource == ResourceKind::Cluster);
+        let named = of_cluster.map(|acl| (acl.principal.clone(), user.address.or_else(|| address(&acl.host))));
+        let candidates: Vec<_> = match &user.principal {
+            Some(principal) if is_super(principal) == Some(true) => return None,
+            Some(principal) if has_rights(&(principal.clone(), user.address)) => {
+                vec![(principal.clone(), user.address)]
+            }
+            // No ACL that is known to be for the user explains its rights: a group in its token does, or it is a super user.
+            Some(_) => named
+                .filter(|(other, _)| {
+                    other.is_group() || user.address.is_none() && Some(other) == user.principal.as_ref()
+                })
+                .collect(),
+            None => named.chain([(Principal::user(WILDCARD), user.address)]).collect(),
+        };
+        candidates.into_iter().find(|one| has_rights(one) && loses_them(one)).map(|(principal, _)| principal)
+    }
+}
+
+const CLUSTER: (ResourceKind, &str) = (ResourceKind::Cluster, CLUSTER_NAME);
+
+/// What is known of the user of a command, who may change ACLs now. Kafka's brokers tell little of it.
+#[derive(Clone, Debug, Default)]
+pub struct User {
+    /// Who it is.
+    pub principal: Option<Principal>,
+    /// From where it connects.
+    pub address: Option<IpAddr>,
+    /// `super.users`.
+    pub super_users: Option<Vec<Principal>>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub is_open: Option<bool>,
+}

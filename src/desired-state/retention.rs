@@ -1,0 +1,165 @@
+//! Finds out whether a change of settings deletes records, and how many.
+//!
+//! The count is an upper bound: brokers delete whole segments, and compaction only records whose key appears again.
+
+use coreline_config::{Source, topic_key};
+use std::collections::BTreeMap;
+
+/// The settings of a topic that decide which records it keeps.
+pub const KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "remote.storage.enable"];
+
+/// New values by key; `None` resets a setting.
+pub type Changes = BTreeMap<String, Option<String>>;
+
+/// Returns true for one of [`KEYS`], and for a setting of brokers that gives one its default.
+#[must_use]
+pub fn decides(key: &str) -> bool {
+    KEYS.iter().any(|own| *own == key || synonyms(own).iter().any(|(name, _)| *name == key))
+}
+
+fn synonyms(key: &str) -> &'static [(&'static str, i64)] {
+    topic_key(key).expect("a key of the table").synonyms
+}
+
+/// The values of [`KEYS`] for one topic from all sources, as DescribeConfigs lists them among the synonyms. The key of the map
+/// has the name of the setting at its source, and the number of the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sources(pub BTreeMap<(String, i8), String>);
+
+impl Sources {
+    /// Returns the values after changes of the topic and of the cluster.
+    #[must_use]
+    pub fn changed(&self, of_topic: &Changes, of_cluster: &Changes) -> Self {
+        let mut values = self.0.clone();
+        for (changes, source) in [(of_topic, Source::Topic), (of_cluster, Source::DynamicDefaultBroker)] {
+            for (key, value) in changes {
+                match value {
+                    Some(value) => values.insert((key.clone(), source.wire()), value.clone()),
+                    None => values.remove(&(key.clone(), source.wire())),
+                };
+            }
+        }
+        Self(values)
+    }
+
+    /// Returns the value that applies, and the factor of its unit. Names take precedence over sources, as in Kafka.
+    fn effective(&self, key: &str) -> (&str, i64) {
+        let first = |name: &str| self.0.iter().find(|((known, _), _)| known == name).map(|(_, value)| value.trim());
+        let inherited = || synonyms(key).iter().find_map(|(name, factor)| Some((first(name)?, *factor)));
+        let default = || (topic_key(key).ok().and_then(|topic| topic.key.default).unwrap_or_default(), 1);
+        first(key).map(|own| (own, 1)).or_else(inherited).unwrap_or_else(default)
+    }
+
+    fn has_policy(&self, word: &str) -> bool {
+        self.effective("cleanup.policy").0.split(',').any(|policy| policy.trim() == word)
+    }
+
+    /// Returns the limit of a key; `None` if there is none, or if the topic deletes no segments.
+    fn limit(&self, key: &str) -> Option<i64> {
+        let (text, factor) = self.effective(key);
+        let limit = text.parse::<i64>().ok().filter(|limit| *limit >= 0 && self.has_policy("delete"));
+        limit.map(|limit| limit.saturating_mul(factor))
+    }
+
+    /// Returns the rules that are stricter `after` a change; `None` if none is.
+    #[must_use]
+    pub fn tightened(&self, after: &Self) -> Option<Cut> {
+        let lowered = |key| after.limit(key).filter(|new| self.limit(key).is_none_or(|old| *new < old));
+        let is_tiered = |sources: &Self| sources.effective("remote.storage.enable").0.eq_ignore_ascii_case("true");
+        let cut = Cut {
+            age_ms: lowered("retention.ms"),
+            bytes: lowered("retention.bytes"),
+            may_hit_any: after.has_policy("compact") && !self.has_policy("compact")
+                || is_tiered(self) && !is_tiered(after),
+        };
+        (cut != Cut::default()).then_some(cut)
+    }
+}
+
+/// Which records a change puts at risk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cut {
+    /// Those that are older than this.
+    pub age_ms: Option<i64>,
+    /// Those beyond this size of a partition.
+    pub bytes: Option<i64>,
+    /// Any of them: compaction begins, tiered storage ends, or the topic is deleted.
+    pub may_hit_any: bool,
+}
+
+/// What the leader of a partition has told.
+#[derive(Clone, Copy, Debug)]
+pub struct Log {
+    /// The log start offset.
+    pub start: i64,
+    /// The high watermark.
+    pub end: i64,
+    /// The offset of the first record that is young enough for [`Cut::age_ms`]; `None` if there is none, or if it is unknown.
+    pub first_young: Option<i64>,
+    /// Its size, if that is known.
+    pub bytes: Option<u64>,
+}
+
+impl Cut {
+    /// The cut of a deletion.
+    pub const ALL: Self = Self { age_ms: None, bytes: None, may_hit_any: true };
+
+    /// Returns how many records of a partition are at risk. For a size, all records are taken to be equally large.
+    #[must_use]
+    pub fn records(&self, log: Log) -> i64 {
+        let all = log.end.saturating_sub(log.start).max(0);
+        let by_age = self.age_ms.map(|_| log.first_young.map_or(all, |first| first.saturating_sub(log.start)));
+        let by_size = self.bytes.map(|limit| match log.bytes.map(u128::from) {
+            None => all,
+            Some(size) => {
+                let excess = size.saturating_sub(limit.unsigned_abs().into());
+                (excess * u128::from(all.unsigned_abs())).div_ceil(size.max(1)) as i64
+            }
+        });
+        if self.may_hit_any { all } else { by_age.max(by_size).unwrap_or(0).clamp(0, all) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changes(text: &str) -> Changes {
+        let change =
+            |one: &str| one.split_once('=').map_or((one.into(), None), |(key, to)| (key.into(), Some(to.into())));
+        text.split_whitespace().map(change).collect()
+    }
+
+    #[test]
+    fn only_stricter_rules_cut() {
+        let of_file = Sources(BTreeMap::from([(("log.retention.hours".to_owned(), 4), "1".to_owned())]));
+        let age = |ms| Some(Cut { age_ms: Some(ms), ..Cut::default() });
+        for (own, of_topic, of_cluster, expected) in [
+            ("", "retention.ms=30", "", age(30)),
+            ("", "retention.ms=3600000", "", None),
+            ("", "retention.ms=-1 segment.ms=1", "", None),
+            ("retention.ms=-1", "retention.ms", "", age(3_600_000)),
+            ("retention.ms=-1", "retention.ms", "log.retention.ms=-1", None),
+            ("retention.ms=-1", "", "log.retention.ms=5", None),
+            ("", "", "log.retention.ms=5", age(5)),
+            ("", "retention.bytes=9", "", Some(Cut { bytes: Some(9), ..Cut::default() })),
+            ("cleanup.policy=compact", "retention.ms=30", "", None),
+            ("cleanup.policy=compact", "cleanup.policy", "", age(3_600_000)),
+            ("", "cleanup.policy=compact,delete", "", Some(Cut::ALL)),
+            ("remote.storage.enable=true", "remote.storage.enable", "", Some(Cut::ALL)),
+        ] {
+            let before = of_file.changed(&changes(own), &Changes::new());
+            let after = before.changed(&changes(of_topic), &changes(of_cluster));
+            assert_eq!(before.tightened(&after), expected, "{own}; {of_topic}; {of_cluster}");
+        }
+    }
+
+    #[test]
+    fn what_is_unknown_counts_as_lost() {
+        let log = Log { start: 100, end: 200, first_young: Some(130), bytes: Some(1000) };
+        let (by_age, by_size) = (Cut { age_ms: Some(1), ..Cut::default() }, Cut { bytes: Some(250), ..Cut::default() });
+        assert_eq!([by_age, by_size, Cut::ALL].map(|cut| cut.records(log)), [30, 75, 100]);
+        assert_eq!(by_size.records(Log { bytes: Some(250), ..log }), 0);
+        assert_eq!([by_age, by_size].map(|cut| cut.records(Log { first_young: None, bytes: None, ..log })), [100, 100]);
+    }
+}
