@@ -6,10 +6,15 @@ use super::kafka::acls::bindings::{check_flags, entries_by_resource, parse_princ
 use super::kafka::acls::{EntryFlags, ResourceFlags};
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
+use crate::terminal::note;
 use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
-use coreline_client::error_reason;
-use coreline_client::in_words::not_found;
+use coreline_client::in_words::{not_found, printable};
+use coreline_client::{call_coreline, error_reason};
 use coreline_connection::Client;
+use coreline_desired_state::access::ineffective_denial;
+use coreline_formats::protocol::roles::DescribeRolesRequest;
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::{Acl, Principal};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -95,6 +100,7 @@ pub fn run(args: &AclArgs) -> Result<String, String> {
                     .iter()
                     .try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
             }
+            warn_of_ineffective_denials(&mut client, &wanted);
             (dry_run.words("Added:\n", "Would add:\n"), wanted)
         }
         Action::Remove { resources, entries, all, dry_run } => {
@@ -117,6 +123,34 @@ pub fn run(args: &AclArgs) -> Result<String, String> {
         return Ok(format!("{}\n", objects.collect::<Value>()));
     }
     Ok(format!("{done}{}", table(&COLUMNS.map(|(_, heading)| heading), 0..0, &rows)))
+}
+
+/// Returns `None` for an ACL with a part that this version does not know.
+pub(crate) fn acl_of(resource: &Resource, entry: &Entry) -> Option<Acl> {
+    Some(Acl {
+        resource: ResourceKind::from_code(resource.kind)?,
+        pattern: PatternKind::from_code(resource.pattern)?,
+        name: resource.name.clone(),
+        principal: Principal::parse(&entry.principal)?,
+        host: entry.host.clone(),
+        operation: Operation::from_code(entry.operation)?,
+        permission: Permission::from_code(entry.permission)?,
+    })
+}
+
+/// Warns of denials that match no client or no resource. Kafka accepts them, so they are added all the same.
+fn warn_of_ineffective_denials(client: &mut Client, added: &Bindings) {
+    let all =
+        added.iter().flat_map(|(resource, entries)| entries.iter().filter_map(move |entry| acl_of(resource, entry)));
+    let denials: Vec<Acl> = all.filter(|acl| acl.permission == Permission::Deny).collect();
+    // Kafka closes the connection instead of answering. Its authorizer may be one that knows groups.
+    let are_groups_off = denials.iter().find(|acl| acl.principal.is_group()).is_some_and(|acl| {
+        let request = DescribeRolesRequest { role: acl.principal.name.clone(), user: String::new() };
+        call_coreline(client, &request).is_ok_and(|roles| roles.error_code == 0 && !roles.is_enabled)
+    });
+    for warning in denials.iter().filter_map(|acl| ineffective_denial(acl, are_groups_off)) {
+        note(format_args!("WARNING: {}", printable(&warning)));
+    }
 }
 
 fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Result<Bindings, String> {

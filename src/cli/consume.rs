@@ -220,6 +220,8 @@ pub fn run(args: &ConsumeArgs) -> Result<String, String> {
         records: args.max_messages,
         at_end: args.exit,
         outage: args.exit.then_some(OUTAGE),
+        // The settings of a share group decide its isolation level.
+        warns_of_aborted: args.isolation_level == IsolationLevel::ReadUncommitted && args.share.is_none(),
         ..Limits::default()
     };
     let mut write = |out: &mut dyn Write, part: &Fetched, record: &Record| {

@@ -16,6 +16,7 @@ use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 const NOT_CHECKED: &[(&str, &str)] = &[
     ("acl add", "the Alter permission on the cluster, and whether the broker accepts the names and hosts"),
     ("acl remove", "the Alter permission on the cluster"),
+    ("apply", "the permissions to delete topics and to reassign partitions, and changes that depend on other changes"),
     ("backup", "the checksums of records, and whether the object store can be written"),
     ("bench", "whether the cluster accepts the load"),
     (
@@ -59,6 +60,7 @@ const NOT_CHECKED: &[(&str, &str)] = &[
     ("topic delete", "the Delete permission on the topic, and delete.topic.enable"),
     ("transaction", "the permission to abort the transaction"),
     ("tune", "whether the kernel accepts the values"),
+    ("user disconnect", "whether the user can authenticate again"),
     ("user", "the Alter permission on the cluster, and whether the broker accepts the credential"),
 ];
 

@@ -5,10 +5,13 @@
 //! | --- | --- |
 //! | the grouped help, the examples, and the tests of the rules | `command_tree` |
 //! | `--dry-run` | `dry_run` |
+//! | refusing or warning; counting the records that a change deletes | `likely_mistakes`; `record_loss` |
 //! | durations and sizes | `units` |
 //! | tables; escaped output | `table`; `terminal` |
 
+mod aborted_records;
 pub mod acl;
+mod apply;
 mod audit;
 mod backup;
 pub mod balance;
@@ -37,6 +40,7 @@ mod json_text;
 mod kafka;
 mod kerberos_environment;
 pub mod latency;
+mod likely_mistakes;
 mod line_sender;
 pub mod log;
 pub mod log_level;
@@ -50,6 +54,7 @@ pub mod quorum;
 pub mod quota;
 mod rack;
 mod reassignment;
+mod record_loss;
 mod record_printer;
 pub mod registry;
 mod restore;
@@ -73,6 +78,7 @@ pub mod tune;
 mod units;
 pub mod user;
 
+pub use apply::fuzz_desired_state;
 pub use audit::fuzz_audit_event;
 
 use clap::error::{ContextKind, ContextValue};
@@ -145,6 +151,8 @@ enum Command {
     Broker(balance::broker::BrokerArgs),
     Disk(disk::DiskArgs),
     Setting(setting::SettingArgs),
+    Export(apply::export::ExportArgs),
+    Apply(apply::ApplyArgs),
     Rack(rack::RackArgs),
     Feature(feature::FeatureArgs),
     Reassignment(reassignment::ReassignmentArgs),
@@ -210,7 +218,7 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Runs the command line. The exit code is 0, or 1 if a command failed; `start`, `config` and `log` have more exit codes,
+/// Runs the command line. The exit code is 0, or 1 if a command failed; `start`, `config`, `log` and `apply` have more exit codes,
 /// which `src/docs/troubleshooting.md` lists.
 #[must_use]
 pub fn main() -> ExitCode {
@@ -255,6 +263,7 @@ fn run(command: Command) -> ExitCode {
         Command::Tune(args) => return tune::run(&args),
         Command::Tier(args) => return tier::run(&args),
         Command::Backup(args) => return backup::run(&args),
+        Command::Apply(args) => return apply::run(&args),
         Command::Restore(args) => restore::run(&args),
         #[cfg(feature = "uring")]
         Command::Storage(args) => return finish(kafka::storage::output(&args)),
@@ -265,6 +274,7 @@ fn run(command: Command) -> ExitCode {
         Command::Group(args) => terminal::with_clock(None, || group::run(&args)),
         Command::Transaction(args) => terminal::with_clock(None, || transaction::run(&args)),
         Command::DebugBundle(args) => terminal::with_clock(None, || debug_bundle::run(&args)),
+        Command::Export(args) => terminal::with_clock(None, || apply::export::run(&args)),
         Command::Cluster(args) => balance::cluster::run(&args),
         Command::Broker(args) => balance::broker::run(&args),
         Command::Disk(args) => disk::run(&args),

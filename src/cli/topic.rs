@@ -1,5 +1,6 @@
 //! `coreline topic`: creates, lists, describes, alters, deletes and undeletes topics, and deletes their oldest records.
 
+mod guards;
 mod replication_factor;
 mod trash;
 
@@ -24,6 +25,7 @@ use coreline_client::topic_name;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
+use coreline_desired_state::state::is_transient;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -63,6 +65,9 @@ enum Action {
         /// A setting of the new topics, such as retention.ms=7d or segment.bytes=1GiB; may be repeated.
         #[arg(long, value_name = "KEY=VALUE")]
         config: Vec<String>,
+        /// Take the number of partitions, the replication factor and the settings from this topic, unless flags give them.
+        #[arg(long, value_name = "TOPIC")]
+        like: Option<String>,
         /// Succeed if a topic already exists.
         #[arg(long)]
         if_not_exists: bool,
@@ -92,6 +97,9 @@ enum Action {
         /// A setting to reset to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
         delete_config: Vec<String>,
+        /// Change the settings even if that deletes records of a protected topic.
+        #[arg(long)]
+        accept_loss: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -116,6 +124,9 @@ enum Action {
         /// Succeed if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
+        /// Also delete internal topics, such as __consumer_offsets with the offsets of all groups.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -132,12 +143,15 @@ enum Action {
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub fn run(args: &TopicArgs) -> Result<String, String> {
-    let options = args.common.options(TIMEOUT)?;
-    let mut client = Client::connect(&args.common.bootstrap_server, &options)?;
+    let access = args.common.access(TIMEOUT)?;
+    let mut client = Client::connect(&access.servers, &access.options)?;
     match &args.action {
-        Action::Create { names, partitions, replication_factor, config, if_not_exists, dry_run } => {
-            let shape = (partitions.unwrap_or(-1), replication_factor.unwrap_or(-1));
-            let found = create(&mut client, names, shape, config, *if_not_exists, dry_run.mode())?;
+        Action::Create { names, partitions, replication_factor, config, like, if_not_exists, dry_run } => {
+            let (shape, inherited) =
+                like.as_ref().map_or(Ok(((-1, -1), Vec::new())), |like| model(&mut client, like, config))?;
+            let shape = (partitions.unwrap_or(shape.0), replication_factor.unwrap_or(shape.1));
+            let config = [inherited, config.clone()].concat();
+            let found = create(&mut client, names, shape, &config, *if_not_exists, dry_run.mode())?;
             Ok(changes(
                 &found,
                 ("create", "created"),
@@ -148,12 +162,14 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
         }
         Action::List => list(&mut client, args.common.json),
         Action::Describe { names } => describe(&mut client, names, args.common.json),
-        Action::Alter { name, partitions, replication_factor, config, delete_config, dry_run } => {
-            alter(&mut client, name, (*partitions, *replication_factor), (config, delete_config), *dry_run)?;
+        Action::Alter { name, partitions, replication_factor, config, delete_config, accept_loss, dry_run } => {
+            let settings = new_settings(config, delete_config)?;
+            guards::check_loss(&mut client, &access, (name, &settings), *accept_loss)?;
+            alter(&mut client, name, (*partitions, *replication_factor), &settings, *dry_run)?;
             Ok(changes(&[(name.clone(), true)], ("alter", "altered"), str::to_owned, *dry_run, args.common.json))
         }
         Action::DeleteRecords { name, before, partitions, dry_run } => {
-            let servers = &args.common.bootstrap_server;
+            let (servers, options) = (&access.servers, access.options.clone());
             let starts = if dry_run.is_on {
                 let starts = starts_after_deletion(&mut Groups::connect(servers, options)?, name, *before, partitions)?;
                 check_deletable(client, name)?;
@@ -174,7 +190,10 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
         Action::Trash => trash::list(&mut client, args.common.json),
         Action::Undelete(undelete) => trash::undelete(&mut client, undelete, args.common.json),
         Action::Purge(purge) => trash::purge(&mut client, purge, args.common.json),
-        Action::Delete { names, if_exists, dry_run } => {
+        Action::Delete { names, if_exists, force, dry_run } => {
+            if !force {
+                guards::check_not_internal(&access, names)?;
+            }
             let found = delete(&mut client, names, *if_exists, *dry_run)?;
             Ok(changes(&found, ("delete", "deleted"), |name| not_found("topic", name), *dry_run, args.common.json))
         }
@@ -245,6 +264,19 @@ pub(super) fn create(
     let done = changes.iter().filter(|(_, is_created)| *is_created).map(|(name, _)| name);
     DryRun { is_on: mode == Mode::ValidateOnly }.check_changes(("created", "would create"), done, &failed)?;
     Ok(changes)
+}
+
+/// Returns the numbers of partitions and replicas of a topic, and those of its settings that `config` does not replace.
+fn model(client: &mut Client, name: &String, config: &[String]) -> Result<((i32, i16), Vec<String>), String> {
+    let found = metadata(client, std::slice::from_ref(name))?;
+    let partitions: Vec<_> = found.topics.iter().flat_map(|topic| &topic.partitions).collect();
+    // A partition that is being reassigned has more replicas.
+    let replicas = partitions.iter().map(|partition| partition.replica_nodes.len()).min();
+    let shape =
+        (partitions.len().try_into().unwrap_or(-1), replicas.and_then(|count| count.try_into().ok()).unwrap_or(-1));
+    let is_replaced = |key: &str| config.iter().any(|one| one.split('=').next() == Some(key));
+    let own = own_settings(client, name)?.into_iter().filter(|(key, _)| !is_transient(key) && !is_replaced(key));
+    Ok((shape, own.map(|(key, value)| format!("{key}={value}")).collect()))
 }
 
 /// Warns of new topics that got one replica by default, although the cluster could hold more.
@@ -378,19 +410,24 @@ fn describe(client: &mut Client, names: &[String], as_json: bool) -> Result<Stri
     Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
 }
 
+/// A key with its new value; `None` resets the setting.
+type NewSetting<'a> = (&'a str, Option<String>);
+
+fn new_settings<'a>(config: &'a [String], delete_config: &'a [String]) -> Result<Vec<NewSetting<'a>>, String> {
+    let changed = config.iter().map(|one| setting(one).map(|(key, value)| (key, Some(value))));
+    changed.chain(delete_config.iter().map(|key| Ok((key.as_str(), None)))).collect()
+}
+
 fn alter(
     client: &mut Client,
     name: &str,
     (partitions, replicas): (Option<i32>, Option<u16>),
-    (config, delete_config): (&[String], &[String]),
+    changes: &[NewSetting<'_>],
     dry_run: DryRun,
 ) -> Result<(), String> {
-    if partitions.is_none() && replicas.is_none() && config.is_empty() && delete_config.is_empty() {
+    if partitions.is_none() && replicas.is_none() && changes.is_empty() {
         return Err("expected --partitions, --replication-factor, --config or --delete-config".to_owned());
     }
-    let changed = config.iter().map(|one| setting(one).map(|(key, value)| (key, Some(value))));
-    let mut changes = changed.collect::<Result<Vec<_>, _>>()?;
-    changes.extend(delete_config.iter().map(|key| (key.as_str(), None)));
     if !changes.is_empty()
         && let Some(wrong) = change_settings(
             client,
@@ -405,11 +442,18 @@ fn alter(
     if let Some(count) = partitions {
         add_partitions(client, name, count, dry_run.mode())?;
     }
-    if let Some(factor) = replicas {
-        let found = metadata(client, &[name.to_owned()])?;
-        replication_factor::change(client, name, &found, factor.into(), dry_run)?;
-    }
-    Ok(())
+    replicas.map_or(Ok(()), |factor| change_replication_factor(client, name, factor, dry_run))
+}
+
+/// Starts the reassignments that give each partition of a topic this number of replicas.
+pub(super) fn change_replication_factor(
+    client: &mut Client,
+    name: &str,
+    factor: u16,
+    dry_run: DryRun,
+) -> Result<(), String> {
+    let found = metadata(client, &[name.to_owned()])?;
+    replication_factor::change(client, name, &found, factor.into(), dry_run)
 }
 
 /// Formats the log start offsets of partitions.

@@ -1,11 +1,15 @@
-//! `coreline user`: lists, creates and deletes the users who authenticate by SCRAM, and changes their passwords.
+//! `coreline user`: lists, creates and deletes the users who authenticate by SCRAM, and changes their passwords. It
+//! also closes the connections of any user.
 
-use super::table::table;
+use super::table::{joined, table};
 use super::{CommonArgs, terminal, text_input};
 use crate::dry_run::DryRun;
-use coreline_client::in_words::{not_found, printable};
+use coreline_client::check_code;
+use coreline_client::each_node::{brokers, on_each};
+use coreline_client::in_words::{counted, not_found, printable};
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, credentials, delete_credentials, users};
 use coreline_connection::Client;
+use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
 use coreline_security::Secret;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ITERATIONS;
@@ -17,7 +21,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// List, create and delete SCRAM users, and change their passwords.
+/// List, create and delete SCRAM users, change their passwords, and close a user's connections.
 #[derive(Debug, clap::Args)]
 pub struct UserArgs {
     #[command(flatten)]
@@ -40,13 +44,20 @@ enum Action {
         #[arg(long)]
         create: bool,
     },
-    /// Delete the credentials of a user. Its ACLs, roles and quotas remain.
+    /// Delete the credentials of a user. Its ACLs, roles and quotas remain, and so do its connections until 'user disconnect'.
     Delete {
         /// The name of the user, without User:.
         name: String,
         /// Delete only the credential for this mechanism; may be repeated.
         #[arg(long, value_parser = parse_mechanism)]
         mechanism: Vec<ScramHash>,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
+    /// Close the connections of a user on all brokers, however it has authenticated. With valid credentials, it can reconnect.
+    Disconnect {
+        /// The name of the user, as in ACLs, with or without User:.
+        name: String,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -88,6 +99,7 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
+        Action::Disconnect { name, dry_run } => return disconnect(&args.common, name, *dry_run),
         Action::Create(password) => (
             &password.name,
             password.dry_run.words("Created", "Would create"),
@@ -109,6 +121,12 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
                 return Err(format!("{} for user {}", not_found("credential", hash.name()), printable(name)));
             }
             dry_run.or_else(|| delete_credentials(&mut client, name, &deleted))?;
+            if !dry_run.is_on {
+                let name = printable(name);
+                terminal::note(format_args!(
+                    "Its connections stay open until you run 'coreline user disconnect {name}'."
+                ));
+            }
             (name, dry_run.words("Deleted", "Would delete"), deleted)
         }
     };
@@ -117,6 +135,34 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
         return Ok(format!("{}\n", json!({ "name": name, "mechanisms": mechanisms })));
     }
     Ok(format!("{done} user {} for {}.\n", printable(name), mechanisms.join(" and ")))
+}
+
+/// Fails if a broker cannot be asked, even a fenced one: it may still serve the user.
+fn disconnect(common: &CommonArgs, name: &str, dry_run: DryRun) -> Result<String, String> {
+    let name = name.strip_prefix("User:").unwrap_or(name);
+    let request = CloseConnectionsRequest::new(&format!("User:{name}"), dry_run.is_on);
+    let mut nodes = brokers(&common.access(TIMEOUT)?, &[])?;
+    let results = on_each(&mut nodes, |node| {
+        let response = node.client()?.call_version(&request, close_connections::VERSION);
+        let response = response.map_err(|why| format!("{why} (it may be older than Coreline 0.5.0)"))?;
+        Ok(check_code(response.error_code, None).map(|()| response.connections)?)
+    });
+    let count: i64 = results.iter().flatten().sum();
+    let done = format!(
+        "{} {} of user {}",
+        dry_run.words("Closed", "Would close"),
+        counted(count, "connection"),
+        printable(name)
+    );
+    let failed = nodes
+        .iter()
+        .zip(&results)
+        .filter_map(|(node, result)| Some(format!("broker {}: {}", node.id, result.as_ref().err()?)));
+    match joined(failed, "; ") {
+        failed if !failed.is_empty() => Err(format!("{failed}. {done} on the other brokers")),
+        _ if common.json => Ok(format!("{}\n", json!({ "name": name, "connections": count }))),
+        _ => Ok(format!("{done} on {}.\n", counted(nodes.len(), "broker"))),
+    }
 }
 
 fn unknown(name: &str) -> String {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use coreline_connection::{FetchedBatch, FetchedBatches};
 use coreline_formats::log::batch::{BatchError, Compression, RecordBatchHeader, check_crc, for_each_record};
+use coreline_formats::log::txn_marker::read_marker;
 use std::collections::BTreeMap;
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
@@ -24,6 +25,15 @@ pub struct Record {
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
+/// A batch of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionStep {
+    /// Records, with the offset of the first one that was returned.
+    Records { first: i64 },
+    /// The marker.
+    End { is_aborted: bool },
+}
+
 /// The result of a fetch for one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fetched {
@@ -35,6 +45,8 @@ pub struct Fetched {
     pub next_offset: Option<i64>,
     /// For a share group, the last offset and the delivery count of each acquired range.
     pub deliveries: BTreeMap<i64, i16>,
+    /// The batches of transactions, in order, each with its producer id.
+    pub transactions: Vec<(i64, TransactionStep)>,
 }
 
 impl Fetched {
@@ -48,8 +60,17 @@ impl Fetched {
         let mut found = Self { topic, partition, ..Self::default() };
         for batch in fetched.complete() {
             let decoded = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
-                let records =
-                    if is_hidden { Vec::new() } else { decode_batch(&header, &fetched.batches.slice(range), from)? };
+                let bytes = fetched.batches.slice(range);
+                let records = if is_hidden { Vec::new() } else { decode_batch(&header, &bytes, from)? };
+                let step = match records.first() {
+                    Some(first) => {
+                        header.is_transactional().then_some(TransactionStep::Records { first: first.offset })
+                    }
+                    None => {
+                        read_marker(&header, &bytes).map(|marker| TransactionStep::End { is_aborted: !marker.commit })
+                    }
+                };
+                found.transactions.extend(step.map(|step| (header.producer_id.0, step)));
                 Ok((records, header.next_offset().0))
             });
             match decoded {

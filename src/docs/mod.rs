@@ -20,6 +20,7 @@ macro_rules! pages {
 
 pages! {
     index: "README.md",
+    apply: "apply.md",
     architecture: "architecture.md",
     audit: "audit.md",
     balancing: "balancing.md",

@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use std::fmt::Write as _;
 
 /// The commands by task.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     ("Set up and run a node", &["start", "demo", "dev", "config", "storage", "tune", "registry", "manual"]),
     ("Work with topics and their clients", &["topic", "produce", "consume", "group", "transaction", "schema"]),
     (
@@ -22,6 +22,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["cluster", "broker", "rack", "disk", "setting", "feature", "reassignment", "quorum", "partition"],
     ),
     ("Secure it", &["tls", "user", "role", "acl", "quota", "audit"]),
+    ("Keep topics and rights in a file", &["export", "apply"]),
     ("Monitor and repair it", &["status", "top", "latency", "log-level", "debug-bundle", "log"]),
     ("Migrate, tier and restore", &["import", "mirror", "tier", "backup", "restore"]),
     ("Measure", &["self-test", "bench"]),

@@ -5,7 +5,7 @@ use clap::{Arg, FromArgMatches};
 
 /// The commands that change nothing.
 const READ_ONLY: &str = "acl list, audit, backup list, backup verify, bench page, bench table, broker list, config check, \
-    config show, disk list, \
+    config show, disk list, export, \
     feature list, group describe, group list, group members, group state, latency, log dump, log stray list, log verify, \
     mirror describe, mirror list, mirror plan, mirror verify, partition describe, quorum describe, quota list, \
     reassignment list, reassignment plan, schema check, schema list, schema show, setting list, status, \

@@ -90,6 +90,11 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "audit_schemas", run: audit::schema_record, seeds: audit::schema_record_seeds },
     Target { name: "audit_event", run: coreline::cli::fuzz_audit_event, seeds: audit::event_seeds },
     Target {
+        name: "desired_state",
+        run: coreline::cli::fuzz_desired_state,
+        seeds: || vec![include_bytes!("../../../desired-state/testdata/shop.yaml").to_vec()],
+    },
+    Target {
         name: "mirror_source",
         run: coreline::mirror::fuzz::source_response,
         seeds: coreline::mirror::fuzz::seeds,

@@ -1,0 +1,132 @@
+//! Everything that is found out about a plan before its first change.
+
+use super::cluster::Cluster;
+use super::requests;
+use crate::likely_mistakes::settings_of_a_broker;
+use crate::record_loss::{self, Losses};
+use coreline_client::topic_changes::Mode;
+use coreline_client::users::random_salt;
+use coreline_client::{call_coreline, record_json};
+use coreline_connection::{Client, ConnectOptions};
+use coreline_desired_state::access::{Rights, User, ineffective_denial};
+use coreline_desired_state::plan::{Edits, Plan};
+use coreline_desired_state::retention::{Changes, Cut, decides};
+use coreline_desired_state::state::{File, Item, Problem, State};
+use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
+use coreline_security::Principal;
+use coreline_security::acl_binding::Operation;
+use coreline_security::roles::ENABLE;
+use kafka_protocol::messages::DescribeClusterRequest;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// The consequences of a plan.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// With any of these, nothing is changed.
+    pub(super) problems: Vec<Problem>,
+    pub(super) warnings: Vec<Problem>,
+    pub(super) losses: Losses,
+    pub(super) exposures: Vec<String>,
+}
+
+/// Checks a plan that leads from the state `now` to a file. `named` is the user's principal, if the command line has it.
+pub(super) fn check(
+    cluster: &mut Cluster,
+    (file, now): (&File, &State),
+    plan: &Plan,
+    named: Option<&Principal>,
+) -> Result<Findings, String> {
+    let mut found = Findings { problems: plan.problems.clone(), ..Findings::default() };
+    if now.acls.is_none() && file.state.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
+        let why = "the cluster has no authorizer: set authorizer.class.name on all nodes, or remove the section acls";
+        found.problems.push(file.problem(&Item::Section("acls"), why));
+    }
+    if now.roles.is_none() && file.state.roles.as_ref().is_some_and(|roles| !roles.is_empty()) {
+        found.problems.push(file.problem(&Item::Section("roles"), "Kafka has no roles: remove the section roles"));
+    }
+    found.problems.extend(requests::send(&mut cluster.client, file, plan, Mode::ValidateOnly)?);
+    found.losses = losses(cluster, plan)?;
+
+    let rights = Rights::of(now, cluster.are_groups_on == Some(true));
+    let are_groups_off = cluster.are_groups_on.is_some() && !rights.are_groups_on_after(plan);
+    for acl in file.state.acls.iter().flatten() {
+        found
+            .warnings
+            .extend(ineffective_denial(acl, are_groups_off).map(|why| file.problem(&Item::Acl(acl.clone()), why)));
+    }
+    if are_groups_off && !plan.added_members.is_empty() {
+        let why = format!("roles have no effect without the setting {ENABLE}: true");
+        found.warnings.push(file.problem(&Item::Section("roles"), why));
+    }
+    let changes_acls = plan.added_acls.len() + plan.removed_acls.len() > 0;
+    let changes_roles = plan.added_members.len() + plan.removed_members.len() > 0 || plan.settings.contains_key(ENABLE);
+    if now.acls.is_some() && (changes_acls || changes_roles) {
+        found.exposures = rights.exposures(plan);
+        let section = Item::Section(if changes_acls { "acls" } else { "roles" });
+        found.problems.extend(refusal_of_rights(cluster, &rights, plan, named)?.map(|why| file.problem(&section, why)));
+    }
+    Ok(found)
+}
+
+fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, String> {
+    let values =
+        |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).collect() };
+    let mut of_topics = BTreeMap::new();
+    if plan.settings.keys().any(|key| decides(key)) {
+        of_topics.extend(cluster.client.metadata(None)?.topics.into_keys().map(|name| (name, Changes::new())));
+    }
+    of_topics.extend(plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))));
+    let mut cuts = record_loss::cuts(&mut cluster.client, &of_topics, &values(&plan.settings))?;
+    cuts.extend(plan.deleted_topics.iter().map(|name| (name.clone(), Cut::ALL)));
+    record_loss::count(&cluster.access, &cuts)
+}
+
+/// Says why the user may not change the rights as planned. The APIs for ACLs cannot validate a request.
+fn refusal_of_rights(
+    cluster: &mut Cluster,
+    rights: &Rights,
+    plan: &Plan,
+    named: Option<&Principal>,
+) -> Result<Option<String>, String> {
+    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    if cluster.client.call(&request)?.cluster_authorized_operations & (1 << Operation::Alter.code()) == 0 {
+        return Ok(Some("changing ACLs or roles needs the Alter permission on the cluster".to_owned()));
+    }
+    let user = user(cluster, named)?;
+    Ok(rights.locked_out(plan, &user).map(|who| {
+        let remedy = "keep an ACL that allows it Alter on the cluster and none that denies it, or run the command as a super user";
+        match &user.principal {
+            Some(own) if *own == who => format!("this would lock out your own user {who}: {remedy}"),
+            Some(_) => format!("this would lock out {who}, to which you may belong: {remedy}"),
+            None => format!("this would lock out {who}, which may be you: name your own user with --principal"),
+        }
+    }))
+}
+
+fn user(cluster: &mut Cluster, named: Option<&Principal>) -> Result<User, String> {
+    let mut user = User { super_users: Some(Vec::new()), ..User::default() };
+    // A super user may read the settings. Kafka lists those of its authorizer only if they are set, and hides their values.
+    if let Some(mut settings) = settings_of_a_broker(&cluster.access) {
+        let mut value = |key: &str| settings.remove(key).unwrap_or(Some(String::new()));
+        user.super_users =
+            value("super.users").map(|all| all.split(';').filter_map(|one| Principal::parse(one.trim())).collect());
+        user.is_open = value("allow.everyone.if.no.acl.found").map(|text| text.trim().eq_ignore_ascii_case("true"));
+    }
+    if cluster.is_coreline()? {
+        // Only the broker knows what it has made of a certificate or a token, and from which address it sees the client.
+        let client_id = format!("coreline-apply-{}", record_json::to_hex(&random_salt()?));
+        let options = ConnectOptions { client_id: client_id.clone(), ..cluster.access.options.clone() };
+        let mut client = Client::connect(&cluster.access.servers, options)?;
+        if let Some(own) =
+            call_coreline(&mut client, &DescribeConnectionsRequest { filter: client_id })?.connections.first()
+        {
+            user.principal = Principal::parse(&own.principal);
+            user.address = own.address.parse().ok().map(|address: SocketAddr| address.ip().to_canonical());
+        }
+    }
+    let security = &cluster.access.options.security;
+    let anonymous = (security.login.is_none() && security.tls.is_none()).then(Principal::anonymous);
+    user.principal = user.principal.or(named.cloned()).or(anonymous);
+    Ok(user)
+}

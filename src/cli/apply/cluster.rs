@@ -1,0 +1,200 @@
+//! Reads the state of a cluster of Coreline or Kafka. What the user may not read is an error, and never taken for nothing.
+
+use crate::acl::acl_of;
+use crate::kafka::configs::{Kind, is_set_on_entity, settings};
+use crate::mirror::is_read_only;
+use crate::record_loss::describe_topics;
+use coreline_client::reassignments::visible_reassignments;
+use coreline_client::{ClusterAccess, Trouble, acls, call_coreline, check_code, error_reason, mirrors};
+use coreline_connection::Client;
+use coreline_desired_state::state::{File, Members, Quotas, Settings, State, Topic, is_internal, is_secret};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::protocol::roles::DescribeRolesRequest;
+use coreline_security::Acl;
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::roles::ENABLE;
+use kafka_protocol::messages::DescribeClientQuotasRequest;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
+use kafka_protocol::protocol::StrBytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What to read. Each part needs its own permission.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sections {
+    pub(super) settings: bool,
+    pub(super) topics: bool,
+    /// ACLs and roles.
+    pub(super) rights: bool,
+    pub(super) quotas: bool,
+}
+
+impl Sections {
+    pub(super) fn needed_by(File { state, prefixes, .. }: &File) -> Self {
+        let may_switch_groups =
+            state.settings.as_ref().is_some_and(|own| own.contains_key(ENABLE) || prefixes.claim(""));
+        Self {
+            settings: state.settings.is_some(),
+            topics: state.topics.is_some(),
+            rights: state.acls.is_some() || state.roles.is_some() || may_switch_groups,
+            quotas: state.quotas.is_some(),
+        }
+    }
+}
+
+/// A connection, and what has been learnt through it besides the state.
+pub(super) struct Cluster {
+    pub(super) access: ClusterAccess,
+    pub(super) client: Client,
+    /// The keys of the settings that were left out.
+    pub(super) secrets: BTreeSet<String>,
+    /// Whether ACLs for groups and roles have an effect; `None` unless roles were read.
+    pub(super) are_groups_on: Option<bool>,
+    is_coreline: Option<bool>,
+}
+
+impl Cluster {
+    pub(super) fn connect(access: ClusterAccess) -> Result<Self, String> {
+        let client = Client::connect(&access.servers, &access.options)?;
+        Ok(Self { access, client, secrets: BTreeSet::new(), are_groups_on: None, is_coreline: None })
+    }
+
+    /// Reads sections, and of the topics those that are `wanted`. ACLs are missing without an authorizer, and roles on Kafka.
+    pub(super) fn state(&mut self, sections: Sections, wanted: impl Fn(&str) -> bool) -> Result<State, String> {
+        let about = |what: &'static str| move |why: String| format!("failed to read the {what}: {why}");
+        let mut state = State::default();
+        if sections.topics {
+            state.topics = Some(self.topics(wanted).map_err(about("topics"))?);
+        }
+        if sections.settings {
+            let all = settings(&mut self.client, Kind::Broker, "").map_err(about("settings of the cluster"))?;
+            state.settings = Some(own_settings(Kind::Broker, &all, &mut self.secrets));
+        }
+        if sections.rights {
+            state.acls = self.acls().map_err(about("ACLs"))?;
+            state.roles = self.roles().map_err(about("roles"))?;
+        }
+        if sections.quotas {
+            state.quotas = Some(self.quotas().map_err(about("quotas"))?);
+        }
+        Ok(state)
+    }
+
+    /// Returns false for Kafka. The settings of any topic tell that; otherwise Kafka closes the connection at an unknown API.
+    pub(super) fn is_coreline(&mut self) -> Result<bool, String> {
+        if let Some(known) = self.is_coreline {
+            return Ok(known);
+        }
+        let mut client = Client::connect(&self.access.servers, &self.access.options)?;
+        match client.call_version(&DescribeNodeRequest, 0) {
+            Err(error) if !error.is_disconnect() => Err(error.into()),
+            response => Ok(*self.is_coreline.insert(response.is_ok())),
+        }
+    }
+
+    pub(super) fn mirrored_topics(&mut self) -> Result<BTreeSet<String>, String> {
+        if !self.is_coreline()? {
+            return Ok(BTreeSet::new());
+        }
+        let mirrors = mirrors::describe(&mut self.client, "")
+            .map_err(|why| format!("failed to find out which topics are mirrored, which --prune must spare: {why}"))?;
+        Ok(mirrors.into_iter().flat_map(|mirror| mirror.topics).filter(is_read_only).map(|topic| topic.name).collect())
+    }
+
+    fn topics(&mut self, wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, Topic>, String> {
+        let mut listed = self.client.metadata(None)?.topics;
+        listed.retain(|name, topic| !topic.internal && !is_internal(name) && wanted(name));
+        let moving = visible_reassignments(&mut self.client)?;
+        let (names, mut topics): (Vec<&str>, _) = (listed.keys().map(String::as_str).collect(), BTreeMap::new());
+        let Self { client, secrets, is_coreline, .. } = self;
+        describe_topics(client, &names, None, |name, settings| {
+            let Some(topic) = listed.get(name) else { return };
+            is_coreline.get_or_insert_with(|| settings.iter().any(|one| one.name.starts_with("coreline.")));
+            // A reassignment counts as complete, so that it is not started again.
+            let leaving = |index| moving.get(&(name.to_owned(), index)).map_or(0, |going_on| going_on.removing.len());
+            let factors: BTreeSet<usize> = (0..)
+                .zip(&topic.replicas)
+                .map(|(index, replicas)| replicas.len().saturating_sub(leaving(index)))
+                .collect();
+            let factor = factors.first().filter(|_| factors.len() == 1).and_then(|factor| i16::try_from(*factor).ok());
+            let partitions = i32::try_from(topic.replicas.len()).ok().filter(|count| *count > 0);
+            let config = own_settings(Kind::Topic, settings, secrets);
+            topics.insert(name.to_owned(), Topic { partitions, replication_factor: factor, config });
+        })?;
+        Ok(topics)
+    }
+
+    fn acls(&mut self) -> Result<Option<BTreeSet<Acl>>, String> {
+        let found = match acls::describe(&mut self.client, &BTreeSet::new(), error_reason) {
+            Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => return Ok(None),
+            found => found?,
+        };
+        let all = found.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| (resource, entry)));
+        let known = all.map(|(resource, entry)| {
+            acl_of(resource, entry).ok_or_else(|| format!("this version does not know the ACL {entry} of {resource}"))
+        });
+        known.collect::<Result<_, _>>().map(Some)
+    }
+
+    fn roles(&mut self) -> Result<Option<Members>, String> {
+        if !self.is_coreline()? {
+            return Ok(None);
+        }
+        let response = call_coreline(&mut self.client, &DescribeRolesRequest::default())?;
+        if response.error_code != 0 {
+            return Err(error_reason(response.error_code, response.error_message.as_deref()));
+        }
+        self.are_groups_on = Some(response.is_enabled);
+        let mut roles = Members::new();
+        for (role, user) in response.members {
+            roles.entry(role).or_default().insert(user);
+        }
+        Ok(Some(roles))
+    }
+
+    fn quotas(&mut self) -> Result<Quotas, String> {
+        let response = self.client.call(&DescribeClientQuotasRequest::default())?;
+        check_code(response.error_code, response.error_message.as_ref())?;
+        let mut quotas = Quotas::new();
+        for entry in response.entries.unwrap_or_default() {
+            let entity = entity_of(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
+            for quota in &entry.values {
+                let known = QuotaKey::parse(&quota.key).zip(QuotaLimit::new(quota.value));
+                let (key, limit) =
+                    known.ok_or_else(|| format!("this version does not know the quota {}", quota.key))?;
+                quotas.entry(entity.clone()).or_default().insert(key, limit);
+            }
+        }
+        Ok(quotas)
+    }
+}
+
+/// Returns the values that are set on a topic or for all brokers, and adds the keys of those that are left out to `secrets`.
+fn own_settings(kind: Kind, all: &[Setting], secrets: &mut BTreeSet<String>) -> Settings {
+    let mut own = Settings::new();
+    for setting in all.iter().filter(|setting| is_set_on_entity(kind, "", setting.config_source)) {
+        let key = setting.name.to_string();
+        match setting.value.as_deref().filter(|value| !setting.is_sensitive && !is_secret(&key, value)) {
+            Some(value) => drop(own.insert(key, value.to_owned())),
+            None => drop(secrets.insert(key)),
+        }
+    }
+    own
+}
+
+/// Reads the entity of a quota from the types and the names of its parts.
+pub(super) fn entity_of<'a>(
+    parts: impl Iterator<Item = (&'a StrBytes, &'a Option<StrBytes>)>,
+) -> Result<QuotaEntity, String> {
+    let mut entity = QuotaEntity::default();
+    for (kind, name) in parts {
+        let place = match kind.as_str() {
+            "user" => &mut entity.user,
+            "client-id" => &mut entity.client_id,
+            "ip" => &mut entity.ip,
+            other => return Err(format!("this version does not know the entity type {other:?}")),
+        };
+        *place = Some(name.as_ref().map_or(EntityPart::Default, |name| EntityPart::Named(name.to_string())));
+    }
+    Ok(entity)
+}

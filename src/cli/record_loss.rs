@@ -1,0 +1,124 @@
+//! Counts the records that a change would delete, for `topic alter` and `apply`. `coreline_desired_state::retention` has the rules.
+
+use coreline_client::groups::TopicPartition;
+use coreline_client::in_words::counted;
+use coreline_client::leaders::Leaders;
+use coreline_client::settings::TOPIC;
+use coreline_client::topic_changes::check;
+use coreline_client::{ClusterAccess, Trouble, grouped, now_ms, str_bytes};
+use coreline_connection::{Client, OffsetSpec};
+use coreline_desired_state::retention::{Changes, Cut, KEYS, Log, Sources, decides};
+use coreline_formats::error_code::ErrorCode;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The topics in one DescribeConfigs request. Each takes about 3 KiB in the response.
+const TOPICS_MAX: usize = 500;
+/// Records that expire this soon after the change count, too: nobody could undo it in time.
+const SOON_MS: i64 = 60_000;
+/// The leader of a new partition is ready within moments.
+const ATTEMPTS: u32 = 10;
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The topics that would lose records, each with their number; `None` if a leader has not told it.
+pub(crate) type Losses = BTreeMap<String, Option<i64>>;
+
+/// Passes the settings of each topic that exists to `take`: all, or these `keys` with their synonyms.
+pub(crate) fn describe_topics(
+    client: &mut Client,
+    names: &[&str],
+    keys: Option<&[&str]>,
+    mut take: impl FnMut(&str, &[Setting]),
+) -> Result<(), String> {
+    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
+    let resource = resource.with_configuration_keys(keys.map(|keys| keys.iter().copied().map(str_bytes).collect()));
+    for some in names.chunks(TOPICS_MAX) {
+        let resources = some.iter().map(|name| resource.clone().with_resource_name(str_bytes(name))).collect();
+        let request = DescribeConfigsRequest::default().with_resources(resources).with_include_synonyms(keys.is_some());
+        for found in client.call(&request)?.results {
+            if found.error_code != ErrorCode::UnknownTopicOrPartition.code() {
+                check(&found.resource_name, found.error_code, found.error_message.as_ref())?;
+                take(&found.resource_name, &found.configs);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the topics whose rules get stricter. `of_topics` has each topic that the changes `of_cluster` may reach.
+pub(crate) fn cuts(
+    client: &mut Client,
+    of_topics: &BTreeMap<String, Changes>,
+    of_cluster: &Changes,
+) -> Result<BTreeMap<String, Cut>, String> {
+    let matters = |changes: &Changes| changes.keys().any(|key| decides(key));
+    let reaches_all = matters(of_cluster);
+    let names = of_topics.iter().filter(|(_, changes)| reaches_all || matters(changes)).map(|(name, _)| name.as_str());
+    let mut cuts = BTreeMap::new();
+    describe_topics(client, &names.collect::<Vec<_>>(), Some(&KEYS), |name, settings| {
+        let synonyms = settings.iter().flat_map(|setting| &setting.synonyms);
+        let values =
+            synonyms.filter_map(|one| Some(((one.name.to_string(), one.source), one.value.as_ref()?.to_string())));
+        let before = Sources(values.collect());
+        let cut = of_topics.get(name).and_then(|changes| before.tightened(&before.changed(changes, of_cluster)));
+        cuts.extend(cut.map(|cut| (name.to_owned(), cut)));
+    })?;
+    Ok(cuts)
+}
+
+/// Asks the leaders how many records the cuts put at risk.
+pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Result<Losses, String> {
+    if cuts.is_empty() {
+        return Ok(Losses::new());
+    }
+    let mut leaders = Leaders::connect(&access.servers, &access.options)?;
+    let (partitions, starts) = log_starts(&mut leaders, &cuts.keys().map(String::as_str).collect::<Vec<_>>())?;
+    let reached: Vec<TopicPartition> = starts.keys().cloned().collect();
+    let cut_of = |at: &TopicPartition| cuts.get(&at.0).copied().unwrap_or(Cut::ALL);
+    let ends = leaders.offsets(&reached, OffsetSpec::Latest, false).known();
+    let sized: Vec<TopicPartition> = reached.iter().filter(|at| cut_of(at).bytes.is_some()).cloned().collect();
+    let (sizes, mut young) = (leaders.sizes(&sized).known(), BTreeMap::new());
+    for (age_ms, some) in grouped(reached.iter().filter_map(|at| Some((cut_of(at).age_ms?, at.clone())))) {
+        let since = OffsetSpec::At((now_ms() + SOON_MS).saturating_sub(age_ms).max(0));
+        young.extend(leaders.offsets(&some, since, false).known());
+    }
+    let records = |at: &TopicPartition| {
+        let first_young = young.get(at).copied().filter(|offset| *offset >= 0);
+        let bytes = sizes.get(at).map(|size| size.local.saturating_add(size.remote.unwrap_or(0)));
+        Some(cut_of(at).records(Log { start: *starts.get(at)?, end: *ends.get(at)?, first_young, bytes }))
+    };
+    let by_topic = grouped(partitions.iter().map(|at| (at.0.as_str(), records(at))));
+    let sum = |name: &str| by_topic.get(name)?.iter().try_fold(0_i64, |sum, one| Some(sum.saturating_add((*one)?)));
+    Ok(cuts.keys().map(|name| (name.clone(), sum(name))).filter(|(_, records)| *records != Some(0)).collect())
+}
+
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Returns the partitions of topics, and the log start offsets of those whose leaders respond.
+fn log_starts(leaders: &mut Leaders, names: &[&str]) -> Result<(Vec<TopicPartition>, Offsets), String> {
+    let mut attempt = 1;
+    loop {
+        let topics = leaders.refresh(Some(names))?.topics.iter();
+        let partitions: Vec<TopicPartition> = topics
+            .flat_map(|(name, topic)| (0..).zip(&topic.leaders).map(|(index, _)| (name.clone(), index)))
+            .collect();
+        let starts = leaders.offsets(&partitions, OffsetSpec::Earliest, false);
+        let may_pass = starts.partitions.values().any(|start| matches!(start, Err(Trouble::Passing(_))));
+        if !may_pass || starts.unanswered.is_some() || attempt == ATTEMPTS {
+            return Ok((partitions, starts.known()));
+        }
+        attempt += 1;
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Returns a loss in words, such as `deletes up to 100 records of orders`.
+pub(crate) fn in_words(topic: &str, records: Option<i64>) -> String {
+    match records {
+        Some(records) => format!("deletes up to {} of {topic}", counted(records, "record")),
+        None => format!("may delete records of {topic}, which could not be counted"),
+    }
+}
