@@ -144,12 +144,8 @@ impl Rights {
             Some(principal) if has_rights(&(principal.clone(), user.address)) => {
                 vec![(principal.clone(), user.address)]
             }
-            // No ACL that is known to be for the user explains its rights: a group in its token does, or it is a super user.
-            Some(_) => named
-                .filter(|(other, _)| {
-                    other.is_group() || user.address.is_none() && Some(other) == user.principal.as_ref()
-                })
-                .collect(),
+            // Its rights come from an ACL for its unknown address, from a group in its token, or from being a super user.
+            Some(own) => named.filter(|(other, _)| other == own || other.is_group()).collect(),
             None => named.chain([(Principal::user(WILDCARD), user.address)]).collect(),
         };
         candidates.into_iter().find(|one| has_rights(one) && loses_them(one)).map(|(principal, _)| principal)

@@ -16,8 +16,12 @@ use coreline_config::deletion::{GUARDS, is_protected};
 use coreline_config::founding::STRICT;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};
-use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::acl_hosts::address;
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+const EXPLICIT: &str = "it guards against mistakes, so only another value in the file changes it";
 
 /// The value before and after a change; `None` if it is not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +90,10 @@ fn set_values(wanted: &Settings, now: &Settings) -> Edits {
     differing.map(|(key, to)| (key.clone(), Edit { from: now.get(key).cloned(), to: Some(to.clone()) })).collect()
 }
 
+fn address_of(entity: &QuotaEntity) -> Option<IpAddr> {
+    if let EntityPart::Named(text) = entity.ip.as_ref()? { address(text) } else { None }
+}
+
 impl Planner<'_> {
     /// Decides about something that the file lacks. If it stays, that is noted.
     fn deletes(&mut self, what: &str, is_claimed: bool, guard: Option<&str>) -> bool {
@@ -118,6 +126,14 @@ impl Planner<'_> {
             match now.get(name) {
                 Some(existing) => self.topic(name, topic, existing),
                 None => drop(self.plan.new_topics.insert(name.clone(), topic.clone())),
+            }
+        }
+        // Brokers validate a new name only against those that exist.
+        let mut by_metric_name = BTreeMap::new();
+        for name in self.plan.new_topics.keys() {
+            if let Some(other) = by_metric_name.insert(name.replace('.', "_"), name) {
+                let why = format!("{name} collides with {other}, because . and _ count as the same: rename one");
+                self.plan.problems.push(file.problem(&Item::Topic(name.clone()), why));
             }
         }
         for (name, topic) in now.iter().filter(|(name, _)| !wanted.contains_key(*name) && file.prefixes.claim(name)) {
@@ -194,7 +210,11 @@ impl Planner<'_> {
     fn quotas(&mut self, cluster: &State) {
         let file = self.file;
         let (Some(wanted), Some(now)) = (&file.state.quotas, &cluster.quotas) else { return };
-        for (entity, limits) in wanted {
+        // An IPv6 address has several spellings, and the cluster's one counts.
+        let by_address: BTreeMap<_, _> = now.keys().filter_map(|entity| Some((address_of(entity)?, entity))).collect();
+        let spelt = |entity| address_of(entity).and_then(|ip| by_address.get(&ip).copied()).unwrap_or(entity);
+        let wanted: BTreeMap<_, _> = wanted.iter().map(|(entity, limits)| (spelt(entity).clone(), limits)).collect();
+        for (entity, &limits) in &wanted {
             for (key, to) in limits {
                 let from = now.get(entity).and_then(|limits| limits.get(key)).copied();
                 if from != Some(*to) {
@@ -217,5 +237,3 @@ impl Planner<'_> {
         }
     }
 }
-
-const EXPLICIT: &str = "it guards against mistakes, so only another value in the file changes it";

@@ -325,7 +325,7 @@ fn resource(field: &Entry) -> Result<(ResourceKind, PatternKind, &str), Problem>
         );
     };
     match (kind, field.text()?) {
-        (ResourceKind::Cluster, "true" | CLUSTER_NAME) => Ok((kind, pattern, CLUSTER_NAME)),
+        (ResourceKind::Cluster, "true" | "True" | "TRUE" | CLUSTER_NAME) => Ok((kind, pattern, CLUSTER_NAME)),
         (ResourceKind::Cluster, _) => Err(field.wrong("expected true")),
         (_, "") => Err(field.wrong("expected a name; the name \"*\" stands for all")),
         (_, name) => Ok((kind, pattern, name)),
@@ -334,7 +334,7 @@ fn resource(field: &Entry) -> Result<(ResourceKind, PatternKind, &str), Problem>
 
 fn entity_part(field: &Entry) -> Result<EntityPart, Problem> {
     match (field.key.as_str(), field.text()?) {
-        (key, "true") if key.starts_with("default-") => Ok(EntityPart::Default),
+        (key, "true" | "True" | "TRUE") if key.starts_with("default-") => Ok(EntityPart::Default),
         (key, _) if key.starts_with("default-") => Err(field.wrong("expected true")),
         (key, "") => Err(field.wrong(format_args!("expected a name, or default-{key}: true"))),
         ("ip", text) if address(text).is_none() => Err(field.wrong(format_args!("{text:?} is not an IP address"))),

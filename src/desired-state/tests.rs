@@ -132,6 +132,13 @@ fn a_listed_topic_gets_exactly_its_settings_but_keeps_its_guards() {
 }
 
 #[test]
+fn other_spellings_are_the_same_thing() {
+    let quotas = |ip, yes| format!("quotas: [{{ip: '{ip}', connection_creation_rate: 5}}, {{default-ip: {yes}}}]");
+    assert_eq!(planned(&quotas("0:0:0:0:0:0:0:1", "True"), &quotas("::1", "true"), true), Plan::default());
+    assert_eq!(planned("topics:\n  a.b: {}\n  a_b: {}", "topics: {}", false).problems[0].line, 3);
+}
+
+#[test]
 fn wider_access_is_found() {
     let (allow, deny) =
         ("{allow: 'User:a', operations: Read, topic: t}", "{deny: 'Group:r', operations: Read, topic: t}");

@@ -153,7 +153,7 @@ def test_an_export_of_kafka_is_applied_here(node, home, request):
     there("topic create orders --partitions 3 --config cleanup.policy=compact,delete --config min.cleanable.dirty.ratio=0.10 --config retention.ms=-1")
     there("topic create 007 no")
     there("setting set log.retention.ms=3d message.max.bytes=2000000")
-    there("kafka-configs --alter --entity-type brokers --entity-default --add-config listener.name.other.ssl.key.password=hunter2")
+    there("kafka-configs --alter --entity-type brokers --entity-default --add-config custom.plugin.token=hunter2")
     there("acl add --allow-principal User:CN=alice,O=shop --consumer --topic orders --group *")
     there("acl add --deny-principal User:bob --deny-host 10.0.0.1 --operation Write --transactional-id pay --resource-pattern-type prefixed")
     there("acl add --allow-principal User:bob --operation IdempotentWrite --cluster")
