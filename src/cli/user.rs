@@ -121,12 +121,8 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
                 return Err(format!("{} for user {}", not_found("credential", hash.name()), printable(name)));
             }
             dry_run.or_else(|| delete_credentials(&mut client, name, &deleted))?;
-            if !dry_run.is_on {
-                let name = printable(name);
-                terminal::note(format_args!(
-                    "Its connections stay open until you run 'coreline user disconnect {name}'."
-                ));
-            }
+            let command = format!("coreline user disconnect {}", printable(name));
+            terminal::note(format_args!("Its connections stay open until you run '{command}'."));
             (name, dry_run.words("Deleted", "Would delete"), deleted)
         }
     };
