@@ -325,6 +325,16 @@ groups:
           description: "This is expected during the first backup. Otherwise coreline status names the cause."
           manual: "troubleshooting.md#the-last-backup-is-too-old"
 
+      - alert: CorelineCertificateExpires
+        expr: min by (job, instance) (coreline_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 30 days"
+          description: "After that, clients and other nodes cannot connect. coreline status names the certificate."
+          manual: "security.md#renew-or-rotate-a-tls-certificate"
+
       - alert: CorelineMovesBlocked
         expr: max by (job) (coreline_balancer_obstacles) > 0 or max by (job) (coreline_balancer_moves{state="blocked"}) > 0
         for: 15m

@@ -1,13 +1,16 @@
 //! A private authority: it makes the certificates of nodes and clients, for `coreline tls init` and for tests. Keys
 //! come out of the system's random numbers, as everywhere in TLS.
 
+use super::certificate_expiry::{has_issued, parse};
 use super::key_store::certificates_of;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
+use std::net::IpAddr;
 use std::ops::Range;
 use std::time::SystemTime;
+use x509_parser::extensions::GeneralName;
 
 /// See the [module](self).
 pub struct Authority {
@@ -84,6 +87,39 @@ impl Authority {
             Ok(key.serialize_pem() + &certificate.pem())
         };
         issue().map_err(|error| format!("{name}: failed to create a certificate: {error}"))
+    }
+
+    /// Returns when the authority's own certificate expires, in seconds since 1970.
+    #[must_use]
+    pub fn not_after(&self) -> Option<i64> {
+        Some(parse(certificates_of(self.certificate.as_bytes()).first()?)?.validity().not_after.timestamp())
+    }
+
+    /// Returns the name and the hosts of a result of [`Self::issue`]; `None` for any other text, and for the certificate of
+    /// another authority.
+    #[must_use]
+    pub fn owner_of(&self, pem: &str) -> Option<(String, Vec<String>)> {
+        let (own, found) = (certificates_of(self.certificate.as_bytes()), certificates_of(pem.as_bytes()));
+        let (own, found) = (parse(own.first()?)?, parse(found.first()?)?);
+        let has_only_a_name = found.subject().iter_attributes().count() == 1;
+        if !pem.contains("PRIVATE KEY") || found.is_ca() || !has_only_a_name || !has_issued(&own, &found) {
+            return None;
+        }
+        let name = found.subject().iter_common_name().next()?.as_str().ok()?.to_owned();
+        let names = found.subject_alternative_name().ok()?;
+        let hosts = names.iter().flat_map(|names| &names.value.general_names).map(host_of);
+        Some((name, hosts.collect::<Option<_>>()?))
+    }
+}
+
+fn host_of(name: &GeneralName<'_>) -> Option<String> {
+    match name {
+        GeneralName::DNSName(host) => Some((*host).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
+        }
+        _ => None,
     }
 }
 

@@ -23,6 +23,7 @@
 //! | `distinguished_name`, `principal_mapping` | the name of a client that has a certificate |
 //! | `java_regex` | the regular expressions in rules for names |
 //! | `certificate_authority` | makes certificates |
+//! | `certificate_expiry` | when the certificates of a listener expire |
 //! | `scram`, `scram_message` | credentials of SCRAM, and the texts of its messages |
 //! | `delegation_token` | delegation tokens |
 //! | `acl_binding`, `acl_matching` | one ACL; all of them, with an index |
@@ -43,6 +44,7 @@ mod adapted_certificate;
 pub mod authorizer;
 pub mod certificate_authority;
 mod certificate_checks;
+pub mod certificate_expiry;
 pub mod client_login;
 mod coded;
 pub mod delegation_token;

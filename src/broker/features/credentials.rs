@@ -1,6 +1,7 @@
 //! Reports the state of the [encryption of credentials](coreline_cluster::controller::credential_encryption) as a job and in
 //! metrics, and the numbers of wrong passwords.
 
+mod certificates;
 mod dynamic_stores;
 
 use super::feature_trait::Feature;
@@ -77,6 +78,10 @@ impl<R: Runtime> Feature<R> for Credentials<R> {
             let shard = Rc::clone(&self.shard);
             drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the dynamic stores", async move {
                 select(pin!(shard.shutdown.requested()), pin!(dynamic_stores::watch(&shard))).await;
+            }));
+            let shard = Rc::clone(&self.shard);
+            drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the certificates", async move {
+                select(pin!(shard.shutdown.requested()), pin!(certificates::watch(&shard))).await;
             }));
         }
         if self.shard.id.0 == 0 {

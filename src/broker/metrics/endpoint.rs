@@ -19,6 +19,7 @@ use crate::cores::messages::{Reply, Request};
 use crate::disks::Disks;
 use crate::disks::space::{accepts_data, disk_space};
 use crate::security::ServerSecurity;
+use crate::security::tls::ExpiryWatch;
 use bytes::Bytes;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_config::BrokerConfig;
@@ -112,6 +113,7 @@ pub struct Endpoint<R: Runtime> {
     /// Notified when `serving` is there.
     began: Notify,
     history: History,
+    certificates: ExpiryWatch,
     other_topics: RefCell<OtherTopics>,
     leaders_offsets: Rc<LeadersOffsets>,
     /// One scrape at a time gathers reports.
@@ -135,8 +137,20 @@ impl<R: Runtime> Endpoint<R> {
     pub fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
         let (phase, lock) = (Cell::new("loading metadata"), Semaphore::new(1));
         let (serving, began, history) = (OnceCell::new(), Notify::default(), History::default());
-        let (other_topics, leaders_offsets) = (RefCell::default(), Rc::default());
-        Rc::new(Self { runtime, helpers, process, phase, serving, began, history, other_topics, leaders_offsets, lock })
+        let (certificates, other_topics, leaders_offsets) = (ExpiryWatch::default(), RefCell::default(), Rc::default());
+        Rc::new(Self {
+            runtime,
+            helpers,
+            process,
+            phase,
+            serving,
+            began,
+            history,
+            certificates,
+            other_topics,
+            leaders_offsets,
+            lock,
+        })
     }
 
     /// Tells clients what the node does before it serves: the end of the sentence "the node is starting: …".
@@ -337,6 +351,13 @@ impl<R: Runtime> Endpoint<R> {
         let (mut page, steps) = (Page::new(format, kafka_names), Steps::begin(&self.runtime, longest_step));
         write_page(&mut page, report, &self.other_topics, &async || steps.pause().await).await;
         page.add(Metric::DroppedLogMessages, &[], coreline_shards::standard_error::dropped());
+        // The files may be on a disk that hangs.
+        let expiries =
+            within(&self.runtime, RESPONSE_MAX, self.certificates.look(&serving.config, &self.helpers)).await;
+        for (listener, all) in expiries.flatten().unwrap_or_default() {
+            let Some(first) = all.first() else { continue };
+            page.add(Metric::CertificateExpiry, &[("listener", &listener)], first.not_after.try_into().unwrap_or(0));
+        }
         page.finish().into_iter().map(Bytes::from).collect()
     }
 }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `certificate_files` | reads certificates and keys, and notices new ones |
 //! | `store_change` | checks stores before they become dynamic settings, and afterwards |
+//! | `expiry_watch` | knows when the certificates expire |
 //! | `handshake` | completes handshakes on helper threads |
 //! | `session` | what TLS knows of a connection, without I/O: encrypted bytes go in and plain text comes out |
 //! | `negotiation` | lets rustls agree with the peer on keys |
@@ -15,6 +16,7 @@
 
 mod certificate_files;
 mod established_session;
+mod expiry_watch;
 mod fuzz;
 mod handshake;
 mod negotiation;
@@ -27,6 +29,7 @@ mod stream;
 mod tests;
 
 pub(super) use certificate_files::read_files;
+pub(crate) use expiry_watch::{ExpiryWatch, expiry_warnings};
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
 pub(super) use handshake::HandshakePlaces;
 pub use session::TlsSession;

@@ -90,6 +90,8 @@ families! {
         "Bytes of segments that the scrubber has verified.";
     CorruptReplicas Gauge "coreline_scrub_corrupt_replicas" []
         "Replicas that the scrubber has found corrupt or unreadable, and that have not verified since.";
+    CertificateExpiry Gauge "coreline_certificate_expiry_timestamp_seconds" ["listener"]
+        "When the certificate of a TLS listener expires, or that of its CA if that is earlier, in seconds since 1970.";
 }
 
 families! {

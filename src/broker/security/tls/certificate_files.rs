@@ -186,10 +186,16 @@ fn read_allowed(path: &Path, allowed: &AllowedPaths) -> Option<Vec<u8>> {
 
 /// Reads the files of both stores.
 pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFiles, String> {
-    let [keys, authorities] = paths(settings);
-    if let Some(warning) = keys.as_deref().and_then(|path| warn_if_open(path, "a private key")) {
+    let keys = settings.key_store.as_ref().and_then(file_of);
+    if let Some(warning) = keys.and_then(|path| warn_if_open(path, "a private key")) {
         tracing::warn!("{warning}");
     }
+    read_quietly(settings)
+}
+
+/// As [`read_files`], without a warning about their permissions.
+pub(super) fn read_quietly(settings: &TlsSettings) -> Result<StoreFiles, String> {
+    let [keys, authorities] = paths(settings);
     let read = |key: &str, path: Option<PathBuf>, is_named: bool| {
         if let (Some(path), Some(allowed)) = (&path, settings.allowed_paths.as_ref().filter(|_| is_named)) {
             return read_allowed(path, allowed).map(Some).ok_or_else(|| allowed.refusal(key).to_string());

@@ -43,6 +43,7 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '1x420'}
       - {series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="coreline", instance="a", topic="t"}', values: '0+1000x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '0+60x420'}
+      - {series: 'coreline_certificate_expiry_timestamp_seconds{job="coreline", instance="a", listener="ssl"}', values: '2592000x420'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '3x420'}
       - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="unstable"}', values: '1x420'}
       - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="maintenance"}', values: '1x420'}
@@ -85,6 +86,7 @@ tests:
           - {labels: '{alertname="CorelineWritesAfterPromotion"}', value: 1}
           - {labels: '{alertname="CorelineUploadsFallBehind"}', value: 1}
           - {labels: '{alertname="CorelineBackupTooOld"}', value: 1}
+          - {labels: '{alertname="CorelineCertificateExpires"}', value: 1}
           - {labels: '{alertname="CorelineMovesBlocked"}', value: 1}
           - {labels: '{alertname="CorelineBrokerKeepsRestarting"}', value: 1}
           - {labels: '{alertname="CorelineLongMaintenance"}', value: 1}
@@ -106,6 +108,7 @@ tests:
     input_series:
       - {series: 'up{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'up{job="coreline", instance="b"}', values: '1x400 0 1x19'}
+      - {series: 'coreline_certificate_expiry_timestamp_seconds{job="coreline", instance="a", listener="ssl"}', values: '2678400x420'}
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="b"}', values: '0x420'}
       - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="coreline", instance="a"}', values: '0x400 1 0x19'}

@@ -1,0 +1,103 @@
+//! Knows when the certificates of a node expire, for `coreline status` and the metrics.
+//!
+//! It follows the files as the listeners do: a file that cannot be used changes nothing, because the listener keeps its
+//! previous certificate, too.
+
+use super::certificate_files::{Versions, read_quietly, versions};
+use coreline_config::BrokerConfig;
+use coreline_security::certificate_expiry::{Expiry, expiries};
+use coreline_security::settings::TlsSettings;
+use coreline_security::tls_config::{client_config, server_config};
+use coreline_shards::Blocking;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+const DAY_SECONDS: i64 = 24 * 60 * 60;
+/// A certificate is reported for this long before it expires. The alert `CorelineCertificateExpires` has the same limit.
+const NOTICE_SECONDS: i64 = 30 * DAY_SECONDS;
+
+/// The certificates of each listener, by its name in lower case.
+pub(crate) type Expiries = BTreeMap<String, BTreeSet<Expiry>>;
+
+/// See the [module](self). It has an entry for each of [`BrokerConfig::store_uses`].
+#[derive(Debug, Default)]
+pub(crate) struct ExpiryWatch(Arc<Mutex<Vec<Seen>>>);
+
+#[derive(Debug, Default)]
+struct Seen {
+    /// The number of dynamic changes and the files from which `expiries` are.
+    state: Option<(u64, Versions)>,
+    expiries: Vec<Expiry>,
+}
+
+impl Seen {
+    fn renew(&mut self, settings: &TlsSettings, is_client: bool) {
+        let (changes, newest) = settings.current();
+        let state = Some((changes, versions(&newest)));
+        if state == self.state {
+            return;
+        }
+        if let Some(expiries) = read(&newest, is_client) {
+            *self = Self { state, expiries };
+        } else if self.expiries.is_empty() {
+            // A node starts with the stores of its file if the dynamic ones cannot be loaded.
+            self.expiries = read(settings, is_client).unwrap_or_default();
+        }
+    }
+}
+
+/// Returns `None` for stores that the node would not load.
+fn read(settings: &TlsSettings, is_client: bool) -> Option<Vec<Expiry>> {
+    let files = read_quietly(settings).ok()?;
+    let is_usable =
+        if is_client { client_config(settings, &files).is_ok() } else { server_config(settings, &files).is_ok() };
+    expiries(settings, &files).ok().filter(|_| is_usable)
+}
+
+impl ExpiryWatch {
+    /// Reads the stores that have changed, on a helper thread. `None` if there is no such thread.
+    pub(crate) async fn look(&self, config: &Arc<BrokerConfig>, helpers: &Blocking) -> Option<Expiries> {
+        if config.store_uses().is_empty() {
+            return Some(Expiries::new());
+        }
+        let (all, config) = (Arc::clone(&self.0), Arc::clone(config));
+        let look = move || {
+            let (uses, mut all) = (config.store_uses(), all.lock().unwrap_or_else(PoisonError::into_inner));
+            all.resize_with(uses.len(), Seen::default);
+            let mut found = Expiries::new();
+            for (one, seen) in uses.into_iter().zip(all.iter_mut()) {
+                seen.renew(one.settings, one.is_client);
+                found.entry(one.listener).or_default().extend(seen.expiries.iter().cloned());
+            }
+            found
+        };
+        helpers.run(look).await.ok()
+    }
+}
+
+/// Returns a message for each certificate that expires soon or has expired. `now` is in seconds since 1970.
+pub(crate) fn expiry_warnings(expiries: &Expiries, now: i64) -> Vec<String> {
+    let mut listeners: BTreeMap<&Expiry, Vec<&str>> = BTreeMap::new();
+    for (listener, all) in expiries {
+        for expiry in all.iter().filter(|expiry| expiry.not_after - now < NOTICE_SECONDS) {
+            listeners.entry(expiry).or_default().push(listener);
+        }
+    }
+    let message = |(expiry, listeners): (&Expiry, Vec<&str>)| {
+        let when = match expiry.not_after - now {
+            ..0 => "has expired".to_owned(),
+            0..DAY_SECONDS => "expires within 1 day".to_owned(),
+            left => format!("expires within {} days", left / DAY_SECONDS + 1),
+        };
+        let (kind, next_step) = if expiry.is_authority {
+            (
+                "CA certificate",
+                "replace the CA on all nodes and clients (secrets.md#change-key-stores-and-trust-stores)",
+            )
+        } else {
+            ("certificate", "run `coreline tls renew DIR` or ask your CA for a new one, and replace this node's file")
+        };
+        format!("the {kind} {} (listener {}) {when}; {next_step}", expiry.subject, listeners.join(", "))
+    };
+    listeners.into_iter().map(message).collect()
+}
