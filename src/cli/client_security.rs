@@ -22,8 +22,8 @@ const DEFAULT_MECHANISM: &str = "GSSAPI";
 /// The flag of all commands that connect to a cluster.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct ConfigArgs {
-    /// A properties file with Kafka client settings: security.protocol, ssl.truststore.location, sasl.mechanism,
-    /// sasl.jaas.config, …
+    /// A properties file with Kafka client settings, by their names in Java or librdkafka: bootstrap.servers,
+    /// security.protocol, ssl.truststore.location, sasl.mechanism, sasl.jaas.config, …
     #[arg(long, global = true, env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
     command_config: Option<PathBuf>,
 }

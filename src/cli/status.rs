@@ -15,6 +15,7 @@ use coreline_client::in_words::{counted, printable};
 use coreline_client::manual_sections;
 use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::policy_violations::PolicyViolations;
+use coreline_client::production::Checklist;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
@@ -41,6 +42,10 @@ pub struct StatusArgs {
     /// List the partitions that would lose records or writes if this rack were lost now.
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
+    /// Also check the production checklist of the manual, and print the command that mends each point. The exit code is 1
+    /// unless all points pass.
+    #[arg(long)]
+    production: bool,
 }
 
 /// Runs the command. The exit code is 0 if the cluster works.
@@ -57,6 +62,12 @@ pub fn run(args: &StatusArgs) -> ExitCode {
             let is_healthy = status.is_healthy() && has_racks;
             let mut sections = manual_sections::for_status(&status);
             sections.extend((!has_racks).then_some("racks.md"));
+            let production = match args.production.then(|| args.common.access(TIMEOUT)).transpose() {
+                Ok(access) => access.map(|access| Checklist::gather(&status, &access)),
+                Err(why) => return crate::finish(Err(why)),
+            };
+            let is_ready = production.as_ref().is_none_or(Checklist::passes);
+            sections.extend((!is_ready).then_some("production.md#checklist"));
             let colours = has_colours(&std::io::stdout());
             let balance = balance(args, &status);
             let options = args.common.options(TIMEOUT);
@@ -73,6 +84,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 all["healthy"] = is_healthy.into();
                 all["manual"] = sections.into();
                 all["policies"] = policies.to_json();
+                all["production"] = production.as_ref().map(Checklist::to_json).into();
                 all["racks"] = report.map(RackReport::to_json).into();
                 all["racks_error"] = racks.and_then(Result::err).into();
                 all["settings"] = defaults.to_json();
@@ -88,9 +100,10 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                     + &policies
                     + &labelled("settings", defaults.lines().into_iter())
                     + &balance
+                    + &labelled("production", production.iter().flat_map(Checklist::lines))
                     + &labelled("manual", sections.into_iter().map(str::to_owned))
             };
-            Ok((text, is_healthy))
+            Ok((text, is_healthy && is_ready))
         }
         Err(why) if args.common.json => {
             Ok((format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why })), false))

@@ -1,7 +1,10 @@
 //! `coreline tls`: makes the certificates of a cluster, for people who have no authority of their own.
 
+mod renew;
+
 use crate::dry_run::DryRun;
 use crate::kafka::repeated;
+use crate::log::data_dir::sync_dir;
 use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
 use coreline_config::Endpoint;
@@ -10,17 +13,19 @@ use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long the authority is valid. To replace it, all nodes and clients need the new one.
 const AUTHORITY_DAYS: u32 = 3650;
+/// How long other certificates are valid by default.
+pub(crate) const DAYS: u32 = 730;
 /// Who may read a key: its owner.
-const KEY_MODE: u32 = 0o600;
+pub(crate) const KEY_MODE: u32 = 0o600;
 /// Who may read a certificate: everybody.
-const CERTIFICATE_MODE: u32 = 0o644;
+pub(crate) const CERTIFICATE_MODE: u32 = 0o644;
 /// The port in the printed settings.
 const PORT: u16 = 9092;
 
@@ -36,6 +41,8 @@ enum TlsCommand {
     /// Create a private CA and a certificate for each node, and print the settings that use them. If the CA already
     /// exists, create only the missing certificates.
     Init(InitArgs),
+    /// Replace the keys and certificates that the CA in a directory has issued. Nodes load the new files without a restart.
+    Renew(renew::RenewArgs),
 }
 
 // The directory comes first: after --host, it would be one more host.
@@ -51,7 +58,7 @@ struct InitArgs {
     #[arg(long = "client", value_name = "NAME", num_args = 1..)]
     clients: Vec<String>,
     /// The validity period of the certificates, rounded up to days; days if it has no unit.
-    #[arg(long, default_value_t = 730, value_name = "DURATION", value_parser = parse_days)]
+    #[arg(long, default_value_t = DAYS, value_name = "DURATION", value_parser = parse_days)]
     days: u32,
     /// Print the paths of the files as JSON, instead of the settings.
     #[arg(long)]
@@ -60,7 +67,7 @@ struct InitArgs {
     dry_run: DryRun,
 }
 
-fn parse_days(text: &str) -> Result<u32, String> {
+pub(crate) fn parse_days(text: &str) -> Result<u32, String> {
     let days = u32::try_from(milliseconds(text, DAY_MS)?.saturating_add(DAY_MS - 1) / DAY_MS).ok();
     days.filter(|days| (1..=AUTHORITY_DAYS).contains(days))
         .ok_or_else(|| format!("expected 1 to {AUTHORITY_DAYS} days"))
@@ -79,8 +86,10 @@ struct Owner<'a> {
 /// # Errors
 /// Says which file is in the way, or cannot be written.
 pub fn run(args: &TlsArgs) -> Result<String, String> {
-    let TlsCommand::Init(args) = &args.command;
-    init(args, SystemTime::now())
+    match &args.command {
+        TlsCommand::Init(args) => init(args, SystemTime::now()),
+        TlsCommand::Renew(args) => renew::renew(args, SystemTime::now()),
+    }
 }
 
 fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
@@ -91,14 +100,14 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
     // Before anything is written.
     if let Some(Owner { name, file, .. }) = owners().find(|owner| owner.file.exists()) {
         return Err(format!(
-            "{}: {name} already has a certificate; to create a new one, remove the file",
+            "{}: {name} already has a certificate; to create a new one, run `coreline tls renew`, or remove the file",
             file.display()
         ));
     }
     if let Some(file) = repeated(owners().map(|owner| owner.file.display().to_string())).first() {
         return Err(format!("{file}: two of the names would have this file"));
     }
-    let files = ["ca.pem", "ca-key.pem"].map(|name| directory.join(name));
+    let files = authority_files(&directory);
     let existing = read_authority(&files)?;
     if args.dry_run.is_on {
         let new = files.iter().filter(|_| existing.is_none()).chain(owners().map(|owner| &owner.file));
@@ -115,7 +124,7 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
 }
 
 /// Returns the time for which a certificate is valid. It begins an hour ago, because clocks differ.
-fn valid(now: SystemTime, days: u32) -> Range<SystemTime> {
+pub(crate) fn valid(now: SystemTime, days: u32) -> Range<SystemTime> {
     now - DAY / 24..now + DAY * days
 }
 
@@ -129,6 +138,26 @@ fn owner<'a>(directory: &Path, text: &'a str, is_node: bool) -> Result<Owner<'a>
     }
     let hosts = if is_node { names.iter().map(|name| (*name).to_owned()).collect() } else { Vec::new() };
     Ok(Owner { name, hosts, file: directory.join(format!("{}.pem", name.replace('*', "_"))) })
+}
+
+/// Returns the files with the certificate and the key of a directory's authority.
+pub(crate) fn authority_files(directory: &Path) -> [PathBuf; 2] {
+    ["ca.pem", "ca-key.pem"].map(|name| directory.join(name))
+}
+
+/// Reads the authority of a directory, which must still be valid.
+pub(crate) fn existing_authority(directory: &Path, now: SystemTime) -> Result<Authority, String> {
+    let shown = directory.display();
+    let authority = read_authority(&authority_files(directory))?.ok_or_else(|| {
+        format!("{shown}: expected ca.pem and ca-key.pem, as `coreline cluster init` or `coreline tls init` wrote them")
+    })?;
+    let end = authority.not_after().map(|seconds| Duration::from_secs(seconds.try_into().unwrap_or(0)));
+    if end.is_some_and(|end| SystemTime::UNIX_EPOCH + end < now) {
+        return Err(format!(
+            "{shown}: the CA has expired; create a new one with `coreline tls init` in a new directory"
+        ));
+    }
+    Ok(authority)
 }
 
 /// Reads the certificate and the key of an authority; `None` if neither is there.
@@ -148,7 +177,10 @@ fn read_authority(files @ [certificate_file, key_file]: &[PathBuf; 2]) -> Result
     }
 }
 
-fn create_authority([certificate_file, key_file]: &[PathBuf; 2], now: SystemTime) -> Result<Authority, String> {
+pub(crate) fn create_authority(
+    [certificate_file, key_file]: &[PathBuf; 2],
+    now: SystemTime,
+) -> Result<Authority, String> {
     let (authority, key) = Authority::create("Coreline private authority", valid(now, AUTHORITY_DAYS))?;
     write_new(key_file, &key, KEY_MODE)?;
     write_new(certificate_file, authority.certificate(), CERTIFICATE_MODE)?;
@@ -156,10 +188,33 @@ fn create_authority([certificate_file, key_file]: &[PathBuf; 2], now: SystemTime
 }
 
 /// Writes a file that must not exist.
-fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+pub(crate) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = opened.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
     written.map_err(|cause| format!("{}: {cause}", path.display()))
+}
+
+/// Writes a file that an interrupted call may have left.
+pub(crate) fn write_again(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+    // If the file stays, the next step says so.
+    let _ = fs::remove_file(path);
+    write_new(path, text, mode)
+}
+
+/// Writes a secret file in one step, because a node may read it at any time. It keeps its owner and its mode.
+pub(crate) fn replace(path: &Path, text: &str) -> Result<(), String> {
+    let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let next = path.with_extension("tmp");
+    write_again(&next, text, KEY_MODE)?;
+    let finish = || {
+        if let Ok(old) = fs::metadata(path) {
+            chown(&next, Some(old.uid()), Some(old.gid()))?;
+            fs::set_permissions(&next, old.permissions())?;
+        }
+        fs::rename(&next, path)?;
+        path.parent().map_or(Ok(()), sync_dir)
+    };
+    finish().map_err(|cause: io::Error| format!("{}: {cause}", path.display()))
 }
 
 /// Returns the paths of the files in JSON, by the names of their owners.

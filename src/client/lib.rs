@@ -31,6 +31,7 @@
 //! | `in_words` | durations and sizes as people read them |
 //! | `status` | find out whether the cluster works |
 //! | `policy_violations` | find the topics that violate a policy |
+//! | `production` | check the production checklist |
 //! | `each_node` | ask several nodes at once |
 //! | `traffic` | the load by client, user, topic, core and disk |
 //! | `core_advice` | recommend how many cores a topic should use |
@@ -66,6 +67,7 @@ mod old_kafka;
 pub mod partition_lookups;
 mod partition_survey;
 pub mod policy_violations;
+pub mod production;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;

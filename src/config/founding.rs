@@ -1,11 +1,124 @@
 //! The settings of clusters that `coreline cluster init` has made.
 
-use super::key_definition::{Definition, Kind, Rule, key};
+use super::BrokerConfig;
+use super::alter::{AlterOperation, Scope, alter};
+use super::find_key::broker_key;
+use super::key_definition::{Definition, Kind, Rule, key, text};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 /// Whether likely mistakes are refused, and not only warned of.
 pub const STRICT: &str = "coreline.strict.enable";
+/// The id with which an initial voter formats its empty data directory.
+pub const CLUSTER_ID: &str = "coreline.founding.cluster.id";
+/// The SCRAM credentials with which the cluster begins.
+pub const USERS: &str = "coreline.founding.users";
+/// The dynamic defaults with which the cluster begins.
+pub const SETTINGS: &str = "coreline.founding.settings";
+/// Stands for the directory of a node's file in its values, so that the file and its certificates can be copied anywhere.
+pub const FOLDER: &str = "${config.dir}";
 
 const STRICT_DOC: &str = "Whether nodes and coreline commands refuse likely mistakes, of which they otherwise only warn. coreline cluster init turns it on. Kafka's own tools are not affected.";
 
-pub(super) const KEYS: &[Definition] =
-    &[Definition { dynamic: true, ..key(STRICT, Kind::Boolean, Some("false"), Rule::Any, STRICT_DOC) }];
+pub(super) const KEYS: &[Definition] = &[
+    Definition { dynamic: true, ..key(STRICT, Kind::Boolean, Some("false"), Rule::Any, STRICT_DOC) },
+    text(
+        CLUSTER_ID,
+        None,
+        "The cluster ID with which a node in controller.quorum.voters formats its empty data directory, unless another voter already has a cluster. coreline cluster init sets it.",
+    ),
+    key(
+        USERS,
+        Kind::Password,
+        None,
+        Rule::Any,
+        "The SCRAM credentials with which the cluster in coreline.founding.cluster.id begins, in the form of --add-scram and separated by semicolons. Later changes have no effect.",
+    ),
+    key(
+        SETTINGS,
+        Kind::List,
+        Some(""),
+        Rule::Any,
+        "The dynamic defaults with which the cluster in coreline.founding.cluster.id begins, as KEY=VALUE. Later changes have no effect: use coreline setting set.",
+    ),
+];
+
+/// Replaces [`FOLDER`] in a value of the node's `file`.
+#[must_use]
+pub fn with_folder(value: String, file: &Path) -> String {
+    if !value.contains(FOLDER) {
+        return value;
+    }
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    value.replace(FOLDER, &file.parent().unwrap_or(&file).to_string_lossy())
+}
+
+/// Returns true if the metadata can hold a value of this key for all brokers.
+#[must_use]
+pub fn can_be_stored(name: &str) -> bool {
+    broker_key(name).is_ok_and(|key| key.dynamic && key.kind != Kind::Password)
+}
+
+impl BrokerConfig {
+    /// Returns the id of the cluster that this node may found together with the other initial voters.
+    #[must_use]
+    pub fn founded_cluster(&self) -> Option<&str> {
+        let is_voter = self.quorum.is_controller && self.quorum.names_others && !self.quorum.voters.is_empty();
+        self.explicit(CLUSTER_ID).map(str::trim).filter(|id| is_voter && !id.is_empty())
+    }
+
+    /// Returns the dynamic defaults with which that cluster begins.
+    ///
+    /// # Errors
+    /// An item of [`SETTINGS`] is no valid value of a dynamic key.
+    pub fn founding_settings(&self) -> Result<Vec<(String, String)>, String> {
+        let read = |item: &String| {
+            let pair = item.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
+            let (name, value) = pair.filter(|(name, _)| can_be_stored(name)).ok_or_else(|| {
+                let name = pair.map_or(item.as_str(), |(name, _)| name);
+                format!(
+                    "{SETTINGS}: expected KEY=VALUE with a key that `coreline setting set` accepts, got {name:?}. Give \
+                     other settings a line of their own"
+                )
+            })?;
+            let change = [(name.to_owned(), AlterOperation::Set, Some(value.to_owned()))];
+            alter(Scope::Broker, &BTreeMap::new(), &change)
+                .map_err(|error| format!("{SETTINGS}: {}", error.message))?;
+            Ok((name.to_owned(), value.to_owned()))
+        };
+        self.items(SETTINGS).iter().map(read).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn stored(list: &str) -> Result<Vec<(String, String)>, String> {
+        BrokerConfig::of(&[(SETTINGS, list)]).founding_settings()
+    }
+
+    #[test]
+    fn only_valid_values_of_dynamic_keys_are_stored() {
+        assert_eq!(stored(" min.insync.replicas = 2 "), Ok(vec![("min.insync.replicas".to_owned(), "2".to_owned())]));
+        for wrong in ["min.insync.replicas", "min.insync.replicas=0", "node.id=3", "no.such.key=1"] {
+            assert!(stored(wrong).is_err_and(|why| why.starts_with(SETTINGS)), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_folder_is_that_of_the_file() {
+        let value = with_folder("${file:${config.dir}/secrets:key}".to_owned(), Path::new("/etc/a/server.properties"));
+        assert_eq!(value, "${file:/etc/a/secrets:key}");
+        assert!(with_folder(FOLDER.to_owned(), Path::new("server.properties")).starts_with('/'));
+    }
+
+    proptest! {
+        #[test]
+        fn any_value_is_stored_or_refused(value in "[ -+.-~]{0,12}") {
+            let valid = value.trim().parse::<i32>().is_ok_and(|count| count >= 1);
+            prop_assert_eq!(stored(&format!("min.insync.replicas={value}")).is_ok(), valid);
+        }
+    }
+}

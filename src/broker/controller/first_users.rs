@@ -1,6 +1,6 @@
 //! Who may log in by SCRAM in a new cluster, as `kafka-storage format --add-scram` has left it beside the metadata log.
 //! Controllers have to log in to each other before there are any metadata. The first active controller brings its users
-//! into them.
+//! into them, in one entry with the settings of `coreline.founding.settings`, which the file also holds.
 
 use super::error::ControllerError;
 use coreline_cluster::controller::format::{FIRST_USERS, read_first_users};

@@ -1,4 +1,9 @@
-//! `coreline cluster balance`: evens out replicas, leaders, bytes and load.
+//! `coreline cluster balance`: evens out replicas, leaders, bytes and load. `init` has `coreline cluster init`, with its
+//! `plan` and the texts of its `properties` files.
+
+mod init;
+mod plan;
+mod properties;
 
 use super::follow::{follow, follow_leaders};
 use super::output::{Report, Status};
@@ -8,7 +13,7 @@ use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_formats::protocol::balance::{Action, Scope};
 use std::time::Duration;
 
-/// Balance the cluster.
+/// Set up a production cluster, add nodes to it, and balance it.
 #[derive(Debug, clap::Args)]
 pub struct ClusterArgs {
     #[command(flatten)]
@@ -19,6 +24,12 @@ pub struct ClusterArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    /// Write a folder for each node of a secure cluster, and admin.properties for its operator.
+    ///
+    /// Copy each folder to its machine, and start the node with its server.properties. The cluster has TLS, an
+    /// administrator, ACLs, 3 replicas, automatic repair, the trash, encrypted credentials and metrics. To add a node, run
+    /// the command again with the same directory.
+    Init(init::InitArgs),
     /// Even out replicas, leaders, bytes and measured load over brokers, racks and disks.
     ///
     /// The Alter and Describe permissions on the cluster are required.
@@ -36,7 +47,11 @@ enum Command {
 /// # Errors
 /// Returns a message for the user if the cluster cannot be reached, refuses the command or is unhealthy.
 pub fn run(args: &ClusterArgs) -> Result<String, String> {
-    let (Command::Balance { task, cancel }, mut balancer) = (&args.command, connect(&args.common)?);
+    let (task, cancel) = match &args.command {
+        Command::Init(own) => return init::run(own, args.common.json),
+        Command::Balance { task, cancel } => (task, cancel),
+    };
+    let mut balancer = connect(&args.common)?;
     let report = if *cancel { cancel_run(&mut balancer, task)? } else { balance(&mut balancer, task)? };
     Ok(report.format(args.common.json))
 }

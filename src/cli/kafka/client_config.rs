@@ -3,6 +3,11 @@
 //! A tool uses the settings that mean something here, and names the others in a warning. It refuses those of TLS and
 //! SASL if nothing says whether to use them: ignoring them would send unprotected what the user wants to protect.
 
+mod default_servers;
+mod librdkafka;
+
+pub(crate) use default_servers::with_servers_of_file;
+
 use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
 use crate::table::joined;
@@ -68,7 +73,7 @@ impl NodesArgs {
     /// Connects to the first broker that answers, or to the active controller.
     pub(super) fn connect(&self, options: &ConnectOptions) -> Result<Client, String> {
         // Not by clap: for it, the variable would be a flag, beside which there may be no controllers.
-        let usual = std::env::var("CORELINE_BOOTSTRAP_SERVER").ok();
+        let usual = std::env::var("CORELINE_BOOTSTRAP_SERVER").ok().or_else(default_servers::servers_of_file);
         let brokers = self.bootstrap_server.as_deref().or(usual.as_deref());
         connect_to_any(brokers, self.bootstrap_controller.as_deref(), options)
     }
@@ -127,6 +132,7 @@ impl ClientConfig {
         replaced.map_err(|errors| joined(errors, "\n"))?;
         settings.retain(|key, _| !key.starts_with(PROVIDERS));
         settings.values_mut().for_each(|value| *value = value.trim().to_owned());
+        librdkafka::translate(&mut settings)?;
         Ok(Self(settings))
     }
 

@@ -154,7 +154,7 @@ pub(super) fn commands() -> Vec<Command> {
 /// Parses the arguments of a tool. As in Kafka's tools, flags may be abbreviated, and the exit code is 1 if they are
 /// wrong.
 fn parse<A: CommandFactory + FromArgMatches>(args: &mut dyn Iterator<Item = OsString>) -> Result<A, ExitCode> {
-    let matches = A::command().infer_long_args(true).try_get_matches_from(args);
+    let matches = client_config::with_servers_of_file(A::command()).infer_long_args(true).try_get_matches_from(args);
     matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| {
         // Help and version are no errors. A closed output cannot be reported.
         let _ = error.print();

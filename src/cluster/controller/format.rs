@@ -36,8 +36,13 @@ pub type NewFile = (String, Bytes);
 /// Returns the file with the users of a new cluster.
 #[must_use]
 pub fn first_users_file(users: &[SecurityChange]) -> NewFile {
-    let records: Vec<MetadataRecord> = users.iter().cloned().map(MetadataRecord::Security).collect();
-    let file = encode_snapshot(&SnapshotFile { records: encode_records(&records), ..SnapshotFile::default() });
+    first_records_file(&users.iter().cloned().map(MetadataRecord::Security).collect::<Vec<_>>())
+}
+
+/// Returns the same file with any records that a new cluster begins with, such as its settings.
+#[must_use]
+pub fn first_records_file(records: &[MetadataRecord]) -> NewFile {
+    let file = encode_snapshot(&SnapshotFile { records: encode_records(records), ..SnapshotFile::default() });
     (format!("{METADATA_DIRECTORY}/{FIRST_USERS}"), file)
 }
 

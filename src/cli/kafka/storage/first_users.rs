@@ -5,15 +5,39 @@ use crate::base64;
 use crate::secret_text::SecretText;
 use coreline_client::users::random_salt;
 use coreline_cluster::controller::security::SecurityChange;
+use coreline_cluster::controller::{ConfigResource, MetadataRecord};
+use coreline_config::{BrokerConfig, founding};
 use coreline_security::Secret;
 use coreline_security::protocol::{Mechanism, ScramHash};
 use coreline_security::scram::{ITERATIONS, ScramCredential, salted_password};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
+/// Returns the records with which a cluster begins: the users of the flags and, if this node's settings found that cluster,
+/// their users and dynamic defaults.
+pub(super) fn first_changes(
+    flags: &[SecretText],
+    config: &BrokerConfig,
+    cluster_id: &str,
+) -> Result<Vec<MetadataRecord>, String> {
+    let (mut users, mut settings) = (Vec::new(), Vec::new());
+    if config.founded_cluster() == Some(cluster_id) {
+        let listed = config.explicit(founding::USERS).unwrap_or_default().split(';');
+        users.extend(listed.filter(|user| !user.trim().is_empty()).map(|user| SecretText(user.to_owned())));
+        settings = config.founding_settings()?;
+    }
+    users.extend_from_slice(flags);
+    let stored = |(name, value)| MetadataRecord::ConfigChanged {
+        resource: ConfigResource::Broker(None),
+        name,
+        value: Some(value),
+    };
+    Ok(first_users(&users)?.into_iter().map(MetadataRecord::Security).chain(settings.into_iter().map(stored)).collect())
+}
+
 /// Parses the values of the flag, such as `SCRAM-SHA-256=[name=alice,password=alice-secret]`, and hashes the passwords.
 /// Users come with a secret of the cluster: see [`SecurityChange::UnknownUsersSecret`].
-pub(super) fn first_users(flags: &[SecretText]) -> Result<Vec<SecurityChange>, String> {
+fn first_users(flags: &[SecretText]) -> Result<Vec<SecurityChange>, String> {
     let mut users = flags.iter().map(|flag| first_user(&flag.0)).collect::<Result<Vec<_>, _>>()?;
     if !users.is_empty() {
         users.push(SecurityChange::UnknownUsersSecret(Secret::new(random_salt()?)));

@@ -1,7 +1,7 @@
 //! Formats the data directory of a node: one that is a cluster of its own, or one of several.
 
 use super::add_disk::format_log_dir;
-use super::first_users::first_users;
+use super::first_users::first_changes;
 use super::first_voters::{Flags, Purpose, purpose};
 use crate::dry_run::DryRun;
 use crate::kafka::ToolResult;
@@ -14,11 +14,10 @@ use crate::secret_text::SecretText;
 use bytes::Bytes;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
-use coreline_cluster::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_users_file};
+use coreline_cluster::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_records_file};
 use coreline_cluster::controller::meta_properties::{MetaProperties, is_id, new_id};
 use coreline_cluster::controller::raft_log::{decode_snapshot, first_log, has_log, is_log_name, log_name, replay};
 use coreline_cluster::controller::records::encode_records;
-use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id};
 use coreline_cluster::disks::METADATA_LINK;
 use coreline_config::{BrokerConfig, is_same_path};
@@ -67,7 +66,7 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
     if !args.add_scram.is_empty() && levels.level(METADATA_VERSION) < SCRAM_LEVEL {
         return Err("SCRAM is only supported in metadata.version 3.5-IV2 or later.".to_owned());
     }
-    let users = first_users(&args.add_scram)?;
+    let changes = first_changes(&args.add_scram, config, id)?;
     let directory_id = new_id(random_bytes);
     let purpose = purpose(&args.flags, config, parse_directory_id(&directory_id).expect("a new id"))?;
     let version = level_name(METADATA_VERSION, levels.level(METADATA_VERSION));
@@ -104,12 +103,12 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
     }
     let has_metadata = keeps_metadata(directory, &purpose, id, dry_run)?;
     let others = format_others(config, id, &version, dry_run)?;
-    if !users.is_empty() && !config.quorum.is_controller {
+    if !changes.is_empty() && !config.quorum.is_controller {
         tracing::warn!(
             "--add-scram has no effect here: initial credentials come from the controllers that bootstrap the cluster"
         );
     }
-    for (name, contents) in new_files(&purpose, (config.node_id, id), directory_id, (&levels, &users)) {
+    for (name, contents) in new_files(&purpose, (config.node_id, id), directory_id, (&levels, &changes)) {
         if dry_run.is_on || has_metadata && name != META_PROPERTIES {
             continue;
         }
@@ -160,14 +159,14 @@ fn new_files(
     purpose: &Purpose,
     (node_id, cluster_id): (i32, &str),
     directory_id: String,
-    (levels, users): (&FeatureLevels, &[SecurityChange]),
+    (levels, changes): (&FeatureLevels, &[MetadataRecord]),
 ) -> Vec<NewFile> {
     let node = BrokerId(node_id);
     let directory = parse_directory_id(&directory_id).expect("a new id");
     let new = |directory| NewDirectory { node, cluster_id: cluster_id.to_owned(), directory };
     let mut files = match purpose {
         Purpose::Alone => {
-            let log = first_log(first_voter_id(node), first_records(cluster_id, levels, users));
+            let log = first_log(first_voter_id(node), first_records(cluster_id, levels, changes));
             let (cluster_id, directory_id) = (cluster_id.to_owned(), Some(directory_id));
             let properties = MetaProperties {
                 node_id,
@@ -185,8 +184,8 @@ fn new_files(
         Purpose::Joins => new(directory).joining(),
         Purpose::FirstVoter(directory, voters) => new(*directory).first_voter(voters, levels),
     };
-    if !users.is_empty() {
-        files.insert(files.len() - 1, first_users_file(users));
+    if !changes.is_empty() {
+        files.insert(files.len() - 1, first_records_file(changes));
     }
     files
 }
@@ -330,10 +329,10 @@ fn first_levels(args: &Format) -> Result<FeatureLevels, String> {
     Ok(first)
 }
 
-fn first_records(cluster_id: &str, levels: &FeatureLevels, users: &[SecurityChange]) -> Bytes {
+fn first_records(cluster_id: &str, levels: &FeatureLevels, changes: &[MetadataRecord]) -> Bytes {
     let mut records = vec![MetadataRecord::ClusterFormatted { cluster_id: cluster_id.to_owned() }];
     records.extend(levels.to_records());
-    records.extend(users.iter().cloned().map(MetadataRecord::Security));
+    records.extend_from_slice(changes);
     encode_records(&records)
 }
 
