@@ -1,7 +1,8 @@
 //! The broker settings that topics and groups inherit. They are usually in configuration files, which a disaster takes with it.
 //!
-//! A backup has their effective values. Where the file of a restored node would delete more, the restore sets the old value for
-//! the whole cluster. It only lists other differences, because the operator may have intended them.
+//! A backup has their effective values, and those of the other settings of the cluster that are not the defaults. Where the file of
+//! a restored node would delete more, or has no value, the restore sets the old value for the whole cluster. It only lists other
+//! differences, because the operator may have intended them.
 //!
 //! ```text
 //! log.retention.ms    in the backup    in the new file    restored cluster
@@ -10,7 +11,10 @@
 //! ```
 
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord};
-use coreline_config::{BrokerConfig, DynamicValues, TOPIC_KEYS, describe_topic};
+use coreline_cluster::settings::cluster_values;
+use coreline_config::racks::MIN_RACKS;
+use coreline_config::shared_defaults::BrokerDefaults;
+use coreline_config::{BrokerConfig, TOPIC_KEYS, broker_key, describe_topic};
 use std::collections::BTreeMap;
 
 /// Values by the name of the broker setting.
@@ -18,6 +22,8 @@ pub type Defaults = BTreeMap<String, String>;
 
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
+/// A cluster with fewer brokers than these settings ask for could create no topic, or accept no write.
+const REPLICAS: [&str; 3] = ["default.replication.factor", "min.insync.replicas", "transaction.state.log.min.isr"];
 /// A lower value of these settings deletes more. A negative one is no limit.
 const LIMITS: [&str; 4] =
     ["log.retention.ms", "log.retention.bytes", "log.cleaner.delete.retention.ms", "log.cleaner.min.compaction.lag.ms"];
@@ -25,12 +31,45 @@ const LIMITS: [&str; 4] =
 /// Returns the effective defaults of a node. The dynamic settings of single brokers are left out, as they are in a restore.
 #[must_use]
 pub fn effective(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
-    let dynamic = DynamicValues { broker: None, default: image.broker_configs.get(&None) };
+    let dynamic = cluster_values(image);
     let described = TOPIC_KEYS.iter().zip(describe_topic(config, dynamic, &BTreeMap::new()));
     // The first synonym has the unit of the topic's setting.
     let of_topics =
         described.filter_map(|(key, described)| Some((key.synonyms.first()?.0.to_owned(), described.value?)));
     of_topics.chain([(OFFSETS_RETENTION.to_owned(), config.integer(OFFSETS_RETENTION).to_string())]).collect()
+}
+
+/// Returns what a backup records of a node: the [`effective`] defaults, and the other settings of the cluster that were chosen.
+#[must_use]
+pub fn recorded(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
+    let mut all = own(config, image).chosen();
+    all.extend(effective(config, image));
+    all
+}
+
+fn own(config: &BrokerConfig, image: &ClusterImage) -> BrokerDefaults {
+    // Only a later version can store a value that this one does not understand.
+    BrokerDefaults::of(config, cluster_values(image)).unwrap_or_default()
+}
+
+/// Returns the settings in a backup for which a node has no value, and whose old values put no more records at risk.
+#[must_use]
+pub fn lacking(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
+    let own = own(config, image);
+    before.iter().filter_map(|(name, value)| Some((name.clone(), own.would_take(name, value)?))).collect()
+}
+
+/// Returns what a restore to this many `brokers` stores for the cluster: what it must [keep](to_keep), and what the node is
+/// [`lacking`], as far as the metadata can hold it and the new cluster can honour it.
+#[must_use]
+pub fn to_store(before: &Defaults, config: &BrokerConfig, image: &ClusterImage, brokers: usize) -> Defaults {
+    let mut all = lacking(before, config, image);
+    all.retain(|name, value| {
+        let is_too_many = REPLICAS.contains(&name.as_str()) && value.parse().is_ok_and(|count: usize| count > brokers);
+        broker_key(name).is_ok_and(|key| key.dynamic) && !is_too_many && name != MIN_RACKS
+    });
+    all.extend(to_keep(before, config, image));
+    all
 }
 
 /// A default that a restored node does not share with the backup.
@@ -88,6 +127,26 @@ mod tests {
     fn config(settings: &[(&str, &str)]) -> BrokerConfig {
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         BrokerConfig::from_settings(settings).expect("valid")
+    }
+
+    #[test]
+    fn a_restore_stores_what_the_new_file_lacks_but_neither_the_store_nor_a_shorter_retention() {
+        let image = ClusterImage::default();
+        let old = config(&[
+            ("coreline.remote.storage.url", "file:///old"),
+            ("coreline.backup.interval.ms", "5"),
+            ("auto.create.topics.enable", "false"),
+            ("coreline.topic.trash.ms", "7"),
+            ("default.replication.factor", "3"),
+            ("log.retention.hours", "1"),
+            ("super.users", "User:a"),
+        ]);
+        let (before, new) = (recorded(&old, &image), config(&[("coreline.topic.trash.ms", "0")]));
+        assert!(!before.contains_key("coreline.remote.storage.url"));
+        let stored = |brokers| Vec::from_iter(to_store(&before, &new, &image, brokers).into_keys());
+        assert_eq!(stored(2), ["auto.create.topics.enable", "coreline.backup.interval.ms"]);
+        assert_eq!(stored(3)[2..], ["default.replication.factor"]);
+        assert_eq!(lacking(&before, &new, &image)["super.users"], "User:a");
     }
 
     #[test]

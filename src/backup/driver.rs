@@ -56,7 +56,7 @@ pub trait Cluster {
 }
 
 /// When backups are taken and deleted.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schedule {
     /// The interval between backups.
     pub interval: Duration,

@@ -10,6 +10,7 @@
 //! | `messages` | what the driver asks of the shards of all brokers |
 //! | `consistent_cut` | finds a cut that splits no transaction |
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
+//! | `watcher` | lets the other brokers notice that backups have stopped |
 //! | `sign_of_life` | keeps a long backup from looking like a dead cluster |
 //! | `kept`, `tiered_holds` | which earlier backups are kept; what they need of tiered storage |
 //! | `unused_objects` | deletes what no backup needs |
@@ -41,6 +42,7 @@ mod tiered_holds;
 mod transaction_hold;
 pub mod trash;
 mod unused_objects;
+mod watcher;
 
 #[cfg(test)]
 mod tests;
@@ -57,3 +59,4 @@ pub use messages::{Call, Ends, Quiet, Report, decode, encode};
 pub use partition_rebuild::{Files, Rebuild};
 pub use restore_plan::{Nodes, Plan, incarnation_index};
 pub use shard_steps::Worker;
+pub use watcher::Watcher;

@@ -169,6 +169,7 @@ async fn run_first<R: Runtime>(
     }
     controller.settled().await;
     let image = controller.hold_images();
+    cluster_defaults::check_authorizer(config, &image)?;
     let Some(handlers) = open_on_all(&ctx, &node, router, (handle, image), &ports).await? else { return Ok(()) };
     let shard = Rc::clone(handlers.shard());
     // Weak, because the shard already holds the controller: a cycle would never be freed.

@@ -5,14 +5,16 @@ use super::dry_run::DryRun;
 use super::kafka::configs::{Kind, is_set_on_entity, settings};
 use super::table::{lines, table};
 use super::terminal::note;
-use super::units::setting;
+use super::units::{setting, setting_in_words};
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::error_reason;
 use coreline_client::in_words::not_found;
 use coreline_client::settings::change_settings;
-use coreline_config::Source;
+use coreline_config::founding::STRICT;
+use coreline_config::{ONLY_FOR_ALL_BROKERS, Source, Unused, topic_key, unused_settings};
 use serde_json::{Value, json};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,7 +48,7 @@ enum Action {
     },
     /// Change settings without a restart.
     Set {
-        /// The new values. Those in milliseconds or bytes may have a unit, as in log.retention.ms=7d.
+        /// The new values. Durations and sizes may have a unit, as in log.retention.ms=7d or log.retention.bytes=50Gi.
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<SecretText>,
         #[command(flatten)]
@@ -75,6 +77,10 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
             (keys.iter().map(|key| (key.as_str(), None)).collect(), dry_run, dry_run.words("reset", "would reset"))
         }
     };
+    let set: Vec<(String, String)> =
+        changes.iter().filter_map(|(key, value)| Some(((*key).to_owned(), value.clone()?))).collect();
+    let unused = unused_settings(&set);
+    check_effect(&mut nodes, &set, &unused)?;
     // Only a broker itself changes its own settings. The empty name stands for all brokers.
     let (client, name) = match args.broker {
         Some(id) => (nodes[0].client()?, id.to_string()),
@@ -84,7 +90,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     if let Some(refused) = change_settings(client, Kind::Broker.resource(), &name, asked, dry_run.mode())? {
         return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
     }
-    // The values are not repeated: they may be passwords.
+    // Only durations and sizes are repeated: other values may be passwords.
     let keys: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
     if args.broker.is_none() {
         note_own_values(&mut nodes, &keys);
@@ -93,7 +99,59 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
         return Ok(format!("{}\n", json!({ "broker": args.broker, "keys": keys })));
     }
     let whom = args.broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
-    Ok(lines(keys.iter().map(|key| format!("{verb} {key} for {whom}"))))
+    Ok(lines(changes.iter().map(|(key, value)| {
+        let echo = match value.as_deref().and_then(|value| setting_in_words(key, value)) {
+            _ if unused.iter().any(|unused| unused.key == *key) => ", where it has no effect".to_owned(),
+            Some(words) => format!(": {words}"),
+            None => String::new(),
+        };
+        format!("{verb} {key} for {whom}{echo}")
+    })))
+}
+
+/// Returns true if a likely mistake is refused, and not only warned of: on a terminal, and in a strict cluster. Scripts for other
+/// clusters keep working.
+pub(crate) fn refuses_mistakes(is_strict: impl FnOnce() -> bool) -> bool {
+    std::io::stderr().is_terminal() || is_strict()
+}
+
+/// Objects to settings that would be stored, and not be applied by all brokers.
+fn check_effect(nodes: &mut [NodeClient], set: &[(String, String)], unused: &[Unused]) -> Result<(), String> {
+    let (of_topics, others): (Vec<_>, Vec<_>) = unused.iter().partition(|unused| topic_key(&unused.key).is_ok());
+    // Kafka obeys these, and automation sets them for both.
+    others.iter().for_each(|Unused { key, why }| note(format_args!("warning: {key} has no effect in Coreline: {why}")));
+    let of_topic = |Unused { key, why }: &Unused| {
+        format!(
+            "{key} has no effect for brokers: {why}. For one topic, run `coreline topic alter TOPIC --config {key}=VALUE`"
+        )
+    };
+    let mut mistakes: Vec<String> = of_topics.into_iter().map(of_topic).collect();
+    let keys: Vec<&str> =
+        set.iter().map(|(key, _)| key.as_str()).filter(|key| ONLY_FOR_ALL_BROKERS.contains(key)).collect();
+    if mistakes.is_empty() && keys.is_empty() {
+        return Ok(());
+    }
+    let (mut is_strict, mut ignoring) = (false, Vec::new());
+    for node in nodes.iter_mut().filter(|node| !node.is_fenced) {
+        let id = node.id;
+        for one in node.client().and_then(|client| settings(client, Kind::Broker, &id.to_string())).unwrap_or_default()
+        {
+            let (key, value) = (one.name.as_str(), one.value.as_deref().unwrap_or_default());
+            is_strict |= key == STRICT && value.trim().eq_ignore_ascii_case("true");
+            if one.read_only && keys.contains(&key) {
+                ignoring
+                    .push(format!("broker {id} reads {key} only from its file: set it there, or upgrade the broker"));
+            }
+        }
+    }
+    // Released versions refuse these keys, so no script relies on them.
+    let is_refused = !ignoring.is_empty() || !mistakes.is_empty() && refuses_mistakes(|| is_strict);
+    mistakes.extend(ignoring);
+    if is_refused {
+        return Err(mistakes.join("; "));
+    }
+    mistakes.iter().for_each(|mistake| note(format_args!("warning: {mistake}")));
+    Ok(())
 }
 
 /// Names the brokers on which a change for all brokers has no effect.

@@ -1,8 +1,9 @@
-//! Finds the [defaults that protect records](coreline_config::shared_defaults) in which brokers differ, for
-//! `coreline status`. A difference does not make a cluster unhealthy: every rolling change of such a setting has one, and
-//! waits for a healthy cluster between its steps.
+//! Finds the [settings of the cluster](coreline_config::shared_defaults) in which brokers differ, for `coreline status`. Only a
+//! difference in security or backups makes a cluster unhealthy: every rolling change of a setting has one, and waits for a
+//! healthy cluster between its steps.
 
 use super::each_node::{NodeClient, on_each};
+use super::in_words::printable;
 use super::status::Broker;
 use coreline_config::shared_defaults::{BrokerDefaults, Difference, differences};
 use coreline_connection::ConnectOptions;
@@ -10,7 +11,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const ADVICE: &str =
-    "Each leader applies its own value. Unless a rolling change is in progress, give all brokers the same one.";
+    "Each broker applies its own value. Unless a rolling change is in progress, give all brokers the same one.";
+/// Begins the problem of a broker that differs in security or backups.
+pub(crate) const DIFFERS: &str = "its settings for security or backups differ from those of other brokers";
 
 /// The result of the comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,10 +50,24 @@ impl DifferingDefaults {
         Self { differences: differences(&known), unknown }
     }
 
+    /// Returns the problem of a broker that differs from most in security or backups.
+    pub(crate) fn problem_of(&self, broker: i32) -> Option<String> {
+        let serious = self.differences.iter().filter(|difference| difference.is_serious());
+        let own = serious.filter_map(|Difference { key, values }| {
+            let ((usual, others), rest) = values.split_first()?;
+            let (value, _) = rest.iter().find(|(_, ids)| ids.contains(&broker))?;
+            Some(format!("{key} is {} here, and {} on {}", shown(value), shown(usual), named(others)))
+        });
+        let own: Vec<String> = own.collect();
+        let advice = "Unless a rolling change is in progress, correct the file that is wrong, and restart that broker";
+        (!own.is_empty()).then(|| format!("{DIFFERS}: {}. {advice}", own.join("; ")))
+    }
+
     /// Returns the lines for `coreline status`; none if all brokers agree.
     pub fn lines(&self) -> Vec<String> {
         let line = |Difference { key, values }: &Difference| {
-            let values: Vec<String> = values.iter().map(|(value, ids)| format!("{value} on {}", named(ids))).collect();
+            let values: Vec<String> =
+                values.iter().map(|(value, ids)| format!("{} on {}", shown(value), named(ids))).collect();
             format!("{key} differs: {}", values.join("; "))
         };
         let mut lines: Vec<String> = self.differences.iter().map(line).collect();
@@ -72,6 +89,10 @@ impl DifferingDefaults {
     }
 }
 
+fn shown(value: &str) -> String {
+    if value.is_empty() { "not set".to_owned() } else { printable(value) }
+}
+
 fn named(brokers: &[i32]) -> String {
     let ids: Vec<String> = brokers.iter().map(i32::to_string).collect();
     format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
@@ -91,10 +112,20 @@ mod tests {
     fn a_difference_is_named_with_its_brokers_and_so_is_a_broker_that_was_not_compared() {
         let same = [with("log.retention.hours", "-1"), with("log.retention.ms", "-1")];
         assert_eq!(DifferingDefaults::compare((1..).zip(same.clone())).lines(), [""; 0]);
-        let all = same.into_iter().chain([with("num.partitions", "2"), Err("refused".to_owned())]);
+        let all = same.into_iter().chain([with("fetch.max.bytes", "9999"), Err("refused".to_owned())]);
         let found = DifferingDefaults::compare((1..).zip(all));
         let first = "log.retention.ms differs: -1 on brokers 1, 2; 604800000 on broker 3";
         assert_eq!(found.lines(), [first, &format!("  {ADVICE}"), "not compared on broker 4: refused"]);
         assert_eq!(found.to_json()["differences"][0]["values"][1], json!({ "value": "604800000", "brokers": [3] }));
+        assert_eq!(found.problem_of(3), None);
+    }
+
+    #[test]
+    fn a_difference_in_security_is_a_problem_of_the_broker_that_differs() {
+        let all = [with("super.users", "User:a"), with("node.id", "2"), with("super.users", "User:a")];
+        let found = DifferingDefaults::compare((1..).zip(all));
+        assert_eq!((found.problem_of(1), found.problem_of(3)), (None, None));
+        let problem = found.problem_of(2).expect("it differs");
+        assert!(problem.contains("super.users is not set here, and User:a on brokers 1, 3"), "{problem}");
     }
 }

@@ -1,5 +1,6 @@
 //! Names the sections of the manual that explain the problems of a cluster.
 
+use crate::differing_defaults::DIFFERS;
 use crate::status::{NO_RACK, Status};
 
 /// Returns each section once, as `PAGE.md#ANCHOR`; none for a healthy cluster.
@@ -18,6 +19,8 @@ pub fn for_status(status: &Status) -> Vec<&'static str> {
             "troubleshooting.md#the-disk-is-failing"
         } else if broker.problem.as_deref() == Some(NO_RACK) {
             "racks.md#add-racks-to-a-running-cluster"
+        } else if broker.problem.as_deref().is_some_and(|problem| problem.starts_with(DIFFERS)) {
+            "configuration.md#settings-of-the-node-and-of-the-cluster"
         } else {
             "stalls.md#troubleshooting"
         };

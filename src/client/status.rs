@@ -2,6 +2,7 @@
 //! partitions available and their replicas in sync, which groups lag, and how full are the disks.
 
 use super::advice::{self, can_replicate};
+use super::differing_defaults::DifferingDefaults;
 use super::error_reason;
 use super::groups::{Groups, Listed, TopicPartition};
 use super::leaders::Leaders;
@@ -114,11 +115,13 @@ pub struct Status {
     pub single_replica: Vec<String>,
     /// The number of all groups, and those that lag; the reason if they are unknown.
     pub groups: Result<(usize, Vec<LaggingGroup>), String>,
+    /// The settings of the cluster in which brokers differ. A serious difference is also the problem of a broker.
+    pub settings: DifferingDefaults,
 }
 
 impl Status {
     /// Returns false if a broker or a controller does not answer, if a partition is not available, if a replica is not in
-    /// sync, or if a job is stuck.
+    /// sync, if a job is stuck, or if brokers differ in their settings for security or backups.
     pub fn is_healthy(&self) -> bool {
         let has_brokers = self.brokers.iter().all(|broker| broker.problem.is_none() && broker.stuck.is_empty());
         self.unavailable.is_empty() && self.missing.is_empty() && self.has_all_controllers() && has_brokers
@@ -181,6 +184,10 @@ impl Status {
             brokers.sort_by_key(|broker| broker.id);
             add_racks(&mut brokers, &described);
         }
+        let settings = DifferingDefaults::gather(&brokers, options);
+        for broker in brokers.iter_mut().filter(|broker| broker.problem.is_none()) {
+            broker.problem = settings.problem_of(broker.id);
+        }
         let groups = lagging_groups((servers, options), &ends, sees_group, tell);
         let eligible = eligible_replicas(&mut client, &topics);
         let is_any_missing = ends.values().any(Result::is_err);
@@ -209,6 +216,7 @@ impl Status {
             reassigning,
             single_replica: single.map(|(name, _)| name.clone()).collect(),
             groups,
+            settings,
         })
     }
 }
@@ -422,6 +430,7 @@ pub mod samples {
             reassigning,
             single_replica,
             groups,
+            settings: DifferingDefaults::default(),
         }
     }
 

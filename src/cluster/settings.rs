@@ -17,6 +17,12 @@ pub fn dynamic_values(image: &ClusterImage, node: BrokerId) -> DynamicValues<'_>
     DynamicValues { broker: image.broker_configs.get(&Some(node)), default: image.broker_configs.get(&None) }
 }
 
+/// Returns the broker settings that are stored for all brokers.
+#[must_use]
+pub fn cluster_values(image: &ClusterImage) -> DynamicValues<'_> {
+    DynamicValues { broker: None, default: image.broker_configs.get(&None) }
+}
+
 /// Returns the log settings of a topic on this node, and the topic's `min.insync.replicas`.
 #[must_use]
 pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicImage) -> (LogConfig, i32) {

@@ -1,6 +1,6 @@
 //! The configuration keys about ACLs, and what they mean.
 
-use super::config_providers::unreplaced;
+use super::config_providers::why_unresolved;
 use super::key_definition::{Definition, Kind, Rule};
 use super::unknown_key_checks::Unused;
 use super::unsupported_kafka_keys::key_of_listener;
@@ -10,7 +10,9 @@ use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::roles;
 use std::collections::BTreeMap;
 
-const CLASS: &str = "authorizer.class.name";
+/// The setting that enables authorization.
+pub const AUTHORIZER_KEY: &str = "authorizer.class.name";
+const CLASS: &str = AUTHORIZER_KEY;
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const PRINCIPAL_BUILDER: &str = "principal.builder.class";
@@ -109,8 +111,7 @@ pub(super) fn authorizer(set: &BTreeMap<String, String>) -> Result<Option<Author
             "clients would get different principals than this class assigns, and therefore different permissions",
         ));
     }
-    if let Some(variable) = unreplaced(text(SUPER_USERS), text("config.providers")) {
-        let expected = format!("{variable} cannot be resolved by its provider in config.providers");
+    if let Some(expected) = why_unresolved(text(SUPER_USERS), text("config.providers")) {
         return Err(invalid(SUPER_USERS, expected));
     }
     let principals = text(SUPER_USERS).split(';').map(str::trim).filter(|principal| !principal.is_empty());
@@ -172,7 +173,7 @@ mod tests {
             (&[standard, (PRINCIPAL_BUILDER, "B")], "principal.builder.class=B is not supported"),
             (&[standard, (of_listener, "B")], "listener.name.external.principal.builder.class=B is not supported"),
             (&[standard, (SUPER_USERS, "User:a;bob")], "format principalType:principalName but got bob"),
-            (&[standard, vault, variable], "super.users: ${vault:x:y} cannot be resolved"),
+            (&[standard, vault, variable], "super.users: got ${vault:x:y}: its provider"),
             (&[standard, (ALLOW_EVERYONE, "yes")], "expected true or false"),
         ];
         for (settings, expected) in table {

@@ -1,8 +1,8 @@
 //! The settings of backups in the object store.
 
-use super::BrokerConfig;
-use super::key_definition::{Definition, Kind, Rule, key};
+use super::key_definition::{Definition, Kind, Rule, dynamic, key};
 use super::tiering::{OBJECT_BYTES, UPLOADS_MAX, URL};
+use super::{BrokerConfig, DynamicValues};
 use std::time::Duration;
 
 /// The interval between backups.
@@ -24,43 +24,50 @@ pub fn is_restoring(own: &std::collections::BTreeMap<String, String>) -> bool {
 }
 
 pub(super) const KEYS: &[Definition] = &[
-    key(
+    dynamic(key(
         INTERVAL,
         Kind::Long,
         Some("0"),
         Rule::Between(0, 86_400_000),
-        "The interval at which the whole cluster is backed up to coreline.remote.storage.url, for coreline restore. A disaster loses this much time, plus the duration of a backup. It must be the same on all brokers. 0 disables backups.",
-    ),
-    key(
+        "The interval at which the whole cluster is backed up to coreline.remote.storage.url, for coreline restore. A disaster loses this much time, plus the duration of a backup. 0 disables backups.",
+    )),
+    dynamic(key(
         DELETE_DELAY,
         Kind::Long,
         Some("900000"),
         Rule::AtLeast(0),
         "How long the objects of a backup stay after a newer one has replaced it. A copy of the bucket that takes less time has a whole backup.",
-    ),
-    key(
+    )),
+    dynamic(key(
         KEEP,
         Kind::Long,
         Some("86400000"),
         Rule::AtLeast(0),
         "How long earlier backups are kept for coreline restore --at, with the tiered records that they need. Older ones are thinned out. A change applies to new backups. 0 keeps none.",
-    ),
+    )),
 ];
 
 impl BrokerConfig {
-    /// Returns the interval between backups; `None` if they are disabled.
+    /// Returns the interval between backups, as stored for the cluster or else as in the file; `None` if they are disabled.
     #[must_use]
-    pub fn backup_interval(&self) -> Option<Duration> {
-        Some(Duration::from_millis(self.integer(INTERVAL).unsigned_abs())).filter(|interval| !interval.is_zero())
+    pub fn effective_backup_interval(&self, dynamic: DynamicValues<'_>) -> Option<Duration> {
+        Some(Duration::from_millis(self.effective_integer(dynamic, INTERVAL).unsigned_abs()))
+            .filter(|interval| !interval.is_zero())
     }
 
-    /// Returns how long the objects of replaced backups stay.
+    /// Returns the interval between backups in the file; `None` if it disables them.
+    #[must_use]
+    pub fn backup_interval(&self) -> Option<Duration> {
+        self.effective_backup_interval(DynamicValues::default())
+    }
+
+    /// Returns how long the objects of replaced backups stay, according to the file.
     #[must_use]
     pub fn backup_delete_delay(&self) -> Duration {
         Duration::from_millis(self.integer(DELETE_DELAY).unsigned_abs())
     }
 
-    /// Returns how long earlier backups are kept; 0 if backups are disabled.
+    /// Returns how long earlier backups are kept, according to the file; 0 if backups are disabled.
     #[must_use]
     pub fn backup_keep(&self) -> Duration {
         Duration::from_millis(self.backup_interval().map_or(0, |_| self.integer(KEEP).unsigned_abs()))

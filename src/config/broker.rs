@@ -146,9 +146,9 @@ pub struct BrokerConfig {
     pub(super) several_dirs: Vec<PathBuf>,
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `default.replication.factor`.
+    /// `default.replication.factor` at startup. [`Self::effective_integer`] has the value that counts.
     pub default_replication_factor: i16,
-    /// `auto.create.topics.enable`.
+    /// `auto.create.topics.enable` at startup. [`Self::flag`] has the value that counts.
     pub auto_create_topics: bool,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
@@ -441,6 +441,16 @@ impl BrokerConfig {
             || Reader { explicit: self.texts() }.boolean(key),
             |text| matches!(parse_value(key, Kind::Boolean, Rule::Any, text), Ok(Value::Boolean(true))),
         )
+    }
+
+    /// Returns the value of a numeric key, as [`BrokerConfig::flag`] does for a boolean one.
+    ///
+    /// # Panics
+    /// If the table has no numeric key with this name and a default.
+    #[must_use]
+    pub fn effective_integer(&self, dynamic: DynamicValues<'_>, key: &str) -> i64 {
+        let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
+        set.and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| self.integer(key))
     }
 
     /// Returns the address that clients of a listener are told to connect to. `bound_port` is the port on which the broker

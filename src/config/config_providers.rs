@@ -57,7 +57,7 @@ struct Provider<'a> {
 /// Replaces the variables in values of settings. A variable of a provider that `config.providers` does not name stays as it is.
 ///
 /// `is_used` tells whether the value of a key matters: variables in other values stay as they are, because Kafka's plugins
-/// have providers that do not exist here. Settings about security matter only to nodes that use them: there, `unreplaced`
+/// have providers that do not exist here. Settings about security matter only to nodes that use them: there, `why_unresolved`
 /// finds the variables that have no value.
 ///
 /// # Errors
@@ -102,12 +102,40 @@ pub fn replace_variables_of_client(
 }
 
 /// Returns the first variable in a value that belongs to one of these providers, which commas separate.
-pub(super) fn unreplaced<'a>(value: &'a str, providers: &str) -> Option<&'a str> {
+fn unreplaced<'a>(value: &'a str, providers: &str) -> Option<&'a str> {
     items(providers).find_map(|name| {
         let begin = value.find(&format!("${{{name}:"))?;
         let end = value[begin..].find('}')?;
         Some(&value[begin..=begin + end])
     })
+}
+
+/// Returns the name of the provider in the first text of the form `${name:…}`.
+fn first_provider(value: &str) -> Option<&str> {
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    value.match_indices("${").find_map(|(begin, _)| {
+        let (name, _) = value[begin + 2..].split_once('}')?.0.split_once(':')?;
+        is_name(name).then_some(name)
+    })
+}
+
+/// Says why a value still has a variable; `None` if it has none. The text of a variable is no secret, so it must never
+/// become one. `providers` is the value of `config.providers`.
+pub(super) fn why_unresolved(value: &str, providers: &str) -> Option<String> {
+    if let Some(variable) = unreplaced(value, providers) {
+        return Some(format!("expected a value, got {variable}: its provider in {PROVIDERS} cannot resolve it"));
+    }
+    // The rest is not shown, in case it is a part of a password after all.
+    let name = first_provider(value)?;
+    let class = match name {
+        "env" => "EnvVar",
+        "dir" | "directory" => "Directory",
+        _ => "File",
+    };
+    Some(format!(
+        "expected a value, got the variable ${{{name}:…}}, which has no provider: add {name} to {PROVIDERS}, and set \
+         {PROVIDERS}.{name}.class, for example to {PACKAGE}{class}ConfigProvider"
+    ))
 }
 
 fn replaced(value: &str, providers: &[Provider<'_>], source: &dyn VariableSource) -> Result<String, String> {
@@ -333,7 +361,22 @@ mod tests {
         assert_eq!(unreplaced("${HOME}${vault", "vault"), None);
     }
 
+    #[test]
+    fn a_variable_without_a_provider_is_found_and_not_shown() {
+        let why = why_unresolved("M required user_a=\"${file:/run/hidden:a}\";", "env").expect("a variable");
+        assert!(why.contains("add file to config.providers") && !why.contains("hidden"), "{why}");
+        for plain in ["${HOME}", "a${b:c", "${:a}", "${a b:c}", "$file:a}", "RULE:^(?<n>.*)$/${n}:x/"] {
+            assert_eq!(why_unresolved(plain, ""), None, "{plain}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn a_variable_is_found_in_any_text(before in "([aä:}{$]|\\$\\{){0,9}", after in "[aä:}{$]{0,9}") {
+            let text = before + "${file:/a:b}" + &after;
+            prop_assert!(why_unresolved(&text, "").is_some());
+        }
+
         #[test]
         fn text_without_a_named_provider_stays_as_it_is(text in "([a-z:}{$]|\\$\\{){0,40}") {
             prop_assert_eq!(replaced(&text, &[], &Machine), Ok(text));

@@ -1,6 +1,6 @@
 //! The settings that guard against the deletion of a topic by mistake: protection, and the trash.
 
-use super::key_definition::{Definition, Kind, Rule, key};
+use super::key_definition::{Definition, Kind, Rule, dynamic, key};
 use super::{BrokerConfig, DynamicValues, topic, topic_key};
 use std::collections::BTreeMap;
 
@@ -19,22 +19,28 @@ pub(super) const TRASH_DOC: &str = "How long a deleted topic stays in the trash,
 
 pub(super) const KEYS: &[Definition] = &[
     Definition { dynamic: true, ..key(TRASH_MS, Kind::Long, Some("0"), Rule::AtLeast(0), TRASH_DOC) },
-    key(
+    dynamic(key(
         MIN_FREE_PERCENT,
         Kind::Int,
         Some("5"),
         Rule::Between(0, 100),
         "While a log directory has less free space than this, topics that take space in it are purged from the trash, the largest first. 0 disables this.",
-    ),
+    )),
 ];
 
 impl crate::BrokerConfig {
     /// Returns `coreline.disk.reserve.bytes` for a disk of this size. By default, the trash is purged long before that is reached.
     #[must_use]
     pub fn disk_reserve(&self, size_bytes: u64) -> u64 {
+        self.effective_disk_reserve(DynamicValues::default(), size_bytes)
+    }
+
+    /// As [`Self::disk_reserve`], with the settings that were made at run time.
+    #[must_use]
+    pub fn effective_disk_reserve(&self, dynamic: DynamicValues<'_>, size_bytes: u64) -> u64 {
         const DEFAULT_BYTES_MAX: u64 = 2 << 30;
-        let twice_percent =
-            Some(self.integer(MIN_FREE_PERCENT).unsigned_abs()).filter(|percent| (1..4).contains(percent));
+        let twice_percent = Some(self.effective_integer(dynamic, MIN_FREE_PERCENT).unsigned_abs())
+            .filter(|percent| (1..4).contains(percent));
         let default = (size_bytes / 200 * twice_percent.unwrap_or(4)).min(DEFAULT_BYTES_MAX);
         u64::try_from(self.integer("coreline.disk.reserve.bytes")).unwrap_or(default)
     }

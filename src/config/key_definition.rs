@@ -114,6 +114,11 @@ pub(super) const fn key(
     Definition { name, kind, default, rule, dynamic: false, doc }
 }
 
+/// Returns the same key with a value that can change while the broker runs.
+pub(super) const fn dynamic(key: Definition) -> Definition {
+    Definition { dynamic: true, ..key }
+}
+
 /// Returns a [`key`] with any text.
 pub(super) const fn text(name: &'static str, default: Option<&'static str>, doc: &'static str) -> Definition {
     key(name, Kind::String, default, Rule::Any, doc)

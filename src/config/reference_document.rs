@@ -2,9 +2,32 @@
 
 use super::all_broker_keys::BROKER_KEYS;
 use super::key_definition::{Definition, Rule};
+use super::key_scope::KeyScope;
 use super::topic_keys::TOPIC_KEYS;
 use super::unsupported_kafka_keys::{KEYS_WITHOUT_EFFECT, REFUSED_KEYS};
 use std::fmt::Write as _;
+
+const SCOPES: &str = "## Settings of the node and of the cluster
+
+Store a setting of the cluster once, and all brokers apply it without a restart:
+
+```sh
+coreline setting set coreline.backup.interval.ms=1m coreline.topic.trash.ms=1d auto.create.topics.enable=false
+```
+
+The column *belongs to* says whose each setting is:
+
+| belongs to | meaning | if brokers differ |
+| --- | --- | --- |
+| node | Addresses, paths, secrets and resources of one machine | They may |
+| cluster | All brokers should have the same value | `coreline status` names the key and the brokers |
+| cluster (backups), cluster (security) | One broker with another value stops the backups, or admits other clients | `coreline status` also exits with 1, during a rolling change too |
+
+- A dynamic setting of the cluster can be stored in the metadata. The stored value overrides all files until you run `coreline setting reset`. An upgrade stores none, so files keep their effect.
+- The others stay in each node's file, so that the API can neither switch security off nor move the object store.
+- Of secrets and of `coreline.remote.storage.url`, brokers compare only whether they are set. Settings of single listeners, and the files of dedicated controllers, are not compared.
+- A new broker inherits the dynamic settings that its file lacks, and warns of any other setting of the cluster that all other brokers have. With `coreline.strict.enable`, it exits instead, and so does any broker of a secured cluster whose file lacks `authorizer.class.name`. To go without a setting on purpose, write its key with the default value.
+";
 
 fn rule_text(rule: Rule) -> String {
     match rule {
@@ -44,11 +67,16 @@ pub fn reference_markdown() -> String {
          warning at startup. An unknown key is rejected, and the error suggests the closest known name.\n\nTwo \
          commands work without starting a node. `coreline config check --config FILE` reports errors and settings that have no \
          effect, and `coreline config show FILE [--json]` prints the effective value and the source of each \
-         setting.\n\n## Broker\n\n| key | type | default | valid values | dynamic | description |\n| --- | --- | --- \
-         | --- | --- | --- |\n",
+         setting.\n\n",
+    );
+    text.push_str(SCOPES);
+    text.push_str(
+        "\n## Broker\n\n| key | type | default | valid values | dynamic | belongs to | description |\n| --- | --- | --- \
+         | --- | --- | --- | --- |\n",
     );
     for d in BROKER_KEYS {
-        row(&mut text, d, if d.dynamic { "yes" } else { "no" });
+        let scope = KeyScope::of(d.name).map_or("", KeyScope::name);
+        row(&mut text, d, &format!("{} | {scope}", if d.dynamic { "yes" } else { "no" }));
     }
     text.push_str(
         "\n## Topic\n\nAll topic settings can be changed dynamically. The broker settings in the fifth column provide \

@@ -1,5 +1,5 @@
-//! The broker settings on which all brokers of a cluster should agree, because they decide which records are deleted and how
-//! durable records are. Each leader applies its own value, and its followers delete what it deletes.
+//! Compares the settings that [belong to the cluster](KeyScope) between brokers. Unless a value is stored in the metadata, each
+//! broker applies that of its own file: a leader deletes by its own retention, and admits clients by its own rules.
 //!
 //! Brokers tell each other, and `coreline status`, their values by DescribeConfigs, which all versions answer. A broker that
 //! joins for the first time [compares](join) them with its own:
@@ -11,135 +11,70 @@
 //! | `log.retention.hours=24` | `log.retention.hours=48` | it joins, and the [difference](differences) is reported |
 //! | `log.retention.hours=24` | `log.retention.hours=1` | it is refused |
 //! | some 24 hours, some 48 | nothing | it takes over 48 hours |
+//! | `auto.create.topics.enable=false` | nothing | it takes that over |
+//! | `authorizer.class.name=…` | nothing | it [lacks](lacking) that, because only a file can set it |
 
+mod inherited_file;
+mod setting;
+
+pub use inherited_file::{FILE, decode, encode};
+
+use super::BrokerConfig;
 use super::describe::{DynamicValues, Source, describe_broker};
-use super::find_key::broker_key;
-use super::key_definition::TopicDefinition;
+use super::key_scope::KeyScope;
 use super::resource_type::BROKER;
-use super::value::{Value, items, parse_value};
-use super::{BrokerConfig, TOPIC_KEYS, read_properties};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
+use setting::{SETTINGS, Setting};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The file in the metadata directory with the values that a broker has taken over.
-pub const FILE: &str = "cluster-defaults.properties";
 
 /// The sources of the value that a broker uses, in order of precedence.
 const EFFECTIVE: &[Source] = &[Source::DynamicBroker, Source::DynamicDefaultBroker, Source::StaticBroker];
 /// The same without the default that is set for all brokers, which a new one has, too, and only until it is removed.
 const OWN: &[Source] = &[Source::DynamicBroker, Source::StaticBroker];
 
-/// Which of two values puts fewer records at risk.
-#[derive(Clone, Copy, Debug)]
-enum Safer {
-    /// A negative number means no limit.
-    Higher,
-    Lower,
-    Word(&'static str),
-    /// A list that has only items of the other one.
-    Subset,
-}
-
-/// One setting, under the key that takes precedence if it has several.
-#[derive(Clone, Copy, Debug)]
-struct Setting(&'static str, Safer);
-
-const SETTINGS: [Setting; 17] = [
-    Setting("log.retention.ms", Safer::Higher),
-    Setting("log.retention.bytes", Safer::Higher),
-    Setting("log.cleanup.policy", Safer::Subset),
-    Setting("log.cleaner.min.compaction.lag.ms", Safer::Higher),
-    Setting("log.cleaner.delete.retention.ms", Safer::Higher),
-    Setting("offsets.retention.minutes", Safer::Higher),
-    Setting("min.insync.replicas", Safer::Higher),
-    Setting(super::racks::MIN_RACKS, Safer::Higher),
-    Setting("unclean.leader.election.enable", Safer::Word("false")),
-    Setting("coreline.durability", Safer::Word("durable")),
-    Setting("log.flush.interval.messages", Safer::Lower),
-    Setting("log.flush.interval.ms", Safer::Lower),
-    Setting("default.replication.factor", Safer::Higher),
-    Setting("offsets.topic.replication.factor", Safer::Higher),
-    Setting("transaction.state.log.replication.factor", Safer::Higher),
-    Setting("transaction.state.log.min.isr", Safer::Higher),
-    Setting(super::audit::ENABLE, Safer::Word("true")),
-];
-
-impl Setting {
-    fn of_topics(self) -> Option<&'static TopicDefinition> {
-        TOPIC_KEYS.iter().find(|topic| topic.synonyms.first().is_some_and(|(key, _)| *key == self.0))
-    }
-
-    /// Returns its keys in order of precedence, each with the factor to the unit of the first.
-    fn keys(self) -> Vec<(&'static str, i64)> {
-        self.of_topics().map_or_else(|| vec![(self.0, 1)], |topic| topic.synonyms.to_vec())
-    }
-
-    fn default(self) -> &'static str {
-        let key = self.of_topics().map(|topic| &topic.key).or_else(|| broker_key(self.0).ok());
-        key.and_then(|key| key.default).expect("each of these settings has a default")
-    }
-
-    /// Returns a number that grows with the safety of a canonical value.
-    fn safety(self, value: &str) -> i64 {
-        let number = || value.parse::<i64>().expect("a canonical number");
-        match self.1 {
-            Safer::Higher if number() < 0 => i64::MAX,
-            Safer::Higher => number(),
-            Safer::Lower => -number(),
-            Safer::Word(word) => (value == word).into(),
-            Safer::Subset => -(items(value).count() as i64),
-        }
-    }
-
-    fn is_as_safe(self, value: &str, other: &str) -> bool {
-        match self.1 {
-            Safer::Subset => items(value).all(|item| items(other).any(|theirs| theirs == item)),
-            _ => self.safety(value) >= self.safety(other),
-        }
-    }
-}
-
-fn keys() -> impl Iterator<Item = (&'static str, i64)> {
-    SETTINGS.into_iter().flat_map(Setting::keys)
-}
+const OF_FILE: &[Source] = &[Source::StaticBroker];
 
 /// Returns true for a key of one of these settings.
 #[must_use]
 pub fn is_key(name: &str) -> bool {
-    keys().any(|(key, _)| key == name)
+    Setting::of(name).is_some()
 }
 
-/// Returns the one text of all that mean the same, in the unit of the setting's first key.
-fn canonical(name: &str, text: &str) -> Result<String, String> {
-    let (_, factor) = keys().find(|(key, _)| *key == name).ok_or_else(|| format!("unexpected key {name}"))?;
-    let key = broker_key(name).map_err(|error| error.to_string())?;
-    Ok(match parse_value(name, key.kind, key.rule, text).map_err(|error| error.to_string())? {
-        Value::Integer(number) => number.saturating_mul(factor).max(-1).to_string(),
-        Value::Boolean(flag) => flag.to_string(),
-        Value::List(_) => Vec::from_iter(items(text).collect::<BTreeSet<_>>()).join(","),
-        Value::Double(_) | Value::Text(_) => text.trim().to_owned(),
-    })
-}
-
-/// What one broker has set of these settings: canonical values by their source and key.
+/// What one broker has set of these settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BrokerDefaults(BTreeMap<(i8, String), String>);
+pub struct BrokerDefaults {
+    /// Canonical values by their source and key.
+    values: BTreeMap<(i8, String), String>,
+    /// The settings that it has not told, because its version lacks them or it was not asked. They are not compared.
+    unknown: BTreeSet<&'static str>,
+}
 
 impl BrokerDefaults {
     /// Returns the request that asks a broker for them.
     #[must_use]
     pub fn request(broker: i32) -> DescribeConfigsRequest {
+        Self::request_for(broker, SETTINGS.iter())
+    }
+
+    /// Returns the request for those that release 0.4.0 tells another broker, which may lack the permission DescribeConfigs.
+    #[must_use]
+    pub fn request_to_older_broker(broker: i32) -> DescribeConfigsRequest {
+        Self::request_for(broker, SETTINGS.iter().filter(|setting| setting.protects_records()))
+    }
+
+    fn request_for(broker: i32, settings: impl Iterator<Item = &'static Setting>) -> DescribeConfigsRequest {
+        let keys = settings.flat_map(|setting| &setting.keys).map(|(key, _)| StrBytes::from_static_str(key));
         let resource = DescribeConfigsResource::default()
             .with_resource_type(BROKER)
             .with_resource_name(StrBytes::from_string(broker.to_string()))
-            .with_configuration_keys(Some(keys().map(|(key, _)| StrBytes::from_static_str(key)).collect()));
+            .with_configuration_keys(Some(keys.collect()));
         DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true)
     }
 
-    /// Reads the response to that request.
+    /// Reads the response to such a request.
     ///
     /// # Errors
     /// The broker has refused the request, or has a value that this version does not know.
@@ -151,8 +86,17 @@ impl BrokerDefaults {
             let message = result.error_message.as_deref().unwrap_or_default();
             return Err(format!("DescribeConfigs failed with error code {}: {message}", result.error_code));
         }
-        let synonyms = result.configs.iter().flat_map(|config| &config.synonyms);
-        Self::from_rows(synonyms.filter_map(|row| Some((row.source, row.name.as_str(), row.value.as_deref()?))))
+        // An older broker lists a stored value of a key that it reads only from its file.
+        let is_stored =
+            |source: i8| [Source::DynamicBroker.wire(), Source::DynamicDefaultBroker.wire()].contains(&source);
+        let synonyms = result
+            .configs
+            .iter()
+            .flat_map(|config| config.synonyms.iter().filter(move |row| !(config.read_only && is_stored(row.source))));
+        let found = Self::from_rows(synonyms.map(|row| (row.source, row.name.as_str(), row.value.as_deref())))?;
+        let told: BTreeSet<&str> = result.configs.iter().map(|config| config.name.as_str()).collect();
+        let unknown = SETTINGS.iter().map(|setting| setting.key.name).filter(|name| !told.contains(name)).collect();
+        Ok(Self { unknown, ..found })
     }
 
     /// Returns those of this broker.
@@ -162,23 +106,59 @@ impl BrokerDefaults {
     pub fn of(config: &BrokerConfig, dynamic: DynamicValues<'_>) -> Result<Self, String> {
         let described = describe_broker(config, dynamic);
         let synonyms = described.iter().flat_map(|key| &key.synonyms);
-        Self::from_rows(synonyms.filter_map(|row| Some((row.source.wire(), row.name.as_str(), row.value.as_deref()?))))
+        Self::from_rows(synonyms.map(|row| (row.source.wire(), row.name.as_str(), row.value.as_deref())))
     }
 
-    fn from_rows<'a>(rows: impl Iterator<Item = (i8, &'a str, &'a str)>) -> Result<Self, String> {
-        let rows = rows.filter(|(_, key, _)| is_key(key));
-        let rows = rows.map(|(source, key, text)| Ok(((source, key.to_owned()), canonical(key, text)?)));
-        rows.collect::<Result<_, String>>().map(Self)
+    /// Returns those of a file, which may be Kafka's. Its other keys do not matter.
+    ///
+    /// # Errors
+    /// One of these settings has an invalid value.
+    pub fn of_file(settings: &BTreeMap<String, String>) -> Result<Self, String> {
+        Self::from_rows(settings.iter().map(|(key, text)| (Source::StaticBroker.wire(), key.as_str(), Some(&**text))))
     }
 
-    fn find(&self, setting: Setting, sources: &[Source]) -> Option<&str> {
-        let keys = setting.keys();
-        let at = |source: &Source| keys.iter().find_map(|(key, _)| self.0.get(&(source.wire(), (*key).to_owned())));
+    /// A row without a value is that of a secret.
+    fn from_rows<'a>(rows: impl Iterator<Item = (i8, &'a str, Option<&'a str>)>) -> Result<Self, String> {
+        let mut values = BTreeMap::new();
+        for (source, key, text) in rows.filter(|(source, ..)| *source != Source::Default.wire()) {
+            let Some(setting) = Setting::of(key) else { continue };
+            let Some(text) = text.or(setting.is_private().then_some(setting::SET)) else { continue };
+            // Kafka and later versions accept other values. Only those that are put in order must be understood.
+            let as_given = |why| if setting.protects_records() { Err(why) } else { Ok(text.trim().to_owned()) };
+            values.insert((source, key.to_owned()), setting.canonical(key, text).or_else(as_given)?);
+        }
+        Ok(Self { values, unknown: BTreeSet::new() })
+    }
+
+    /// Returns the effective values that are not the defaults, each under the key that takes precedence. Secrets and the location
+    /// of the object store are left out.
+    #[must_use]
+    pub fn chosen(&self) -> BTreeMap<String, String> {
+        let values = SETTINGS.iter().filter(|setting| !setting.is_private()).filter_map(|setting| {
+            let value = self.find(setting, EFFECTIVE).filter(|value| *value != setting.default)?;
+            Some((setting.key.name.to_owned(), value.to_owned()))
+        });
+        values.collect()
+    }
+
+    /// Returns the canonical form of a `value` that another cluster had for `key`, if this broker should take it over: the broker has
+    /// no value of its own, and the default is another one that puts no fewer records at risk.
+    #[must_use]
+    pub fn would_take(&self, key: &str, value: &str) -> Option<String> {
+        let setting = Setting::of(key).filter(|setting| setting.key.name == key && !setting.is_private())?;
+        let value = setting.canonical(key, value).ok().filter(|value| *value != setting.default)?;
+        (self.find(setting, EFFECTIVE).is_none() && setting.is_as_safe(&value, &setting.default)).then_some(value)
+    }
+
+    fn find(&self, setting: &Setting, sources: &[Source]) -> Option<&str> {
+        let at = |source: &Source| {
+            setting.keys.iter().find_map(|(key, _)| self.values.get(&(source.wire(), (*key).to_owned())))
+        };
         sources.iter().find_map(at).map(String::as_str)
     }
 
-    fn value(&self, setting: Setting, sources: &[Source]) -> &str {
-        self.find(setting, sources).unwrap_or_else(|| setting.default())
+    fn value(&self, setting: &'static Setting, sources: &[Source]) -> &str {
+        self.find(setting, sources).unwrap_or(&setting.default)
     }
 }
 
@@ -187,23 +167,41 @@ impl BrokerDefaults {
 pub struct Difference {
     /// The key that takes precedence, such as `log.retention.ms` for the retention time in any unit.
     pub key: &'static str,
-    /// Each effective value with its brokers, the safest first.
+    /// Each effective value with its brokers: the safest first, and otherwise the most common. Empty means that it is not set.
     pub values: Vec<(String, Vec<i32>)>,
+}
+
+impl Difference {
+    /// Returns true if it affects security or backups.
+    #[must_use]
+    pub fn is_serious(&self) -> bool {
+        KeyScope::of(self.key).is_some_and(KeyScope::must_agree)
+    }
+}
+
+/// Returns the values of a setting, as in a [`Difference`].
+fn values_of(
+    setting: &'static Setting,
+    brokers: &BTreeMap<i32, BrokerDefaults>,
+    sources: &[Source],
+) -> Vec<(String, Vec<i32>)> {
+    let mut by_value: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    for (id, defaults) in brokers.iter().filter(|(_, defaults)| !defaults.unknown.contains(setting.key.name)) {
+        by_value.entry(defaults.value(setting, sources).to_owned()).or_default().push(*id);
+    }
+    let mut values = Vec::from_iter(by_value);
+    // A line is forgotten more often than it is added by mistake.
+    values.sort_by_key(|(value, ids)| Reverse((setting.safety(value), ids.len(), *value != setting.default)));
+    values
 }
 
 /// Returns the settings whose effective values differ between these brokers.
 #[must_use]
 pub fn differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
-    let difference = |setting: Setting| {
-        let mut by_value: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for (id, defaults) in brokers {
-            by_value.entry(defaults.value(setting, EFFECTIVE).to_owned()).or_default().push(*id);
-        }
-        let mut values = Vec::from_iter(by_value);
-        values.sort_by_key(|(value, _)| Reverse(setting.safety(value)));
-        Difference { key: setting.0, values }
-    };
-    SETTINGS.into_iter().map(difference).filter(|difference| difference.values.len() > 1).collect()
+    let all = SETTINGS
+        .iter()
+        .map(|setting| Difference { key: setting.key.name, values: values_of(setting, brokers, EFFECTIVE) });
+    all.filter(|difference| difference.values.len() > 1).collect()
 }
 
 /// Returns the values that a new broker takes over from the `others`: see the [module](self).
@@ -215,28 +213,45 @@ pub fn join(
     others: &BTreeMap<i32, BrokerDefaults>,
 ) -> Result<BTreeMap<String, String>, String> {
     let (mut taken, mut weaker) = (BTreeMap::new(), Vec::new());
-    for setting in SETTINGS {
-        let safest = |sources| {
-            let values = others.iter().map(|(id, other)| (id, other.value(setting, sources)));
-            values.min_by_key(|(_, value)| Reverse(setting.safety(value)))
+    let has_store = Setting::of(super::tiering::URL).is_some_and(|url| own.value(url, OF_FILE) != url.default);
+    for setting in SETTINGS.iter().filter(|setting| setting.is_inherited()) {
+        let key = setting.key.name;
+        let first = |sources| values_of(setting, others, sources).into_iter().next();
+        let (Some((of_files, _)), Some((inherited, _)), Some((theirs, brokers))) =
+            (first(OF_FILE), first(OWN), first(EFFECTIVE))
+        else {
+            continue;
         };
-        let (Some((_, inherited)), Some((broker, theirs))) = (safest(OWN), safest(EFFECTIVE)) else { continue };
         // A broker's own value may be lowered for a while, as when its disk fills up. What is taken over stays.
-        let of_files = safest(&[Source::StaticBroker]).map_or(inherited, |(_, value)| value);
-        let inherited = if setting.is_as_safe(inherited, of_files) { inherited } else { of_files };
-        if own.find(setting, &[Source::StaticBroker]).is_none() && inherited != setting.default() {
-            own.0.insert((Source::StaticBroker.wire(), setting.0.to_owned()), inherited.to_owned());
-            taken.insert(setting.0.to_owned(), inherited.to_owned());
+        let is_safer = setting.protects_records() && setting.is_as_safe(&inherited, &of_files);
+        let inherited = if is_safer { inherited } else { of_files };
+        let is_usable = setting.canonical(key, &inherited).is_ok() && (has_store || key != super::backup::INTERVAL);
+        if own.find(setting, OF_FILE).is_none() && inherited != setting.default && is_usable {
+            own.values.insert((Source::StaticBroker.wire(), key.to_owned()), inherited.clone());
+            taken.insert(key.to_owned(), inherited);
         }
         let value = own.value(setting, EFFECTIVE);
         let is_safe = |value| others.values().any(|other| setting.is_as_safe(value, other.value(setting, EFFECTIVE)));
         // A replacement finds the value that was set for its predecessor, which only a running broker can remove.
         if !is_safe(value) && !is_safe(own.value(setting, &[Source::DynamicDefaultBroker, Source::StaticBroker])) {
-            let key = setting.0;
+            let broker = brokers[0];
             weaker.push(format!("its settings amount to {key}={value}, but broker {broker} has {key}={theirs}"));
         }
     }
     if weaker.is_empty() { Ok(taken) } else { Err(weaker.join("; ")) }
+}
+
+/// Returns the settings that the files of all `others` have, and for which a broker has no value at all: as `key=value`, or only
+/// the key if the value is not told.
+#[must_use]
+pub fn lacking(own: &BrokerDefaults, others: &BTreeMap<i32, BrokerDefaults>) -> Vec<String> {
+    let unset = SETTINGS.iter().filter(|setting| own.find(setting, EFFECTIVE).is_none());
+    let lacking = unset.filter_map(|setting| {
+        let (key, values) = (setting.key.name, values_of(setting, others, OF_FILE));
+        let (value, _) = values.first().filter(|_| values.iter().all(|(value, _)| *value != setting.default))?;
+        Some(if setting.is_private() { key.to_owned() } else { format!("{key}={value}") })
+    });
+    lacking.collect()
 }
 
 /// Returns the `own` settings of a node, and those `inherited` ones of which they have no key.
@@ -245,31 +260,17 @@ pub(super) fn fill_in(
     inherited: &BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
     let mut all = own.clone();
-    for keys in SETTINGS.map(Setting::keys).iter().filter(|keys| keys.iter().all(|(key, _)| !own.contains_key(*key))) {
+    let settings = SETTINGS.iter().map(|setting| &setting.keys);
+    for keys in settings.filter(|keys| keys.iter().all(|(key, _)| !own.contains_key(*key))) {
         all.extend(keys.iter().filter_map(|(key, _)| Some(((*key).to_owned(), inherited.get(*key)?.clone()))));
     }
     all
 }
 
-/// Returns the text of the [`FILE`].
-#[must_use]
-pub fn encode(inherited: &BTreeMap<String, String>) -> String {
-    let head = "# Taken over from the other brokers when this one joined. Its own settings take precedence.\n";
-    inherited.iter().fold(head.to_owned(), |text, (key, value)| text + key + "=" + value + "\n")
-}
-
-/// Reads the [`FILE`], which an operator may have edited.
-///
-/// # Errors
-/// It has another key than those of these settings, or an invalid value.
-pub fn decode(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let lines = read_properties(file).map_err(|error| error.to_string())?;
-    lines.into_iter().map(|line| canonical(&line.key, &line.value).map(|_| (line.key, line.value))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Rule;
     use crate::tests::map;
     use proptest::prelude::*;
 
@@ -288,12 +289,81 @@ mod tests {
             .collect()
     }
 
+    /// Returns a valid value that is not the default.
+    fn other_value(setting: &Setting) -> String {
+        let next = setting.default.parse::<i64>().ok().into_iter().flat_map(|n| [n.saturating_add(1), n - 1]);
+        let words = match setting.key.rule {
+            Rule::OneOf(words) | Rule::AnyOf(words) | Rule::SomeOf(words) => words,
+            _ => &["true", "false", "0.25", "5", "/a"][..],
+        };
+        let mut values = next.map(|n| n.to_string()).chain(words.iter().map(|word| (*word).to_owned()));
+        let is_other = |text: &String| setting.canonical(setting.key.name, text).is_ok_and(|it| it != setting.default);
+        values.find(is_other).unwrap_or_else(|| panic!("{setting:?} has only one value"))
+    }
+
     #[test]
-    fn each_setting_is_known_by_its_first_key_and_has_a_canonical_default() {
-        for setting in SETTINGS {
-            assert_eq!(canonical(setting.0, setting.default()).as_deref(), Ok(setting.default()));
-            assert_eq!(keys().filter(|(key, _)| *key == setting.0).count(), 1, "{setting:?}");
-            assert!(setting.is_as_safe(setting.default(), setting.default()));
+    fn each_setting_of_the_cluster_is_noticed_if_one_file_lacks_it() {
+        assert!(SETTINGS.len() > 100);
+        for setting in SETTINGS.iter() {
+            let (key, value) = (setting.key.name, other_value(setting));
+            let file = |more: &[(&str, &str)]| {
+                let store = [(crate::tiering::URL, "file:///a")].into_iter().filter(|(url, _)| *url != key);
+                BrokerDefaults::of_file(&map(&Vec::from_iter(store.chain(more.iter().copied())))).expect("valid")
+            };
+            let mut all = BTreeMap::from([(1, file(&[(key, &value)])), (2, file(&[])), (3, file(&[(key, &value)]))]);
+            let found = differences(&all);
+            let is_named = |it: &Difference| it.key == key && it.values.contains(&(setting.default.clone(), vec![2]));
+            assert!(matches!(&found[..], [only] if is_named(only)), "{key}: {found:?}");
+            // As a new broker, it gets the value, or is told what it lacks.
+            let own = all.remove(&2).expect("there");
+            let taken = join(own.clone(), &all).expect(key);
+            assert_eq!(taken.contains_key(key), setting.is_inherited(), "{key}");
+            assert_eq!(decode(encode(&taken).as_bytes()).as_ref(), Ok(&taken));
+            assert!(matches!(&lacking(&own, &all)[..], [only] if only.starts_with(key)), "{key}");
+            assert_eq!(lacking(&file(&[(key, &value)]), &all), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn only_security_and_backups_are_serious_and_stores_and_secrets_are_not_shown() {
+        let full: Settings = &[
+            ("super.users", "User:a;User:b"),
+            ("delegation.token.secret.key", "hidden"),
+            (crate::tiering::URL, "file:///hidden"),
+            ("num.partitions", "2"),
+        ];
+        let same: Settings = &[
+            ("super.users", "User:b; User:a"),
+            ("delegation.token.secret.key", "other"),
+            (crate::tiering::URL, "file:///b"),
+            ("num.partitions", "2"),
+        ];
+        assert_eq!(differences(&brokers(&[full, same], &[])), []);
+        let all = brokers(&[full, &[]], &[]);
+        let found = differences(&all);
+        let harmless: Vec<_> = found.iter().filter(|it| !it.is_serious()).map(|it| it.key).collect();
+        assert_eq!((found.len(), harmless), (4, vec!["num.partitions"]));
+        assert!(!format!("{all:?}").contains("hidden"));
+        assert_eq!(all[&1].chosen(), map(&[full[0], full[3]]));
+    }
+
+    #[test]
+    fn an_older_broker_is_compared_by_what_it_obeys() {
+        use kafka_protocol::messages::describe_configs_response as response;
+        let key = "auto.create.topics.enable";
+        let stored = response::DescribeConfigsSynonym::default()
+            .with_name(key.into())
+            .with_value(Some("false".into()))
+            .with_source(Source::DynamicDefaultBroker.wire());
+        for (read_only, expected) in [(true, &[key][..]), (false, &[])] {
+            let config = response::DescribeConfigsResourceResult::default().with_name(key.into());
+            let config = config.with_read_only(read_only).with_synonyms(vec![stored.clone()]);
+            let result = response::DescribeConfigsResult::default().with_configs(vec![config]);
+            let told = BrokerDefaults::from_response(&DescribeConfigsResponse::default().with_results(vec![result]));
+            // The other broker has told nothing of the retention.
+            let mut all = brokers(&[&[(HOURS, "1")]], &[("auto.create.topics.enable", "false")]);
+            all.insert(2, told.expect("valid"));
+            assert_eq!(Vec::from_iter(differences(&all).iter().map(|it| it.key)), expected);
         }
     }
 
@@ -352,7 +422,7 @@ mod tests {
         let same: [Settings; 3] = [
             &[(HOURS, "168"), (POLICY, "delete,compact")],
             &[(MS, "604800000"), (HOURS, "1"), (POLICY, "compact, delete")],
-            &[(POLICY, "compact,delete"), ("num.partitions", "9")],
+            &[(POLICY, "compact,delete"), ("fetch.max.bytes", "9999")],
         ];
         assert_eq!(differences(&brokers(&same, &[])), []);
         let values = vec![("-1".to_owned(), vec![2, 3]), ("604800000".to_owned(), vec![1])];
@@ -364,17 +434,22 @@ mod tests {
     fn the_file_has_only_valid_values_of_these_settings() {
         let inherited = map(&[(MS, "-1"), (POLICY, "compact,delete")]);
         assert_eq!(decode(encode(&inherited).as_bytes()), Ok(inherited));
+        // Release 0.4.0 refuses a file with keys that it does not share.
+        let newer = encode(&map(&[(MS, "-1"), ("auto.create.topics.enable", "false")]));
+        assert_eq!(Vec::from_iter(newer.lines().filter(|line| !line.starts_with('#'))), ["log.retention.ms=-1"]);
+        assert!(decode(b"super.users=User:a").is_err());
         assert!(decode(b"node.id=7").is_err() && decode(b"min.insync.replicas=many").is_err());
     }
 
     proptest! {
         #[test]
-        fn any_accepted_value_can_be_compared(at in 0..SETTINGS.len(), text in "-?[0-9]{1,19}|[a-z, ]{0,16}") {
-            let setting = SETTINGS[at];
-            for value in setting.keys().iter().filter_map(|(key, _)| canonical(key, &text).ok()) {
+        fn any_accepted_value_can_be_compared(at in 0..SETTINGS.len(), text in "-?[0-9]{1,19}|[a-zä, \\\\\n#]{0,16}") {
+            let setting = &SETTINGS[at];
+            for value in setting.keys.iter().filter_map(|(key, _)| setting.canonical(key, &text).ok()) {
                 prop_assert!(setting.is_as_safe(&value, &value));
-                let inherited = BTreeMap::from([(setting.0.to_owned(), value)]);
-                prop_assert_eq!(decode(encode(&inherited).as_bytes()), Ok(inherited));
+                let is_inherited = setting.is_inherited() && setting.canonical(setting.key.name, &value).is_ok();
+                let inherited = BTreeMap::from([(setting.key.name.to_owned(), value)]);
+                prop_assert_eq!(decode(encode(&inherited).as_bytes()).ok(), is_inherited.then_some(inherited));
             }
         }
     }

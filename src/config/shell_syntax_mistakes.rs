@@ -8,7 +8,7 @@ use super::unknown_key_checks::obeyed_key;
 use std::fmt;
 
 /// Quotes that people type, and those that word processors make of them.
-const QUOTES: [char; 8] = ['"', '\'', '`', '“', '”', '„', '‘', '’'];
+pub(super) const QUOTES: [char; 8] = ['"', '\'', '`', '“', '”', '„', '‘', '’'];
 /// Names of the home directory in a shell.
 const HOMES: [&str; 3] = ["~", "$HOME", "${HOME}"];
 

@@ -2,6 +2,8 @@
 
 use super::BrokerConfig;
 use super::broker::RACK_AWARE;
+use super::describe::DynamicValues;
+use super::founding::STRICT;
 use super::listeners::{Endpoint, Listener};
 use super::racks::MIN_RACKS_CAP;
 use super::value::items;
@@ -91,6 +93,8 @@ impl BrokerConfig {
             self.authorizer_notice(),
             self.http_notice(),
             self.oidc_notice(),
+            self.empty_key_notice(),
+            self.quoted_secrets_notice(),
         ];
         all.into_iter().flatten().collect()
     }
@@ -184,9 +188,12 @@ impl BrokerConfig {
     /// setting of the active controller counts.
     fn default_replicas_notice(&self) -> Option<String> {
         let is_default = self.explicit("default.replication.factor").is_none() && self.in_sync_notice().is_none();
+        // `coreline cluster init` stores the factor in the metadata.
+        let is_default = is_default && !self.flag(DynamicValues::default(), STRICT);
         (self.quorum.needs_others() && self.quorum.is_controller && is_default).then(|| {
             "new topics get a single replica, and lose records if one disk fails, because default.replication.factor is \
-             not set: with three or more brokers, set default.replication.factor=3 and min.insync.replicas=2"
+             not set: with three or more brokers, set default.replication.factor=3 and min.insync.replicas=2, unless the \
+             cluster has stored them"
                 .to_owned()
         })
     }

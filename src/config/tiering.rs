@@ -7,7 +7,7 @@ pub use topic_validation::validate_change;
 pub(super) use topic_validation::validate;
 
 use super::BrokerConfig;
-use super::key_definition::{Definition, Kind, Rule, key, text};
+use super::key_definition::{Definition, Kind, Rule, dynamic, key, text};
 use std::collections::BTreeMap;
 
 /// The topic setting that enables tiered storage.
@@ -70,10 +70,6 @@ pub const OBJECT_BYTES: usize = 8 << 20;
 pub const UPLOADS_MAX: usize = 4;
 
 const UNLIMITED: Option<&str> = Some(super::general_broker_keys::MAX);
-
-const fn dynamic(key: Definition) -> Definition {
-    Definition { dynamic: true, ..key }
-}
 
 pub(super) const KEYS: &[Definition] = &[
     dynamic(key("log.remote.copy.lag.ms", Kind::Long, Some("0"), Rule::AtLeast(-1), LAG_MS_DOC)),

@@ -3,7 +3,7 @@
 use crate::TierError;
 use crate::object_format::Batches;
 use crate::owner::Incarnation;
-use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use futures_util::future::LocalBoxFuture;
@@ -97,6 +97,11 @@ pub trait LocalLogs {
     fn identity(&self) -> Identity;
     /// Gives the cluster a lineage unless it has one, and proposes a location. Returns once this shard has the result.
     fn identify(&self, location: Option<u64>) -> LocalBoxFuture<'_, Result<(), TierError>>;
+    /// Returns this broker, and the number of brokers of which most must see a store before it becomes the cluster's. `None` if
+    /// this one decides alone.
+    fn electorate(&self) -> Option<(BrokerId, usize)> {
+        None
+    }
     /// Reads the backup in the object store.
     fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>>;
     /// Reads how many kept backups in the object store have a tiered partition.

@@ -22,7 +22,7 @@
 //! | `manifest`, `object_format`, `encoding` | the formats, and the decisions that need no I/O |
 //! | `bucket` | the layout of keys; reads and writes of those formats |
 //! | `request_timeouts_and_quotas` | timeouts and counters of requests; quotas |
-//! | `owner`, `ownership_check` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
+//! | `owner`, `ownership_check`, `witnesses` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
@@ -69,6 +69,7 @@ pub mod turns;
 mod upload;
 mod verify;
 mod whole_object_reads;
+mod witnesses;
 
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,8 @@
 //! ```text
 //! 1. metadata   lineage             a random number, before anything is written to the store
 //! 2. store      lineage, location   each broker that finds no owner writes one, with a random location
-//! 3. metadata   location            the first one counts; a broker that finds another one sees another store
+//! 3. store      witnesses           each broker notes that it sees this location
+//! 4. metadata   location            the first that most brokers see; a broker that finds another one sees another store
 //! ```
 //! Below the feature level that allows those records, and in a store without an owner, a cluster recognises its store by the
 //! ids of the topics in it.
@@ -194,7 +195,10 @@ impl<R: Runtime> Tiers<R> {
                         self.proof.holds.set(true);
                         return Ok(owner);
                     }
-                    Standing::Unrecorded(location) => self.logs.identify(Some(location)).await?,
+                    Standing::Unrecorded(location) => {
+                        self.await_majority(location).await?;
+                        self.logs.identify(Some(location)).await?;
+                    }
                     Standing::Claimable(stored) => {
                         let location = (self.rt.next_u64() % CHOSEN_LOCATIONS).max(1);
                         let (old, version) = stored.unzip();

@@ -4,7 +4,8 @@
 use crate::Shard;
 use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{Command, CommandError, NewTopic, Outcome, RackSettings};
-use coreline_config::{self as config, BrokerConfig};
+use coreline_cluster::settings::cluster_values;
+use coreline_config::{self as config, BrokerConfig, DynamicValues};
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Kind;
@@ -42,7 +43,12 @@ impl InternalTopic {
     /// until the setting or the cluster is changed.
     #[must_use]
     pub fn new_topic(&self, config: &BrokerConfig, brokers: usize) -> NewTopic {
-        let wanted = config.integer(self.replication_key);
+        self.new_topic_with(config, DynamicValues::default(), brokers)
+    }
+
+    /// As [`Self::new_topic`], with the settings that were made at run time.
+    pub(crate) fn new_topic_with(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>, brokers: usize) -> NewTopic {
+        let wanted = config.effective_integer(dynamic, self.replication_key);
         let replicas = wanted.min(i64::try_from(brokers.max(1)).unwrap_or(i64::MAX));
         let settings = [
             ("cleanup.policy", "compact".to_owned()),
@@ -53,7 +59,8 @@ impl InternalTopic {
         let supported = |(key, value): &(&str, String)| {
             config::validate_topic(&BTreeMap::from([((*key).to_owned(), value.clone())])).is_ok()
         };
-        let min_in_sync = self.min_in_sync_key.map(|key| ("min.insync.replicas", config.integer(key).to_string()));
+        let min_in_sync =
+            self.min_in_sync_key.map(|key| ("min.insync.replicas", config.effective_integer(dynamic, key).to_string()));
         let known = settings.into_iter().chain(min_in_sync).filter(supported);
         NewTopic {
             name: self.name.to_owned(),
@@ -108,7 +115,7 @@ impl InternalTopic {
         if image.topic(self.name).is_some() {
             return Ok(());
         }
-        let mut topic = self.new_topic(&shard.config, candidates(&image).len());
+        let mut topic = self.new_topic_with(&shard.config, cluster_values(&image), candidates(&image).len());
         // With fewer replicas than `min.insync.racks`, the topic would be refused, and no client could ever find a coordinator.
         let racks = RackSettings::of_node(&shard.config).of_topic(&image, &topic.configs).min;
         topic.replication_factor = topic.replication_factor.max(i16::try_from(racks).unwrap_or(i16::MAX));

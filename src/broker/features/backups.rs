@@ -12,18 +12,22 @@ use crate::net::request_memory::RequestMemory;
 use crate::shard::Shard;
 use bytes::Bytes;
 use coreline_backup::{
-    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults, encode,
+    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Watcher, Worker, decode, defaults,
+    encode,
 };
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
-use coreline_config::backup::INTERVAL;
+use coreline_config::BrokerConfig;
+use coreline_config::backup::{DELETE_DELAY, INTERVAL, KEEP};
+use coreline_config::tiering::URL;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
 use coreline_host::ShardCall;
-use coreline_io::{Runtime, TaskGroup, within};
+use coreline_io::{Runtime, within};
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::Family;
 use coreline_security::Resource;
@@ -31,8 +35,10 @@ use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use coreline_tiering::Tiers;
-use futures_util::future::{LocalBoxFuture, join, join_all, select};
-use std::pin::pin;
+use coreline_tiering::rehearsal::production_of;
+use futures_util::future::{LocalBoxFuture, join, join_all};
+use std::cell::RefCell;
+use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,9 +49,19 @@ const COMMIT_POLLS: u32 = 1000;
 const COMMIT_POLL: Duration = Duration::from_millis(1);
 
 /// The backups of one shard. Lives as long as the shard.
-struct Backups<R: Runtime>(Option<Enabled<R>>);
+struct Backups<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    /// `None` without a store that may be written.
+    brokers: Option<Rc<Brokers<R>>>,
+    /// `None` while backups are disabled.
+    tasks: RefCell<Option<Rc<Tasks<R>>>>,
+}
 
-type Enabled<R> = (Rc<Brokers<R>>, Rc<Driver<R>>);
+/// What runs for one schedule.
+struct Tasks<R: Runtime> {
+    driver: Driver<R>,
+    watcher: Watcher<R>,
+}
 
 /// One step of a backup, for all shards of a node.
 struct Step(Arc<Call>);
@@ -59,27 +75,91 @@ impl ShardCall for Step {
 }
 
 pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactions<R>>) -> Rc<dyn Feature<R>> {
-    let shard = &host.shard;
-    let writable = shard.store.tiers().filter(|tiers| !tiers.is_rehearsal());
-    Rc::new(Backups(shard.config.backup_interval().zip(writable).map(|(interval, tiers)| {
-        let (runtime, archive) = (&shard.runtime, Archive::new(tiers.store()));
-        let logs = Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
-        let worker = Worker::new(runtime.clone(), archive.clone(), Rc::new(logs));
-        let brokers = Rc::new(Brokers { shard: Rc::clone(shard), tiers, worker });
-        let (delete_delay, keep) = (shard.config.backup_delete_delay(), shard.config.backup_keep());
-        let schedule = Schedule { interval, delete_delay, keep };
-        let job = shard.jobs.track(Kind::Backup, "");
-        (Rc::clone(&brokers), Rc::new(Driver::new(runtime.clone(), archive, brokers, schedule, job)))
-    })))
+    let shard = Rc::clone(&host.shard);
+    let brokers = shard.store.tiers().filter(|tiers| !tiers.is_rehearsal()).map(|tiers| {
+        let logs = Logs { shard: Rc::clone(&shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
+        let worker = Worker::new(shard.runtime.clone(), Archive::new(tiers.store()), Rc::new(logs));
+        Rc::new(Brokers { shard: Rc::clone(&shard), tiers, worker })
+    });
+    Rc::new(Backups { shard, brokers, tasks: RefCell::default() })
+}
+
+/// Returns the schedule, as stored for the cluster or else as in the file; `None` if backups are disabled.
+fn schedule_of(config: &BrokerConfig, image: &ClusterImage) -> Option<Schedule> {
+    let stored = cluster_values(image);
+    let duration = |key| Duration::from_millis(config.effective_integer(stored, key).unsigned_abs());
+    let interval = config.effective_backup_interval(stored)?;
+    Some(Schedule { interval, delete_delay: duration(DELETE_DELAY), keep: duration(KEEP) })
+}
+
+/// The last shard of a broker takes or watches the backups, because shard 0 has the controller.
+fn is_last<R: Runtime>(shard: &Shard<R>) -> bool {
+    usize::from(shard.id.0) + 1 == shard.shards
+}
+
+impl<R: Runtime> Backups<R> {
+    /// Returns the brokers while this shard takes part in backups.
+    fn enabled(&self) -> Option<&Rc<Brokers<R>>> {
+        self.brokers.as_ref().filter(|_| self.tasks.borrow().is_some())
+    }
+
+    /// Begins anew whenever the schedule changes. To a backup that is under way, that is like a restart of its driver.
+    async fn follow_settings(&self) {
+        loop {
+            let schedule = schedule_of(&self.shard.config, &self.shard.image());
+            let has_changed = |image: &ClusterImage| schedule_of(&self.shard.config, image) != schedule;
+            let work = async {
+                match &self.brokers {
+                    Some(brokers) => self.run(brokers, schedule).await,
+                    None if schedule.is_some() => self.report_missing_store().await,
+                    None => {}
+                }
+                pending::<()>().await;
+            };
+            self.shard.controller.unless(has_changed, Box::pin(work)).await;
+        }
+    }
+
+    async fn run(&self, brokers: &Rc<Brokers<R>>, schedule: Option<Schedule>) {
+        // As after a restart, nothing is known about what the kept backups will need.
+        brokers.tiers.hold(Holds::ALL);
+        let (runtime, archive) = (&self.shard.runtime, Archive::new(brokers.tiers.store()));
+        let job = || self.shard.jobs.track(Kind::Backup, "");
+        let tasks = schedule.map(|schedule| {
+            let watcher = Watcher::new(runtime.clone(), archive.clone(), brokers.clone(), schedule.interval, job());
+            Rc::new(Tasks { driver: Driver::new(runtime.clone(), archive, brokers.clone(), schedule, job()), watcher })
+        });
+        self.tasks.replace(tasks.clone());
+        match tasks {
+            Some(tasks) if is_last(&self.shard) => _ = join(tasks.driver.run(), tasks.watcher.run()).await,
+            None if self.shard.config.quorum.is_broker => brokers.tiers.release_without_backups().await,
+            _ => {}
+        }
+    }
+
+    /// A stored interval reaches a broker without a store, too. It goes on serving, because its records are needed.
+    async fn report_missing_store(&self) {
+        let job = self.shard.jobs.track(Kind::Backup, "");
+        if is_last(&self.shard) && production_of(&self.shard.image().cluster_id).is_none() {
+            job.blocked(
+                format_args!("the cluster takes backups, but this broker lacks {URL}"),
+                "add the settings of the object store to its file, and restart it",
+            );
+        }
+        pending().await
+    }
 }
 
 impl<R: Runtime> Feature<R> for Backups<R> {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
-        let Some((brokers, driver)) = self.0.clone() else { return };
-        drop(brokers.shard.runtime.clone().spawn(TaskGroup::Background, "backups", async move {
-            let running = Box::pin(join(driver.run(), brokers.worker.expire_sessions()));
-            select(running, pin!(brokers.shard.shutdown.requested())).await;
-        }));
+        Rc::clone(&self.shard).spawn_until_shutdown("backups", async move {
+            let expiring = async {
+                if let Some(brokers) = &self.brokers {
+                    brokers.worker.expire_sessions().await;
+                }
+            };
+            join(self.follow_settings(), expiring).await;
+        });
     }
 
     fn apis(&self) -> &'static [(ApiKey, Waits)] {
@@ -95,8 +175,8 @@ impl<R: Runtime> Feature<R> for Backups<R> {
             if let Err(code) = context.rights.check(Operation::ClusterAction, Resource::Cluster) {
                 return codec.respond(BackupCallResponse { error_code: code.code(), payload: Bytes::new() });
             }
-            let report = match (&self.0, decode(&payload)) {
-                (Some((brokers, _)), Ok(call)) => brokers.call_shards(call).await,
+            let report = match (self.enabled(), decode(&payload)) {
+                (Some(brokers), Ok(call)) => brokers.call_shards(call).await,
                 (None, _) => disabled(),
                 (_, Err(why)) => Report::failed(why),
             };
@@ -109,14 +189,14 @@ impl<R: Runtime> Feature<R> for Backups<R> {
     }
 
     fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
-        call.answer(async move |Step(call): Step| match &self.0 {
-            Some((brokers, _)) => Box::pin(brokers.worker.serve(&call)).await,
+        call.answer(async move |Step(call): Step| match self.enabled() {
+            Some(brokers) => Box::pin(brokers.worker.serve(&call)).await,
             None => disabled(),
         })
     }
 
     fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
-        if let Some(age) = self.0.as_ref().and_then(|(_, driver)| driver.age()) {
+        if let Some(age) = self.tasks.borrow().as_ref().and_then(|tasks| tasks.driver.age().or(tasks.watcher.age())) {
             report.samples.real(Family::BackupAge, age.as_secs_f64());
         }
         Box::pin(std::future::ready(()))
@@ -124,12 +204,12 @@ impl<R: Runtime> Feature<R> for Backups<R> {
 
     /// A backup holds commits back while it makes its cut.
     fn before_end_txn(&self) -> Option<LocalBoxFuture<'_, ()>> {
-        Some(Box::pin(self.0.as_ref()?.0.worker.admit_commit()))
+        Some(Box::pin(self.enabled()?.worker.admit_commit()))
     }
 }
 
 fn disabled() -> Report {
-    Report::failed(format!("{INTERVAL} is not set on all brokers"))
+    Report::failed(format!("{INTERVAL} or {URL} is not set on all brokers"))
 }
 
 struct Brokers<R: Runtime> {
@@ -172,13 +252,12 @@ impl<R: Runtime> Cluster for Brokers<R> {
         self.shard.image()
     }
 
-    /// The last shard of one broker does, because shard 0 has the controller.
     fn drives(&self) -> bool {
-        usize::from(self.shard.id.0) + 1 == self.shard.shards && runner(&self.image()) == Some(self.shard.node_id())
+        is_last(&self.shard) && runner(&self.image()) == Some(self.shard.node_id())
     }
 
     fn defaults(&self, image: &ClusterImage) -> defaults::Defaults {
-        defaults::effective(&self.shard.config, image)
+        defaults::recorded(&self.shard.config, image)
     }
 
     fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {

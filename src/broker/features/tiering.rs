@@ -9,17 +9,17 @@ use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, TopicImage};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
-use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
-use coreline_io::{Runtime, TaskGroup, within};
+use coreline_io::{Monotonic, Runtime, TaskGroup, within};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::turns::{PIECE_BYTES, end_turn_if_due};
 use coreline_tiering::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers, rehearsal,
 };
-use futures_util::future::{LocalBoxFuture, join3, select};
+use futures_util::future::{LocalBoxFuture, join, select};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -32,6 +32,8 @@ const LOGGER: &str = "coreline_broker::tiering";
 /// How long startup waits for the object store. A node must be able to start during an outage of the store.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// How long the voters of a new cluster may take to register as brokers. Until then, nothing tells them from dedicated controllers.
+const REGISTER_WITHIN: Duration = Duration::from_secs(30);
 const IDENTIFY_WITHIN_MS: i32 = 10_000;
 /// How long the store may take to apply an election that the shard knows of.
 const ELECTION_POLLS: u32 = 200;
@@ -74,19 +76,13 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
         fetch_bytes_per_second: share_of(FETCH_RATE),
         ..Options::default()
     };
-    let logs = Rc::new(ShardLogs { shard: Rc::downgrade(shard), deleted: RefCell::default() });
+    let logs = Rc::new(ShardLogs { shard: Rc::downgrade(shard), deleted: RefCell::default(), began: runtime.now() });
     let tiers =
         Tiers::new(runtime.clone(), Rc::new(store), &image.cluster_id, logs.clone(), shard.jobs.clone(), options);
     shard.store.use_tiers(Some(Rc::clone(&tiers)), runtime);
     let shutdown = shard.shutdown.clone();
-    let lacks_backups = shard.config.backup_interval().is_none() && shard.config.quorum.is_broker;
     drop(runtime.spawn(TaskGroup::Background, "tiered storage", async move {
-        let releasing = Box::pin(async {
-            if lacks_backups && !tiers.is_rehearsal() {
-                tiers.release_without_backups().await;
-            }
-        });
-        let running = join3(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)), releasing);
+        let running = join(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)));
         select(pin!(running), pin!(shutdown.requested())).await;
     }));
     Ok(())
@@ -137,6 +133,7 @@ struct ShardLogs<R: Runtime> {
     shard: Weak<Shard<R>>,
     /// The tiered topics whose deletion this process has seen, while the metadata could not record it.
     deleted: RefCell<BTreeSet<TopicId>>,
+    began: Monotonic,
 }
 
 impl<R: Runtime> ShardLogs<R> {
@@ -251,6 +248,15 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
             let failed = |why| TierError::Local(format!("the metadata cannot record the object store: {why}"));
             submitted.map(drop).map_err(|error| failed(error.message))
         })
+    }
+
+    fn electorate(&self) -> Option<(BrokerId, usize)> {
+        let shard = self.shard.upgrade()?;
+        let image = shard.image();
+        let is_early = shard.config.quorum.is_controller && shard.runtime.now().since(self.began) < REGISTER_WITHIN;
+        let voters = image.voters.values().map(|voter| voter.node).filter(|_| is_early);
+        let brokers: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(voters).collect();
+        Some((shard.node_id(), brokers.len()))
     }
 
     fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>> {

@@ -12,6 +12,7 @@ use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
 use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_formats::ids::PartitionId;
@@ -166,9 +167,13 @@ impl<R: Runtime> Trash<R> {
         }
     }
 
+    fn min_free_percent(&self) -> u64 {
+        self.shard.config.effective_integer(cluster_values(&self.shard.image()), MIN_FREE_PERCENT).unsigned_abs()
+    }
+
     /// Purges topics from each disk that is nearly full. Returns true if there were any.
     async fn make_room(&self, job: &Job) -> Result<bool, CommandError> {
-        let (percent, mut has_purged) = (self.shard.config.integer(MIN_FREE_PERCENT).unsigned_abs(), false);
+        let (percent, mut has_purged) = (self.min_free_percent(), false);
         for (disk, name, DiskSpace { free_bytes, size_bytes }) in disk_usage::disks(&self.shard).await {
             let missing_bytes = (size_bytes / 100 * percent).saturating_sub(free_bytes);
             if missing_bytes == 0 {
@@ -202,7 +207,7 @@ impl<R: Runtime> Trash<R> {
         if cordoned.is_empty() || disks.moves().iter().any(|(id, _)| is_trashed(*id) && is_on_cordoned(*id)) {
             return;
         }
-        let percent = self.shard.config.integer(MIN_FREE_PERCENT).unsigned_abs();
+        let percent = self.min_free_percent();
         let spare = others.into_iter().filter(|(_, dir)| dir.trouble(now).is_none()).filter_map(|(disk, dir)| {
             let DiskSpace { free_bytes, size_bytes } = dir.space()?;
             Some((free_bytes.checked_sub(size_bytes / 100 * percent)?, disk))

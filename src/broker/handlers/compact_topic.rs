@@ -127,7 +127,7 @@ async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes:
     copies.extend(
         shard
             .config
-            .backup_interval()
+            .effective_backup_interval(coreline_cluster::settings::cluster_values(&shard.image()))
             .map(|_| "the backups that `coreline backup list` shows now, until they expire".to_owned()),
     );
     copies

@@ -9,6 +9,7 @@ use crate::cores::pauses::Pauses;
 use crate::net::Close;
 use crate::net::RequestContext;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::is_local_log;
@@ -71,7 +72,8 @@ pub(super) async fn handle<R: Runtime>(
     let mut wanted = shard.off_core_if_many(count, move || wanted(version, named)).await.map_err(Close::because)?;
     let mut refused = BTreeMap::new();
     if let Wanted::Some { names, .. } = &mut wanted {
-        let creates = request.allow_auto_topic_creation && shard.config.auto_create_topics;
+        let creates = request.allow_auto_topic_creation
+            && shard.controller.look(|image| shard.config.flag(cluster_values(image), "auto.create.topics.enable"));
         refused = take_refused(&shard.runtime, names, rights, &shard.image(), creates).await;
         if creates {
             refused.extend(missing_topics.create(shard, &context.usage, names).await);

@@ -1,4 +1,4 @@
-//! Gives a broker that joins a cluster for the first time the [defaults that protect records](shared_defaults), or refuses it.
+//! Gives a broker that joins a cluster for the first time the [settings of the cluster](shared_defaults), or refuses it.
 //!
 //! The first time is any startup of a directory from which no broker has served, however it was formatted, so a replaced
 //! node counts, too. This step comes before the registration: a refused broker is refused again at its next startup, and what
@@ -13,10 +13,13 @@ use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_cluster::settings::cluster_values;
+use coreline_config::founding::STRICT;
 use coreline_config::shared_defaults::{self, BrokerDefaults, FILE};
-use coreline_config::{BrokerConfig, Endpoint};
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, Runtime, TaskGroup, within};
+use coreline_security::settings::ListenerSecurity;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,11 +108,53 @@ pub(super) async fn adopt<R: Runtime>(
         );
         ServerError::new(ExitReason::Configuration, message)
     })?;
-    if taken.is_empty() {
+    let is_unchanged = taken.is_empty();
+    let file = shared_defaults::encode(&inherit(config, taken));
+    check_lacking(config, &image, &others)?;
+    if is_unchanged {
         return Ok(());
     }
-    let file = shared_defaults::encode(&inherit(config, taken));
     rt.write_file_atomic(&path, file.as_bytes()).await.map_err(|error| data_dir_error(config, &error))
+}
+
+/// Names the settings of the others that a new broker cannot take over. A strict cluster refuses it.
+fn check_lacking(
+    config: &BrokerConfig,
+    image: &ClusterImage,
+    others: &BTreeMap<i32, BrokerDefaults>,
+) -> Result<(), ServerError> {
+    let own = BrokerDefaults::of(config, cluster_values(image));
+    let own = own.map_err(|why| ServerError::new(ExitReason::Configuration, why))?;
+    let lacking = shared_defaults::lacking(&own, others);
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "this new broker lacks settings that all other brokers have: {}. Add them to its file. To go without one, write \
+         its key with the default value",
+        lacking.join(", ")
+    );
+    if config.flag(cluster_values(image), STRICT) {
+        return Err(ServerError::new(ExitReason::Configuration, message));
+    }
+    tracing::warn!("{message}");
+    Ok(())
+}
+
+/// Refuses a broker of a strict cluster whose file has lost the authorizer. No other broker is asked, because this one may be
+/// the first to start.
+pub(super) fn check_authorizer(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
+    let has_acls = || image.security.acls.iter().next().is_some();
+    let knows_clients = || config.listeners.iter().any(|listener| listener.security != ListenerSecurity::default());
+    let is_lacking = config.explicit(AUTHORIZER_KEY).is_none() && config.flag(cluster_values(image), STRICT);
+    if is_lacking && (has_acls() || knows_clients()) {
+        let message = format!(
+            "this broker lacks {AUTHORIZER_KEY}, so it would allow every client everything. Copy that line from the file \
+             of another node. To go without an authorizer, write the key with an empty value"
+        );
+        return Err(ServerError::new(ExitReason::Configuration, message));
+    }
+    Ok(())
 }
 
 /// Returns true if the broker may not start before another one has responded. Without topics there is nothing to lose, as
@@ -148,8 +193,13 @@ async fn ask_brokers<R: Runtime>(
     let peers = &Peers::secure(rt.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Replication);
     let asking = brokers.iter().map(|(id, broker)| {
         let (host, port) = broker.address_for_broker(&config.listeners[config.registered_listener.0].name);
-        let (address, request) = (Endpoint { host: host.to_owned(), port }, BrokerDefaults::request(id.0));
+        let (address, id) = (Endpoint { host: host.to_owned(), port }, id.0);
         async move {
+            let response = peers.call(&address, VERSION, &BrokerDefaults::request(id), RESPONSE_WITHIN).await;
+            if let Ok(defaults) = BrokerDefaults::from_response(&response.map_err(|error| error.to_string())?) {
+                return Ok(defaults);
+            }
+            let request = BrokerDefaults::request_to_older_broker(id);
             let response = peers.call(&address, VERSION, &request, RESPONSE_WITHIN).await;
             BrokerDefaults::from_response(&response.map_err(|error| error.to_string())?)
         }

@@ -20,6 +20,7 @@ use crate::shard::Shard;
 use crate::write_refusals::WriteRefusals;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::disks::choice::homes;
+use coreline_cluster::settings::cluster_values;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_config::ListenerId;
 use coreline_formats::ids::{BrokerId, PartitionId};
@@ -126,13 +127,15 @@ pub(super) async fn open<R: Runtime>(
     }
     store.complete_assignments(is_here).await.map_err(|e| store_error(&e))?;
     store.set_up(LogStore::keep_reserve);
-    let config = node.config.clone();
+    let (config, metadata) = (node.config.clone(), controller.clone());
     store.set_up(move |store| {
-        let config = config.clone();
+        let (config, metadata) = (config.clone(), metadata.clone());
         store.expire_producers_every(Duration::from_millis(
             config.integer("producer.id.expiration.check.interval.ms").unsigned_abs(),
         ));
-        store.keep_free(move |size_bytes| config.disk_reserve(size_bytes));
+        store.keep_free(move |size_bytes| {
+            metadata.look(|image| config.effective_disk_reserve(cluster_values(image), size_bytes))
+        });
     });
     if node.config.preallocates_journal {
         store.set_up(|store| store.preallocate_journal());

@@ -138,7 +138,7 @@ pub(crate) fn environment() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
 }
 
-fn read_small_file(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read_small_file(path: &Path) -> Result<Vec<u8>, String> {
     let fail = |what: &str| format!("{}: {what}", path.display());
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(|e| fail(&e.to_string()))?;

@@ -17,9 +17,11 @@
 //! | `imported_topics` | decides which topics there are, and where each partition comes from |
 //! | `copy` | copies a partition |
 //! | `share_progress` | translates the state of share groups |
+//! | `broker_settings` | takes over the settings in Kafka's configuration file |
 //! | `new_metadata` | makes the metadata of the node |
 //! | `new_directory` | begins and finishes the new directory |
 
+mod broker_settings;
 mod copy;
 mod imported_topics;
 mod kafka_directory;
@@ -34,8 +36,10 @@ mod tests;
 use crate::dry_run::DryRun;
 use crate::log::data_dir::{METADATA, random_bytes};
 use crate::parallel::in_parallel;
+use broker_settings::BrokerSettings;
 use copy::Job;
 use coreline_client::in_words::counted;
+use coreline_client::now_ms;
 use coreline_client::users::random_salt;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
@@ -73,6 +77,9 @@ pub struct ImportArgs {
     /// The node.id of the new node. By default that of the first directory.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
+    /// Kafka's server.properties. Its settings for the whole cluster, such as the retention, are stored in the new one.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// A setting of a topic or, without TOPIC, of all topics; may be repeated. It takes precedence over Kafka's.
     /// Required if no directory has a KRaft metadata log, as with ZooKeeper clusters.
     #[arg(long = "topic-config", value_name = "[TOPIC:]KEY=VALUE", value_parser = TopicSetting::parse)]
@@ -130,8 +137,10 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     check_topics(&args.topic_settings, &plan)?;
     check_accepted(args, &plan.losses, &directories)?;
     let node_id = args.node_id.or_else(|| directories.iter().find_map(|found| found.node)).unwrap_or(1);
+    let settings = BrokerSettings::read(args, &plan, kafka.as_ref(), now_ms())?;
+    plan.notes.extend(settings.left_out.clone());
     if args.dry_run.is_on {
-        return preview(args, (&plan, kafka.as_ref()), &directories, (node_id, cluster_id));
+        return preview(args, (&plan, kafka.as_ref()), &directories, (node_id, cluster_id), settings);
     }
     let new = NewDirectory::begin(&args.to[0], cluster_id)?;
     let others = args.to[1..].iter().map(|to| NewDirectory::begin_other(to, &new.cluster_id, &new.cluster_id));
@@ -139,6 +148,7 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     let owner = Owner { cluster_id: &new.cluster_id, node: BrokerId(node_id) };
     let mut notes = std::mem::take(&mut plan.notes);
     let mut records = new_metadata(owner, &plan, kafka.as_ref(), &args.topic_settings, &mut notes);
+    records.extend(settings.records());
     if kafka.as_ref().is_some_and(|kafka| !kafka.security.scram.is_empty()) {
         // It comes with the first user of any cluster.
         let secret = SecurityChange::UnknownUsersSecret(Secret::new(random_salt()?));
@@ -162,10 +172,10 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
         let finished = other.keep_only(&kept).and_then(|()| other.finish_other(node_id, &new.cluster_id));
         finished.map_err(|e| format!("{}: {e}", path.display()))?;
     }
-    let finished = new.keep_only(&kept).and_then(|()| new.finish(&records, &properties));
+    let finished = new.keep_only(&kept).and_then(|()| new.finish(&records, settings.inherited_file(), &properties));
     finished.map_err(|e| format!("{}: {e}", args.to[0].display()))?;
     let lost = plan.losses.iter().chain(&damaged).cloned().collect();
-    Ok(Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost, notes }.text(
+    Ok(Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost, notes, settings }.text(
         args,
         node_id,
         &new.cluster_id,
@@ -178,6 +188,7 @@ fn preview(
     (plan, kafka): (&Plan, Option<&KafkaMetadata>),
     directories: &[KafkaDirectory],
     (node, cluster_id): (i32, Option<String>),
+    settings: BrokerSettings,
 ) -> Result<String, String> {
     let cluster_id = NewDirectory::check(&args.to[0], cluster_id)?;
     // An interrupted import may have written to the other directories.
@@ -195,7 +206,8 @@ fn preview(
     let files = jobs.iter().flat_map(|job| fs::read_dir(&job.files.path).into_iter().flatten().flatten());
     let segments = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
     let bytes = segments.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
-    let report = Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost: plan.losses.clone(), notes };
+    let report =
+        Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost: plan.losses.clone(), notes, settings };
     Ok(report.text(args, node, &cluster_id))
 }
 
@@ -304,16 +316,18 @@ struct Report {
     lost: Vec<String>,
     /// What else was left out.
     notes: Vec<String>,
+    settings: BrokerSettings,
 }
 
 impl Report {
     fn text(&self, args: &ImportArgs, node: i32, cluster: &str) -> String {
-        let Self { topics, partitions, bytes, lost, notes } = self;
+        let Self { topics, partitions, bytes, lost, notes, settings } = self;
         let (to, imported) = (args.log_dirs(), args.dry_run.words("imported", "would import"));
         if args.json {
             let report = json!({
                 "directory": args.to[0], "directories": args.to, "node_id": node, "cluster_id": cluster, "topics": topics,
                 "partitions": partitions, "bytes": bytes, "lost": lost, "left_out": notes,
+                "stored_settings": settings.stored, "inherited_settings": settings.inherited,
             });
             return format!("{report}\n");
         }
@@ -325,6 +339,7 @@ impl Report {
         for note in notes {
             let _ = writeln!(text, "not imported: {note}");
         }
+        text += &settings.text();
         let _ = writeln!(
             text,
             "to start node {node} with Kafka's settings: coreline start --config server.properties --override \

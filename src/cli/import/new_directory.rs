@@ -104,10 +104,16 @@ impl NewDirectory {
         Ok(())
     }
 
-    /// Writes the metadata. From then on, the node can start.
-    pub(super) fn finish(&self, records: &[MetadataRecord], properties: &MetaProperties) -> io::Result<()> {
+    /// Writes the metadata, and perhaps an `other` file. From then on, the node can start.
+    pub(super) fn finish(
+        &self,
+        records: &[MetadataRecord],
+        other: Option<NewFile>,
+        properties: &MetaProperties,
+    ) -> io::Result<()> {
         let log = first_log(first_voter_id(BrokerId(properties.node_id)), encode_records(records));
-        self.finish_with(&[(format!("{METADATA}/{}", log_name(0)), log)], properties)
+        let files: Vec<NewFile> = other.into_iter().chain([(format!("{METADATA}/{}", log_name(0)), log)]).collect();
+        self.finish_with(&files, properties)
     }
 
     /// As [`Self::finish`], with these files of the metadata log.

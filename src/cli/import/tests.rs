@@ -7,8 +7,10 @@ use super::{ImportArgs, run};
 use crate::log::data_dir::{META_PROPERTIES, METADATA, names, properties, topics};
 use clap::Parser;
 use coreline_cluster::controller::meta_properties::unfinished_import;
+use coreline_config::shared_defaults;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::index::TimeEntry;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::txn_index::{self, AbortedTxn};
 use std::collections::BTreeMap;
@@ -114,6 +116,47 @@ fn sorted(directory: &Path) -> Vec<String> {
     let mut names = names(directory).expect("a directory");
     names.sort();
     names
+}
+
+#[test]
+fn the_settings_of_the_cluster_in_kafkas_file_are_taken_over() {
+    let kafka = Kafka::new();
+    let file = kafka.0.path().join("server.properties");
+    let lines = "log.retention.hours=8760\nlog.segment.bytes=3145728\noffsets.retention.minutes=99999\n\
+                 auto.create.topics.enable=false\nnum.partitions=6\nlog.dirs=/kafka\na.plugin=x\n";
+    fs::write(&file, lines).expect("written");
+    let said = kafka.import(&["--config", file.to_str().expect("UTF-8")]).expect("imports");
+    assert!(said.contains("not imported: num.partitions=6: set it in the file"), "{said}");
+    let image = topics(&kafka.new_path());
+    let stored: Vec<String> = image.broker_configs[&None].iter().map(|(key, value)| format!("{key}={value}")).collect();
+    // Kafka's dynamic default has overridden its file.
+    assert_eq!(
+        stored,
+        ["auto.create.topics.enable=false", "log.retention.ms=31536000000", "log.segment.bytes=2097152"]
+    );
+    assert_eq!(inherited(&kafka), ["offsets.retention.minutes=99999"]);
+}
+
+#[test]
+fn without_kafkas_file_no_segment_is_deleted_that_kafka_has_kept() {
+    let day_ms = 86_400_000;
+    for (age_ms, flags, expected) in [
+        (day_ms, &[][..], &[][..]),
+        (8 * day_ms, &[], &["log.retention.ms=-1"]),
+        (8 * day_ms, &["--topic-config", "retention.ms=5"], &[]),
+    ] {
+        let kafka = Kafka::new();
+        let newest = TimeEntry { timestamp: coreline_client::now_ms() - age_ms, offset: 1 };
+        kafka.write("payments-0/00000000000000000000.timeindex", &newest.encode(0).expect("in range"));
+        let said = kafka.import(flags).expect("imports");
+        assert!(said.contains("add --config FILE"), "{said}");
+        assert_eq!(inherited(&kafka), expected);
+    }
+}
+
+fn inherited(kafka: &Kafka) -> Vec<String> {
+    let file = fs::read(kafka.new_path().join(shared_defaults::FILE)).unwrap_or_default();
+    shared_defaults::decode(&file).expect("valid").iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 #[test]

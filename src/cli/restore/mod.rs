@@ -11,6 +11,7 @@
 
 mod backup_selection;
 mod download;
+mod file_settings;
 mod one_topic;
 mod patient_store;
 mod rehearsal;
@@ -205,7 +206,8 @@ impl Restore {
                 let plan = head.begin_restore(&old, nodes.clone(), now_ms(), random).clone();
                 (head.latest, head.additions.is_point_in_time) = (Some(choice.latest), choice.is_point_in_time);
                 if let Some(details) = &backup.details {
-                    head.additions.kept_defaults = defaults::to_keep(&details.defaults, config, &old);
+                    head.additions.kept_defaults =
+                        defaults::to_store(&details.defaults, config, &old, nodes.brokers.len());
                 }
                 (plan, Some(version), obstacle)
             }
@@ -331,6 +333,7 @@ impl Steps<'_> {
                 printable(&restore.new.cluster_id)
             ));
         }
+        file_settings::inherit(restore, config);
         let survey = Survey::take(restore, config, bucket, archive).await?;
         // A restore goes on even if its plan cannot be printed.
         crate::finish(Ok((if args.common.json { survey.json(restore) } else { survey.text(restore) }, true)));
@@ -347,6 +350,7 @@ impl Steps<'_> {
             note(format_args!("\nNode {} is already restored.", restore.node));
             return Ok(None);
         }
+        file_settings::check_authorizer(restore, config)?;
         if survey.losses.is_empty() || args.accept_loss { Ok(Some(survey)) } else { Err(WOULD_LOSE.to_owned()) }
     }
 
@@ -385,7 +389,8 @@ impl Steps<'_> {
         Restore { node, plan, new, .. }: &Restore,
         directories: &[NewDirectory],
     ) -> Result<(), String> {
-        let (files, mut properties) = plan.node_files(new, *node);
+        let (mut files, mut properties) = plan.node_files(new, *node);
+        files.extend(file_settings::inherited_file(&self.config));
         properties.is_one_of_several = directories.len() > 1;
         for (directory, path) in directories.iter().zip(self.paths()).skip(1) {
             directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;

@@ -26,7 +26,8 @@ pub(super) fn plan(
     let plan = head.begin_restore(&old, nodes.clone(), time_ms, random).clone();
     if let Some(details) = &backup.details {
         // The files of the nodes may differ.
-        head.additions.kept_defaults = defaults::to_keep(&details.defaults, &BrokerConfig::default(), &old);
+        head.additions.kept_defaults =
+            defaults::to_store(&details.defaults, &BrokerConfig::default(), &old, nodes.brokers.len());
     }
     let mut new = plan.image(&old)?;
     defaults::keep(&mut new, &head.additions.kept_defaults);

@@ -1,8 +1,8 @@
 //! What a restore would do, and what it cannot bring back.
 
-use super::Restore;
 use super::backup_selection::{earlier_backup, when};
 use super::tiered::Manifests;
+use super::{Restore, file_settings};
 use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
@@ -86,6 +86,7 @@ impl Survey {
             }
             None => survey.add_unknown_defaults(restore, config),
         }
+        survey.add_file_settings(restore, config);
         survey.add_metadata(restore);
         survey.add_racks(restore, config);
         survey.add_credentials(restore, config);
@@ -140,7 +141,7 @@ impl Survey {
         for (name, value) in &restore.head.additions.kept_defaults {
             self.warnings.push(format!(
                 "{name}={value} of the old brokers becomes a dynamic default of the cluster, because the new \
-                 configuration would delete more. It takes precedence over the configuration files"
+                 configuration lacks it or would delete more. It takes precedence over the configuration files"
             ));
         }
         for difference in differences.iter().filter(|_| restore.plan.nodes.brokers.contains_key(&restore.node)) {
@@ -153,6 +154,13 @@ impl Survey {
                 self.notes.push(format!("the setting {name}={before} of the old brokers; this node has {now}"));
             }
         }
+    }
+
+    fn add_file_settings(&mut self, restore: &Restore, config: &BrokerConfig) {
+        for (name, value) in file_settings::lacking(restore, config) {
+            self.notes.push(format!("the setting {name}={value} of the old brokers, which only a file can set"));
+        }
+        self.warnings.extend(file_settings::open_to_everybody(restore, config));
     }
 
     fn add_unknown_defaults(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::acl_keys::authorizer;
 use crate::all_broker_keys::BROKER_KEYS;
-use crate::config_providers::unreplaced;
+use crate::config_providers::why_unresolved;
 use crate::group::validate_broker;
 use crate::http_listener::{self, HttpListener, knows_clients, read_certificate};
 use crate::listeners::{Endpoint, Listener, ListenerSettings, Listeners, read_listeners};
@@ -87,6 +87,7 @@ impl Reader<'_> {
         let (listeners, quorum) = self.listeners(host, node_id)?;
         let (to_brokers, to_controllers) = (self.to_brokers(&listeners, &quorum)?, self.to_controllers(&quorum)?);
         self.check_token_key(listeners.open.iter().chain(&quorum.listener))?;
+        self.check_secrets()?;
         validate_broker(&|name| self.integer(name))?;
         self.check_replica_times()?;
         self.check_addresses()?;
@@ -330,9 +331,15 @@ impl Reader<'_> {
 
     /// Returns the error about a text with a variable that has no value; `None` if there is none.
     fn without_value(&self, key: &str, text: &str) -> Option<SettingError> {
-        let variable = unreplaced(text, self.explicit.get("config.providers").map_or("", String::as_str))?;
-        let expected = format!("expected a value, got {variable}: its provider in config.providers cannot resolve it");
+        let expected = why_unresolved(text, self.explicit.get("config.providers").map_or("", String::as_str))?;
         Some(SettingError { key: key.to_owned(), expected })
+    }
+
+    /// Checks that the secrets of the object store and of telemetry have values. The others are checked where they are used.
+    fn check_secrets(&self) -> Result<(), ConfigError> {
+        let keys = [crate::tiering::SECRET_KEY, crate::tiering::SESSION_TOKEN, "coreline.telemetry.otlp.authorization"];
+        let error = keys.into_iter().find_map(|key| self.without_value(key, self.explicit.get(key)?));
+        error.map_or(Ok(()), |error| Err(error.into()))
     }
 
     /// Checks that the key of delegation tokens has a value. Clients can ask for tokens wherever they authenticate, also

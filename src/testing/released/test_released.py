@@ -17,3 +17,10 @@ def test_released(programs, release):
     with open(__file__) as turn:
         fcntl.flock(turn, fcntl.LOCK_EX)
         programs.run(HERE / "cluster.py", release)
+
+
+@pytest.mark.rotating
+def test_an_upgrade_adopts_no_setting_of_differing_files(programs):
+    with open(__file__) as turn:
+        fcntl.flock(turn, fcntl.LOCK_EX)
+        programs.run(HERE / "cluster.py", "98a750f9", "differing")

@@ -338,7 +338,7 @@ fn settings_show_their_source_and_plans_can_be_started() {
     };
     run("setting set log.retention.ms=1h");
     assert_eq!(source(), json!(["3600000", "cluster"]));
-    assert_eq!(run("setting set log.retention.ms=1m --broker 1"), "set log.retention.ms for broker 1\n");
+    assert_eq!(run("setting set log.retention.ms=1m --broker 1"), "set log.retention.ms for broker 1: 1 minute\n");
     assert_eq!(source(), json!(["60000", "broker"]));
     assert!(run("setting reset log.retention.ms").contains("broker 1 keeps its own value"));
     run("topic create t");

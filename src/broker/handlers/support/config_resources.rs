@@ -5,8 +5,8 @@ use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ResourceRef;
 use coreline_config::{
-    CORDONED_KEY, ConfigError, Described, Source, client_metrics, describe_broker, describe_group, describe_topic,
-    validate_effective, validate_group,
+    CORDONED_KEY, ConfigError, Described, ONLY_FOR_ALL_BROKERS, Source, backup, client_metrics, describe_broker,
+    describe_group, describe_topic, tiering, validate_effective, validate_group,
 };
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
@@ -183,6 +183,28 @@ fn check_group_settings<R: Runtime>(
     Ok(())
 }
 
+/// Checks that a setting of the whole cluster is not set for one broker, and that backups have a store.
+fn check_cluster_settings<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    resource: &ResourceRef,
+    values: &[(String, Option<String>)],
+) -> Result<(), CommandError> {
+    let set = values.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_ref()?)));
+    for (key, value) in set.filter(|(key, _)| ONLY_FOR_ALL_BROKERS.contains(key)) {
+        if *resource != ResourceRef::Broker(None) {
+            return refuse(ErrorCode::InvalidRequest, format!("{key} can be set only for all brokers."));
+        }
+        // A dedicated controller needs no store.
+        let lacks_store = node.config.quorum.is_broker && !node.config.has_object_store();
+        if key == backup::INTERVAL && value.trim().parse() != Ok(0_i64) && lacks_store {
+            let (url, me) = (tiering::URL, node.node_id());
+            let message = format!("{key} requires {url}, which broker {me} lacks. Add it to the file of each broker.");
+            return refuse(ErrorCode::InvalidConfig, message);
+        }
+    }
+    Ok(())
+}
+
 /// Checks that the settings after a change are consistent with each other and with the broker's. `own` are the settings of the
 /// resource that stay unless they are in `values`.
 pub(in crate::handlers) fn validate_change<R: Runtime>(
@@ -193,6 +215,7 @@ pub(in crate::handlers) fn validate_change<R: Runtime>(
     values: Vec<(String, Option<String>)>,
 ) -> Result<(), CommandError> {
     check_group_settings(node, image, resource, &values)?;
+    check_cluster_settings(node, resource, &values)?;
     for (key, value) in values {
         match value {
             Some(value) => drop(own.insert(key, value)),

@@ -7,6 +7,7 @@ use crate::coordinator::transactions::state_topic;
 use crate::security::quota_usage::Usage;
 use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{Command, CommandError, NewTopic, Outcome};
+use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name;
 use coreline_io::{Runtime, TaskGroup};
@@ -112,9 +113,12 @@ impl MissingTopics {
 
 /// Returns the topic to create for a client that has only named it.
 fn new_topic<R: Runtime>(shard: &Shard<R>, name: &str, brokers: usize) -> NewTopic {
+    let image = shard.image();
     match name {
-        offsets_topic::OFFSETS_TOPIC => offsets_topic::OFFSETS.new_topic(&shard.config, brokers),
-        state_topic::STATE_TOPIC => state_topic::STATE.new_topic(&shard.config, brokers),
+        offsets_topic::OFFSETS_TOPIC => {
+            offsets_topic::OFFSETS.new_topic_with(&shard.config, cluster_values(&image), brokers)
+        }
+        state_topic::STATE_TOPIC => state_topic::STATE.new_topic_with(&shard.config, cluster_values(&image), brokers),
         _ => NewTopic {
             name: name.to_owned(),
             // As in Kafka, this broker's setting counts. A controller that is no broker may not have it.

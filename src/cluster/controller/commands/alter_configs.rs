@@ -9,7 +9,7 @@ use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::topic_cores::{self, MAX_CORES, SPREADING};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{AlterOperation, alter, deletion, dynamic_stores, policy, tiering};
+use coreline_config::{AlterOperation, ONLY_FOR_ALL_BROKERS, alter, deletion, dynamic_stores, policy, tiering};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 
@@ -73,6 +73,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let (resource, _) = found?;
     let is_guard = |key: &str| {
         deletion::GUARDS.contains(&key)
+            || ONLY_FOR_ALL_BROKERS.contains(&key)
             || policy::is_key(key)
             || coreline_security::roles::SETTINGS.contains(&key)
             || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP, SPREADING].contains(&key)

@@ -114,7 +114,7 @@ fn new_topic(
         replication_factor: if link.replication_factor > 0 {
             link.replication_factor
         } else {
-            source.replicas.max(context.replication_factor).min(brokers).max(1)
+            source.replicas.max(super::new_replica_assignment::default_factor(image, context)).min(brokers).max(1)
         },
         assignments: Vec::new(),
         configs: source.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),

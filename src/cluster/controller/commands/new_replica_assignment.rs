@@ -30,13 +30,20 @@ pub(super) fn replicas_of_new_topic(
     Ok(all)
 }
 
+/// Returns `default.replication.factor`: as stored for the cluster, or else as in the file of the active controller.
+pub(super) fn default_factor(image: &ClusterImage, context: &Context<'_>) -> i16 {
+    let stored = image.broker_configs.get(&None).and_then(|all| all.get("default.replication.factor"));
+    let stored = stored.and_then(|text| text.trim().parse::<i32>().ok());
+    stored.map_or(context.replication_factor, |factor| i16::try_from(factor).unwrap_or(i16::MAX))
+}
+
 /// Returns the replicas that the controller chooses for a new topic's partitions.
 fn placed(image: &ClusterImage, topic: &NewTopic, context: &Context<'_>) -> Result<Replicas, CommandError> {
     let refuse = |code, message: &str| Err(CommandError::new(code, message));
     // A node that is a cluster of its own refuses several replicas only where a topic asks for them: the default in a
     // file that was written for several nodes must not prevent every new topic.
     let is_alone = image.brokers.values().all(|broker| broker.member.is_none());
-    let default = if is_alone { 1 } else { context.replication_factor };
+    let default = if is_alone { 1 } else { default_factor(image, context) };
     let factor = if topic.replication_factor == -1 { default } else { topic.replication_factor };
     let Some(replicas) = usize::try_from(factor).ok().filter(|factor| *factor > 0) else {
         let message = "Replication factor must be larger than 0, or -1 to use the default value.";

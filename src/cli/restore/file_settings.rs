@@ -1,0 +1,50 @@
+//! The settings of the old cluster that the metadata cannot hold, and that the file of a restored node lacks.
+
+use super::Restore;
+use crate::setting::refuses_mistakes;
+use coreline_backup::defaults::{self, Defaults};
+use coreline_cluster::controller::format::NewFile;
+use coreline_cluster::settings::cluster_values;
+use coreline_config::founding::STRICT;
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, broker_key, shared_defaults};
+use std::collections::BTreeMap;
+
+const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+
+/// Returns those settings with their old values.
+pub(super) fn lacking(restore: &Restore, config: &BrokerConfig) -> Defaults {
+    let details = restore.backup.details.iter();
+    let all = details.flat_map(|details| defaults::lacking(&details.defaults, config, &restore.new));
+    all.filter(|(name, _)| broker_key(name).is_ok_and(|key| !key.dynamic)).collect()
+}
+
+/// Lets the node keep committed offsets as long as the old cluster did, until its own file says otherwise.
+pub(super) fn inherit(restore: &Restore, config: &BrokerConfig) {
+    config.inherit(lacking(restore, config).remove_entry(OFFSETS_RETENTION).into_iter().collect());
+}
+
+/// Returns the file with what the node has [inherited](inherit), if it has.
+pub(super) fn inherited_file(config: &BrokerConfig) -> Option<NewFile> {
+    let inherited = Some(config.inherit(BTreeMap::new())).filter(|inherited| !inherited.is_empty())?;
+    Some((shared_defaults::FILE.to_owned(), shared_defaults::encode(&inherited).into()))
+}
+
+/// Returns a warning if the old cluster had an authorizer, and the node's file does not mention one. Older backups do not record
+/// the setting, but only a cluster with an authorizer can have ACLs.
+pub(super) fn open_to_everybody(restore: &Restore, config: &BrokerConfig) -> Option<String> {
+    let had_one =
+        restore.old.security.acls.iter().next().is_some() || lacking(restore, config).contains_key(AUTHORIZER_KEY);
+    (had_one && config.explicit(AUTHORIZER_KEY).is_none()).then(|| {
+        format!(
+            "the old cluster had an authorizer, but this node lacks {AUTHORIZER_KEY}, so it would serve all records to \
+             every client. Add that setting and super.users to its file. To go without an authorizer, write the key with \
+             an empty value"
+        )
+    })
+}
+
+/// Refuses such a node where mistakes are refused. Elsewhere the plan has warned of it.
+pub(super) fn check_authorizer(restore: &Restore, config: &BrokerConfig) -> Result<(), String> {
+    let is_refused = refuses_mistakes(|| config.flag(cluster_values(&restore.new), STRICT));
+    open_to_everybody(restore, config).filter(|_| is_refused).map_or(Ok(()), Err)
+}
