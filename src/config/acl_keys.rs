@@ -173,7 +173,7 @@ mod tests {
             (&[standard, (PRINCIPAL_BUILDER, "B")], "principal.builder.class=B is not supported"),
             (&[standard, (of_listener, "B")], "listener.name.external.principal.builder.class=B is not supported"),
             (&[standard, (SUPER_USERS, "User:a;bob")], "format principalType:principalName but got bob"),
-            (&[standard, vault, variable], "super.users: got ${vault:x:y}: its provider"),
+            (&[standard, vault, variable], "super.users: expected a value, got ${vault:x:y}"),
             (&[standard, (ALLOW_EVERYONE, "yes")], "expected true or false"),
         ];
         for (settings, expected) in table {

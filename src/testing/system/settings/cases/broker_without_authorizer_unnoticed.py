@@ -8,6 +8,7 @@ With --control, all files have the setting.
 
 # tests: rotating
 from harness.cases.three_nodes import CONTROL, Cluster, finish, until, wait_for
+from harness.cases.three_nodes import SETTINGS as COMMON
 
 KEY = "authorizer.class.name"
 SETTINGS = {KEY: "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
@@ -17,7 +18,7 @@ MISTAKE = {} if CONTROL else {KEY: None}
 
 def is_refused(i):
     until(f"node {i} starts or exits", lambda: not cluster[i].is_running() or " ready on " in cluster[i].output())
-    return not cluster[i].is_running() and cluster[i].wait() != 0 and KEY in cluster[i].output().splitlines()[-1]
+    return not cluster[i].is_running() and cluster[i].wait() != 0 and KEY in cluster[i].output().partition("\ncoreline: ")[2]
 
 
 def is_named():
@@ -36,6 +37,6 @@ with Cluster(*SMALL, SETTINGS) as cluster:
     cluster.stop(3)
     cluster.spawn(3)
     refused = [is_refused(3)]
-    cluster.join(4, *SMALL, SETTINGS, MISTAKE)
+    cluster.join(4, COMMON, *SMALL, SETTINGS, MISTAKE)
     refused.append(is_refused(4))
 finish([named, *refused] == [not CONTROL] * 3, f"status fails and names node 3: {named}; a strict cluster refuses nodes 3 and 4: {refused}")
