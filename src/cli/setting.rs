@@ -112,7 +112,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
 /// Returns true if a likely mistake is refused, and not only warned of: on a terminal, and in a strict cluster. Scripts for other
 /// clusters keep working.
 pub(crate) fn refuses_mistakes(is_strict: impl FnOnce() -> bool) -> bool {
-    std::io::stderr().is_terminal() || is_strict()
+    std::io::stdin().is_terminal() || std::io::stderr().is_terminal() || is_strict()
 }
 
 /// Objects to settings that would be stored, and not be applied by all brokers.

@@ -29,7 +29,7 @@ try:
         nodes.append(node := Node(home, name, *common, SECURITY if CONTROL else {}))
         command = [BINARY, "restore", str(node.config), "--execute", "--force", *flags]
         _, terminal = os.openpty()
-        on_terminal = subprocess.run([*command, "--dry-run"], stdout=subprocess.DEVNULL, stderr=terminal, timeout=60).returncode
+        on_terminal = subprocess.run([*command, "--dry-run"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=terminal, timeout=60).returncode
         is_warned = "would serve all records to every client" in run(*command)
         assert (on_terminal, is_warned) == ((0, False) if CONTROL else (1, True)), (name, on_terminal, is_warned)
         found = {row["key"]: row["value"] for row in json.loads(node.start().run("setting", "list", *CARRIED, "--json"))}
