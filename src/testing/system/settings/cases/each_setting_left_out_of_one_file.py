@@ -36,7 +36,7 @@ VALUES = {
 def choose(key, default, valid):
     """Returns a value that is not the default, and that is valid with all that were chosen before."""
     numbers = [int(default) + 1, int(default) - 1] if re.fullmatch(r"-?\d+", default) else []
-    for value in [*numbers, *re.findall(r"[A-Za-z]\w+", valid), "true", "false", 5000, 0.25]:
+    for value in [*numbers, *re.findall(r"[A-Za-z]\w+", valid), "true", "false", 5000, 5, 0.25]:
         cluster[3].configure({key: value})
         if str(value) != default and attempt(BINARY, "config", "check", "--config", cluster[3].config).returncode == 0:
             return value
