@@ -106,7 +106,9 @@ impl<'a> Findings<'a> {
             }
         };
         let advice = "format the data directory with coreline storage format before the first startup";
-        let format = (config.quorum.needs_others() && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
+        let is_founder = config.founded_cluster().is_some();
+        let format =
+            (config.quorum.needs_others() && !is_founder && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
         Self {
             errors: Vec::new(),
             cluster: Some(config.part_in_cluster()),

@@ -19,6 +19,7 @@ const NOT_CHECKED: &[(&str, &str)] = &[
     ("apply", "the permissions to delete topics and to reassign partitions, and changes that depend on other changes"),
     ("backup", "the checksums of records, and whether the object store can be written"),
     ("bench", "whether the cluster accepts the load"),
+    ("cluster init", "whether the directory can be written"),
     (
         "consume",
         "the Read permission on a group, and what its other members take; a share group skips finished records",

@@ -54,7 +54,7 @@ pub(crate) fn load(
         open_secrets.extend(secrets_in(&found).and_then(|secrets| warn_if_open(path, &secrets)));
         settings.extend(found.into_iter().map(|p| Setting {
             key: p.key,
-            value: p.value,
+            value: coreline_config::founding::with_folder(p.value, path),
             origin: Origin::File(p.line),
         }));
     }

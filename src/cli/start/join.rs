@@ -48,11 +48,17 @@ enum Obstacle {
 /// # Errors
 /// The node must be formatted by the operator. `advice` says how, if the cluster's id is unknown.
 pub(super) fn format_if_new(config: &BrokerConfig, advice: &str, shutdown: &ShutdownHandle) -> Result<(), String> {
-    if !may_join(config) || !std::iter::once(&config.data_dir).chain(config.other_dirs()).all(|dir| is_empty(dir)) {
+    let is_new = std::iter::once(&config.data_dir).chain(config.other_dirs()).all(|dir| is_empty(dir));
+    if !is_new || !may_join(config) && config.founded_cluster().is_none() {
         return Ok(());
     }
     let (directory, node) = (config.data_dir.display(), config.node_id);
-    let found = wait_for_cluster(config, shutdown).map_err(|problem| {
+    let found = wait_for_cluster(config, shutdown);
+    if let (Err(_), Some(id)) = (&found, config.founded_cluster()) {
+        // This founds nothing yet: that needs all initial voters to say that they are new.
+        return format_new(config, id, "");
+    }
+    let found = found.map_err(|problem| {
         format!("data directory {directory} is not formatted, and the node cannot join a cluster: {problem}. {advice}")
     })?;
     let Some(Cluster { id, knows_node }) = found else { return Ok(()) };
