@@ -9,8 +9,7 @@ use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
 use crate::controller::replica_placement::candidates;
 use crate::controller::replication_factor::ReplicaChooser;
-use crate::settings::cluster_values;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 
@@ -31,7 +30,8 @@ pub(super) fn factor_key(topic: &str) -> Option<&'static str> {
 /// many as there are brokers that serve. The active controller calls this regularly.
 #[must_use]
 pub fn more_internal_replicas(image: &ClusterImage, config: &BrokerConfig) -> Option<Command> {
-    let factor = |key| i16::try_from(config.effective_integer(cluster_values(image), key)).unwrap_or(i16::MAX);
+    let stored = DynamicValues { broker: None, default: image.broker_configs.get(&None) };
+    let factor = |key| i16::try_from(config.effective_integer(stored, key)).unwrap_or(i16::MAX);
     let audit =
         image.audit_log().map(|topic| (topic.name.to_string(), factor(coreline_config::audit::REPLICATION_FACTOR)));
     let factors: Vec<_> =
