@@ -9,13 +9,18 @@ use coreline_config::founding::STRICT;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
+/// Returns true if a likely mistake is refused, and not only warned of.
+pub(crate) fn refuses_mistakes(is_strict: impl FnOnce() -> bool) -> bool {
+    std::io::stdin().is_terminal() || std::io::stderr().is_terminal() || is_strict()
+}
+
 /// Fails with `what` and the flag that overrides it, or prints `what` as a warning.
 pub(crate) fn refuse_or_warn(access: &ClusterAccess, what: &str, flag: &str) -> Result<(), String> {
     let is_strict = || {
         let value = settings_of_a_broker(access).and_then(|mut all| all.remove(STRICT)?);
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
-    if std::io::stdin().is_terminal() || std::io::stderr().is_terminal() || is_strict() {
+    if refuses_mistakes(is_strict) {
         return Err(format!("{what}; nothing was changed. If that is intended, add {flag}"));
     }
     note(format_args!("WARNING: {what}. On a terminal, and with {STRICT}, this needs {flag}."));

@@ -6,6 +6,7 @@ use super::kafka::configs::{Kind, is_set_on_entity, settings};
 use super::table::{lines, table};
 use super::terminal::note;
 use super::units::{setting, setting_in_words};
+use crate::likely_mistakes::refuses_mistakes;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::error_reason;
@@ -14,7 +15,6 @@ use coreline_client::settings::change_settings;
 use coreline_config::founding::STRICT;
 use coreline_config::{ONLY_FOR_ALL_BROKERS, Source, Unused, topic_key, unused_settings};
 use serde_json::{Value, json};
-use std::io::IsTerminal;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,12 +107,6 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
         };
         format!("{verb} {key} for {whom}{echo}")
     })))
-}
-
-/// Returns true if a likely mistake is refused, and not only warned of: on a terminal, and in a strict cluster. Scripts for other
-/// clusters keep working.
-pub(crate) fn refuses_mistakes(is_strict: impl FnOnce() -> bool) -> bool {
-    std::io::stdin().is_terminal() || std::io::stderr().is_terminal() || is_strict()
 }
 
 /// Objects to settings that would be stored, and not be applied by all brokers.

@@ -9,7 +9,6 @@ use crate::table::joined;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::balance::Balancer;
 use coreline_client::core_advice::CoreAdvice;
-use coreline_client::differing_defaults::DifferingDefaults;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::manual_sections;
@@ -33,8 +32,8 @@ const NAMED_MAX: usize = 10;
 /// disk usage, what the loss of each rack would mean, and topics that violate a policy or should use more or fewer cores.
 ///
 /// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, a partition is offline or
-/// under-replicated, a background job is stuck, a broker lacks the rack that others have, or the replicas of a partition are
-/// in fewer racks than min.insync.racks.
+/// under-replicated, a background job is stuck, a broker lacks the rack that others have, brokers differ in their settings
+/// for security or backups, or the replicas of a partition are in fewer racks than min.insync.racks.
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     #[command(flatten)]
@@ -75,8 +74,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 options.as_ref().map(|options| CoreAdvice::gather(&status.brokers, options)).unwrap_or_default();
             let policies = options.as_ref().map(|options| PolicyViolations::gather(&status.brokers, options));
             let policies = policies.unwrap_or_default();
-            let defaults =
-                options.map(|options| DifferingDefaults::gather(&status.brokers, &options)).unwrap_or_default();
+            let defaults = &status.settings;
             let text = if args.common.json {
                 let mut all = to_json(&status);
                 all["balance"] = balance.as_ref().map(output::to_json).into();

@@ -1,7 +1,7 @@
 //! The settings of the old cluster that the metadata cannot hold, and that the file of a restored node lacks.
 
 use super::Restore;
-use crate::setting::refuses_mistakes;
+use crate::likely_mistakes::refuses_mistakes;
 use coreline_backup::defaults::{self, Defaults};
 use coreline_cluster::controller::format::NewFile;
 use coreline_cluster::settings::cluster_values;

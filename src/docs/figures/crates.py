@@ -13,7 +13,7 @@ LAYERS = [
     ("Broker", "on every core", ["broker"]),
     ("Features", "with a trait to the host", ["host", "tiering", "backup", "mirror", "share-groups", "balancer", "audit", "scrub"]),
     ("Runtime and store", "real or simulated", ["io", "shards", "jobs", "store"]),
-    ("Decisions", "without I/O", ["cluster", "coordinators", "monitoring", "registry"]),
+    ("Decisions", "without I/O", ["cluster", "coordinators", "monitoring", "registry", "desired-state"]),
     ("Vocabulary", "without I/O", ["pacing", "formats", "security", "config"]),
 ]
 # The broker calls identity providers and collectors of metrics, from helper threads.
