@@ -1,22 +1,28 @@
-//! Counts the records that a change would delete, for `topic alter` and `apply`. `coreline_desired_state::retention` has the rules.
+//! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`. `coreline_desired_state::retention` has the rules.
 
+use crate::likely_mistakes::refuse_or_warn;
+use crate::table::joined;
+use crate::terminal::note;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::TOPIC;
 use coreline_client::topic_changes::check;
 use coreline_client::{ClusterAccess, Trouble, grouped, now_ms, str_bytes};
+use coreline_config::deletion::{PROTECTION, is_protected};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_desired_state::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The topics in one DescribeConfigs request. Each takes about 3 KiB in the response.
 const TOPICS_MAX: usize = 500;
+/// A message names this many topics.
+const NAMED_MAX: usize = 10;
 /// Records that expire this soon after the change count, too: nobody could undo it in time.
 const SOON_MS: i64 = 60_000;
 /// The leader of a new partition is ready within moments.
@@ -48,14 +54,17 @@ pub(crate) fn describe_topics(
     Ok(())
 }
 
-/// Returns the topics whose rules get stricter. `of_topics` has each topic that the changes `of_cluster` may reach.
+/// Returns the topics whose rules get stricter. Changes `of_cluster` reach all topics.
 pub(crate) fn cuts(
     client: &mut Client,
-    of_topics: &BTreeMap<String, Changes>,
+    mut of_topics: BTreeMap<String, Changes>,
     of_cluster: &Changes,
 ) -> Result<BTreeMap<String, Cut>, String> {
     let matters = |changes: &Changes| changes.keys().any(|key| decides(key));
     let reaches_all = matters(of_cluster);
+    if reaches_all {
+        client.metadata(None)?.topics.into_keys().for_each(|name| _ = of_topics.entry(name).or_default());
+    }
     let names = of_topics.iter().filter(|(_, changes)| reaches_all || matters(changes)).map(|(name, _)| name.as_str());
     let mut cuts = BTreeMap::new();
     describe_topics(client, &names.collect::<Vec<_>>(), Some(&KEYS), |name, settings| {
@@ -93,6 +102,37 @@ pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Res
     let by_topic = grouped(partitions.iter().map(|at| (at.0.as_str(), records(at))));
     let sum = |name: &str| by_topic.get(name)?.iter().try_fold(0_i64, |sum, one| Some(sum.saturating_add((*one)?)));
     Ok(cuts.keys().map(|name| (name.clone(), sum(name))).filter(|(_, records)| *records != Some(0)).collect())
+}
+
+/// Prints the losses. Those of protected topics must be accepted.
+pub(crate) fn announce(
+    client: &mut Client,
+    access: &ClusterAccess,
+    losses: &Losses,
+    is_accepted: bool,
+) -> Result<(), String> {
+    let (names, mut protected) = (Vec::from_iter(losses.keys().map(String::as_str)), BTreeSet::new());
+    if !is_accepted {
+        describe_topics(client, &names, Some(&[PROTECTION]), |name, settings| {
+            let values =
+                settings.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
+            protected.extend(is_protected(&values.collect()).then(|| name.to_owned()));
+        })?;
+    }
+    let (guarded, others): (Vec<_>, Vec<_>) = losses.iter().partition(|(name, _)| protected.contains(*name));
+    let sentence = |some: &[(&String, &Option<i64>)], ending: &str| {
+        let named = some.iter().take(NAMED_MAX).map(|(name, records)| in_words(name, **records) + ending);
+        let more = some.get(NAMED_MAX..).filter(|more| !more.is_empty());
+        let more = more.map(|more| format!("affects {}", counted(more.len(), "further topic")));
+        format!("this change {}", joined(named.chain(more), ", and "))
+    };
+    if !others.is_empty() {
+        note(format_args!("WARNING: {}.", sentence(&others, "")));
+    }
+    if guarded.is_empty() {
+        return Ok(());
+    }
+    refuse_or_warn(access, &sentence(&guarded, ", which is protected"), "--accept-loss")
 }
 
 type Offsets = BTreeMap<TopicPartition, i64>;

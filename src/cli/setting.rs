@@ -6,7 +6,8 @@ use super::kafka::configs::{Kind, is_set_on_entity, settings};
 use super::table::{lines, table};
 use super::terminal::note;
 use super::units::{setting, setting_in_words};
-use crate::likely_mistakes::refuses_mistakes;
+use crate::likely_mistakes::{refuse_or_warn, refuses_mistakes};
+use crate::record_loss;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::error_reason;
@@ -14,7 +15,9 @@ use coreline_client::in_words::not_found;
 use coreline_client::settings::change_settings;
 use coreline_config::founding::STRICT;
 use coreline_config::{ONLY_FOR_ALL_BROKERS, Source, Unused, topic_key, unused_settings};
+use coreline_desired_state::retention::{Changes, decides};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,6 +54,9 @@ enum Action {
         /// The new values. Durations and sizes may have a unit, as in log.retention.ms=7d or log.retention.bytes=50Gi.
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<SecretText>,
+        /// Also if that deletes records of a protected topic.
+        #[arg(long)]
+        accept_loss: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -59,6 +65,9 @@ enum Action {
         /// The settings.
         #[arg(required = true)]
         keys: Vec<String>,
+        /// Also if that deletes records of a protected topic.
+        #[arg(long)]
+        accept_loss: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -69,11 +78,11 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     let mut nodes = brokers(&args.common.access(TIMEOUT)?, args.broker.as_slice())?;
     let (changes, dry_run, verb): (Vec<_>, _, _) = match &args.action {
         Action::List { keys, all } => return list(&mut nodes, keys, *all, args.common.json),
-        Action::Set { settings, dry_run } => {
+        Action::Set { settings, dry_run, .. } => {
             let changes = settings.iter().map(|text| setting(&text.0).map(|(key, value)| (key, Some(value))));
             (changes.collect::<Result<_, _>>()?, dry_run, dry_run.words("set", "would set"))
         }
-        Action::Reset { keys, dry_run } => {
+        Action::Reset { keys, dry_run, .. } => {
             (keys.iter().map(|key| (key.as_str(), None)).collect(), dry_run, dry_run.words("reset", "would reset"))
         }
     };
@@ -81,6 +90,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
         changes.iter().filter_map(|(key, value)| Some(((*key).to_owned(), value.clone()?))).collect();
     let unused = unused_settings(&set);
     check_effect(&mut nodes, &set, &unused)?;
+    check_loss(args, &changes)?;
     // Only a broker itself changes its own settings. The empty name stands for all brokers.
     let (client, name) = match args.broker {
         Some(id) => (nodes[0].client()?, id.to_string()),
@@ -146,6 +156,27 @@ fn check_effect(nodes: &mut [NodeClient], set: &[(String, String)], unused: &[Un
     }
     mistakes.iter().for_each(|mistake| note(format_args!("warning: {mistake}")));
     Ok(())
+}
+
+/// Says how many records the changes delete. A value for one broker counts as one for all: that broker may come to lead any partition.
+fn check_loss(args: &SettingArgs, changes: &[(&str, Option<String>)]) -> Result<(), String> {
+    let changes = changes.iter().filter(|(key, value)| decides(key) && (args.broker.is_none() || value.is_some()));
+    let changes: Changes = changes.map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let is_accepted =
+        matches!(args.action, Action::Set { accept_loss: true, .. } | Action::Reset { accept_loss: true, .. });
+    let (access, mut client) = (args.common.access(TIMEOUT)?, args.common.connect(TIMEOUT)?);
+    match record_loss::cuts(&mut client, BTreeMap::new(), &changes).and_then(|cuts| record_loss::count(&access, &cuts))
+    {
+        Ok(losses) => record_loss::announce(&mut client, &access, &losses, is_accepted),
+        Err(_) if is_accepted => Ok(()),
+        Err(why) => {
+            let what = format!("this change may delete records, which could not be counted: {why}");
+            refuse_or_warn(&access, &what, "--accept-loss")
+        }
+    }
 }
 
 /// Names the brokers on which a change for all brokers has no effect.

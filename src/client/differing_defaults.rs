@@ -5,13 +5,14 @@
 use super::each_node::{NodeClient, on_each};
 use super::in_words::printable;
 use super::status::Broker;
-use coreline_config::shared_defaults::{BrokerDefaults, Difference, differences};
+use coreline_config::shared_defaults::{BrokerDefaults, Difference, differences, overridden_differences};
 use coreline_connection::ConnectOptions;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const ADVICE: &str =
     "Each broker applies its own value. Unless a rolling change is in progress, give all brokers the same one.";
+const OVERRIDDEN: &str = "A stored value overrides these files. To change it, run `coreline setting set`.";
 /// Begins the problem of a broker that differs in security or backups.
 pub(crate) const DIFFERS: &str = "its settings for security or backups differ from those of other brokers";
 
@@ -19,6 +20,8 @@ pub(crate) const DIFFERS: &str = "its settings for security or backups differ fr
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DifferingDefaults {
     pub differences: Vec<Difference>,
+    /// Differences between the files that a stored value overrides.
+    pub overridden: Vec<Difference>,
     /// The brokers that have not told their settings, each with the reason.
     pub unknown: BTreeMap<i32, String>,
 }
@@ -47,7 +50,7 @@ impl DifferingDefaults {
                 Err(why) => drop(unknown.insert(id, why)),
             }
         }
-        Self { differences: differences(&known), unknown }
+        Self { differences: differences(&known), overridden: overridden_differences(&known), unknown }
     }
 
     /// Returns the problem of a broker that differs from most in security or backups.
@@ -65,13 +68,15 @@ impl DifferingDefaults {
 
     /// Returns the lines for `coreline status`; none if all brokers agree.
     pub fn lines(&self) -> Vec<String> {
-        let line = |Difference { key, values }: &Difference| {
+        let line = |Difference { key, values }: &Difference, place: &str| {
             let values: Vec<String> =
                 values.iter().map(|(value, ids)| format!("{} on {}", shown(value), named(ids))).collect();
-            format!("{key} differs: {}", values.join("; "))
+            format!("{key} differs{place}: {}", values.join("; "))
         };
-        let mut lines: Vec<String> = self.differences.iter().map(line).collect();
+        let mut lines: Vec<String> = self.differences.iter().map(|one| line(one, "")).collect();
         lines.extend((!lines.is_empty()).then(|| format!("  {ADVICE}")));
+        lines.extend(self.overridden.iter().map(|one| line(one, " in the files")));
+        lines.extend((!self.overridden.is_empty()).then(|| format!("  {OVERRIDDEN}")));
         let unknown: Vec<i32> = self.unknown.keys().copied().collect();
         lines.extend(self.unknown.values().next().map(|why| format!("not compared on {}: {why}", named(&unknown))));
         lines
@@ -85,7 +90,9 @@ impl DifferingDefaults {
             json!({ "key": key, "values": values })
         };
         let unknown: Vec<Value> = self.unknown.iter().map(|(id, why)| json!({ "broker": id, "error": why })).collect();
-        json!({ "differences": self.differences.iter().map(difference).collect::<Vec<_>>(), "not_compared": unknown })
+        let [differences, overridden] =
+            [&self.differences, &self.overridden].map(|all| Vec::from_iter(all.iter().map(difference)));
+        json!({ "differences": differences, "overridden": overridden, "not_compared": unknown })
     }
 }
 
@@ -118,6 +125,18 @@ mod tests {
         assert_eq!(found.lines(), [first, &format!("  {ADVICE}"), "not compared on broker 4: refused"]);
         assert_eq!(found.to_json()["differences"][0]["values"][1], json!({ "value": "604800000", "brokers": [3] }));
         assert_eq!(found.problem_of(3), None);
+    }
+
+    #[test]
+    fn an_edit_of_a_file_that_a_stored_value_overrides_is_named() {
+        let stored = BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
+        let of_file = |value: &str| {
+            let config = BrokerConfig::from_settings([("min.insync.replicas".to_owned(), value.to_owned())]);
+            BrokerDefaults::of(&config.expect("valid"), DynamicValues { broker: None, default: Some(&stored) })
+        };
+        let found = DifferingDefaults::compare((1..).zip(["1", "3"].map(of_file)));
+        let first = "min.insync.replicas differs in the files: 3 on broker 2; 1 on broker 1";
+        assert_eq!(found.lines(), [first, &format!("  {OVERRIDDEN}")]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::each_node::{NodeClient, on_each};
 use super::settings::{BROKER, TOPIC};
 use super::status::Status;
 use super::{ClusterAccess, check_code, grouped, str_bytes};
-use coreline_config::{Source, backup, deletion, racks, tiering};
+use coreline_config::{AUTHORIZER_KEY, Source, backup, deletion, racks, tiering};
 use coreline_connection::Client;
 use coreline_security::{certificate_expiry, keyring};
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -48,13 +48,9 @@ const BACKED_UP: [Requirement; 2] = [
     (tiering::URL, "s3://BUCKET/PREFIX", |value| !value.trim().is_empty()),
     (backup::INTERVAL, "60000", |value| is_at_least(value, 1)),
 ];
-const AUTHORIZED: [Requirement; 3] = [
-    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", |class| {
-        !class.trim().is_empty()
-    }),
-    ("allow.everyone.if.no.acl.found", "false", is_false),
-    ("super.users", "User:admin;User:NODE", |users| !users.split(';').any(|user| user.trim() == "User:ANONYMOUS")),
-];
+const NO_ANONYMOUS_ADMINISTRATOR: Requirement =
+    ("super.users", "User:admin;User:NODE", |users| !users.split(';').any(|user| user.trim() == "User:ANONYMOUS"));
+const OPEN: &str = "allow.everyone.if.no.acl.found";
 
 /// Something that keeps a point from passing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -250,6 +246,25 @@ impl Facts {
         found
     }
 
+    /// Advises 2 steps: an authorizer that denies by default would lock the applications out, and the nodes, too.
+    fn authorization(&self) -> Vec<Finding> {
+        let mut found = self.on_brokers(|_, settings| {
+            if settings.text(AUTHORIZER_KEY).trim().is_empty() {
+                let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+                let command = format!(
+                    "printf '%s\\n' {AUTHORIZER_KEY}={class} {OPEN}=true 'super.users=User:admin;User:NODE' >> \
+                     server.properties  # on each, then restart them one at a time"
+                );
+                return Some(finding(format!("{AUTHORIZER_KEY} is not set"), command));
+            }
+            let first = "; but first create the ACLs of all applications, and add the nodes to super.users";
+            (!is_false(settings.text(OPEN)))
+                .then(|| finding(format!("{OPEN} is true"), in_file(&format!("{OPEN}=false")) + first))
+        });
+        found.extend(self.require(&[NO_ANONYMOUS_ADMINISTRATOR]));
+        found
+    }
+
     fn credentials(&self) -> Vec<Finding> {
         let key = keyring::KEY;
         let command = in_file(&format!("{key}=KEY")) + "; all need the same KEY, from `openssl rand -base64 32`";
@@ -335,7 +350,7 @@ impl Checklist {
                 ("tls", facts.tls()),
                 ("certificates", certificates(status)),
                 ("authentication", facts.authentication()),
-                ("authorization", facts.require(&AUTHORIZED)),
+                ("authorization", facts.authorization()),
                 ("credentials", facts.credentials()),
                 ("metrics", facts.metrics()),
             ]);

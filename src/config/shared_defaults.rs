@@ -198,9 +198,21 @@ fn values_of(
 /// Returns the settings whose effective values differ between these brokers.
 #[must_use]
 pub fn differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
+    differences_in(brokers, EFFECTIVE)
+}
+
+/// Returns the settings in which the files differ without effect, because a stored value overrides them.
+#[must_use]
+pub fn overridden_differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
+    let (effective, mut of_files) = (differences(brokers), differences_in(brokers, OF_FILE));
+    of_files.retain(|one| effective.iter().all(|other| other.key != one.key));
+    of_files
+}
+
+fn differences_in(brokers: &BTreeMap<i32, BrokerDefaults>, sources: &[Source]) -> Vec<Difference> {
     let all = SETTINGS
         .iter()
-        .map(|setting| Difference { key: setting.key.name, values: values_of(setting, brokers, EFFECTIVE) });
+        .map(|setting| Difference { key: setting.key.name, values: values_of(setting, brokers, sources) });
     all.filter(|difference| difference.values.len() > 1).collect()
 }
 

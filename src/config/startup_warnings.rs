@@ -165,10 +165,15 @@ impl BrokerConfig {
         })
     }
 
+    /// `coreline cluster init` stores the replication factor in the metadata, which are not read yet.
+    fn has_stored_factor(&self) -> bool {
+        self.flag(DynamicValues::default(), STRICT)
+    }
+
     /// Returns a notice if `min.insync.replicas` leaves nothing to spare, or asks for more replicas than topics have.
     fn in_sync_notice(&self) -> Option<String> {
         let (factor, min) = (self.integer("default.replication.factor"), self.integer("min.insync.replicas"));
-        if min == 1 || min < factor {
+        if min == 1 || min < factor || self.has_stored_factor() {
             return None;
         }
         Some(if factor == 1 {
@@ -188,8 +193,7 @@ impl BrokerConfig {
     /// setting of the active controller counts.
     fn default_replicas_notice(&self) -> Option<String> {
         let is_default = self.explicit("default.replication.factor").is_none() && self.in_sync_notice().is_none();
-        // `coreline cluster init` stores the factor in the metadata.
-        let is_default = is_default && !self.flag(DynamicValues::default(), STRICT);
+        let is_default = is_default && !self.has_stored_factor();
         (self.quorum.needs_others() && self.quorum.is_controller && is_default).then(|| {
             "new topics get a single replica, and lose records if one disk fails, because default.replication.factor is \
              not set: with three or more brokers, set default.replication.factor=3 and min.insync.replicas=2, unless the \

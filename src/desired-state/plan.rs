@@ -5,15 +5,17 @@
 //! | a setting of a topic that the file lists | reset | reset |
 //! | its protection or its time in the trash | kept | kept |
 //! | a claimed topic, member, ACL or quota | kept | deleted |
-//! | a setting of the cluster | kept | reset, if the file claims everything |
+//! | a setting of the cluster | kept | reset, if the file claims everything and it is no safeguard |
 //! | a protected, mirrored or unfinished topic; an ACL for `ClusterAction` | kept | kept |
 //! | anything of a section that the file lacks | ignored | ignored |
 
 use crate::state::{File, Item, Problem, Settings, State, Topic, is_internal, is_same_value, is_transient};
 use crate::summary::acl_in_words;
+use coreline_config::KeyScope;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::{GUARDS, is_protected};
 use coreline_config::founding::STRICT;
+use coreline_config::racks::MIN_RACKS;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};
 use coreline_security::acl_hosts::address;
@@ -21,7 +23,7 @@ use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-const EXPLICIT: &str = "it guards against mistakes, so only another value in the file changes it";
+const EXPLICIT: &str = "it is a safeguard, so only another value in the file changes it";
 
 /// The value before and after a change; `None` if it is not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +92,12 @@ fn set_values(wanted: &Settings, now: &Settings) -> Edits {
     differing.map(|(key, to)| (key.clone(), Edit { from: now.get(key).cloned(), to: Some(to.clone()) })).collect()
 }
 
+/// A file that was written by hand, or exported from Kafka, lacks these settings, and the files of the nodes may lack them, too.
+fn is_safeguard(key: &str) -> bool {
+    let others = [STRICT, MIN_RACKS, "min.insync.replicas", "default.replication.factor", "coreline.cluster.balance"];
+    GUARDS.contains(&key) || others.contains(&key) || KeyScope::of(key).is_some_and(KeyScope::must_agree)
+}
+
 fn address_of(entity: &QuotaEntity) -> Option<IpAddr> {
     if let EntityPart::Named(text) = entity.ip.as_ref()? { address(text) } else { None }
 }
@@ -112,7 +120,7 @@ impl Planner<'_> {
         let (Some(wanted), Some(now)) = (&file.state.settings, &cluster.settings) else { return };
         self.plan.settings = set_values(wanted, now);
         for (key, value) in now.iter().filter(|(key, _)| !wanted.contains_key(*key) && file.prefixes.claim("")) {
-            let guard = (key == STRICT || GUARDS.contains(&key.as_str())).then_some(EXPLICIT);
+            let guard = is_safeguard(key).then_some(EXPLICIT);
             if self.deletes(&format!("setting {key}"), true, guard) {
                 self.plan.settings.insert(key.clone(), Edit { from: Some(value.clone()), to: None });
             }

@@ -121,6 +121,13 @@ quotas: [{user: a.x, request_percentage: 1}, {default-user: true, request_percen
 }
 
 #[test]
+fn pruning_keeps_the_backups_and_the_replicas_of_a_cluster() {
+    let cluster = "settings: {coreline.backup.interval.ms: 60000, min.insync.replicas: 2, log.segment.bytes: 2097152}";
+    let plan = planned("{prefixes: [''], settings: {}}", cluster, true);
+    assert_eq!((Vec::from_iter(plan.settings.into_keys()), plan.kept.len()), (vec!["log.segment.bytes".to_owned()], 2));
+}
+
+#[test]
 fn a_listed_topic_gets_exactly_its_settings_but_keeps_its_guards() {
     let cluster = "topics: {a: {partitions: 2, replication-factor: 1, config: {
         segment.ms: 1, coreline.deletion.protection: true, min.cleanable.dirty.ratio: 0.5, cleanup.policy: 'compact,delete'}}}";

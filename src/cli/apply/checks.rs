@@ -10,14 +10,13 @@ use coreline_client::{call_coreline, record_json};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_desired_state::access::{Rights, User, ineffective_denial};
 use coreline_desired_state::plan::{Edits, Plan};
-use coreline_desired_state::retention::{Changes, Cut, decides};
+use coreline_desired_state::retention::{Changes, Cut};
 use coreline_desired_state::state::{File, Item, Problem, State};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
 use coreline_security::Principal;
 use coreline_security::acl_binding::Operation;
 use coreline_security::roles::ENABLE;
 use kafka_protocol::messages::DescribeClusterRequest;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 /// The consequences of a plan.
@@ -72,12 +71,8 @@ pub(super) fn check(
 fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, String> {
     let values =
         |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).collect() };
-    let mut of_topics = BTreeMap::new();
-    if plan.settings.keys().any(|key| decides(key)) {
-        of_topics.extend(cluster.client.metadata(None)?.topics.into_keys().map(|name| (name, Changes::new())));
-    }
-    of_topics.extend(plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))));
-    let mut cuts = record_loss::cuts(&mut cluster.client, &of_topics, &values(&plan.settings))?;
+    let of_topics = plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))).collect();
+    let mut cuts = record_loss::cuts(&mut cluster.client, of_topics, &values(&plan.settings))?;
     cuts.extend(plan.deleted_topics.iter().map(|name| (name.clone(), Cut::ALL)));
     record_loss::count(&cluster.access, &cuts)
 }

@@ -1,11 +1,9 @@
 //! Catches the slips with which `coreline topic` would destroy more than was meant.
 
-use super::{NewSetting, own_settings};
+use super::NewSetting;
 use crate::likely_mistakes::refuse_or_warn;
 use crate::record_loss;
-use crate::terminal::note;
 use coreline_client::ClusterAccess;
-use coreline_config::deletion::is_protected;
 use coreline_connection::Client;
 use coreline_desired_state::retention::Changes;
 use coreline_desired_state::state::{is_internal, is_of_brokers};
@@ -19,14 +17,8 @@ pub(super) fn check_loss(
     is_accepted: bool,
 ) -> Result<(), String> {
     let changes = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
-    let cuts = record_loss::cuts(client, &BTreeMap::from([(name.to_owned(), changes)]), &Changes::new())?;
-    let Some(records) = record_loss::count(access, &cuts)?.remove(name) else { return Ok(()) };
-    let loss = format!("this change {}", record_loss::in_words(name, records));
-    if !is_accepted && is_protected(&own_settings(client, name)?) {
-        return refuse_or_warn(access, &format!("{loss}, which is protected"), "--accept-loss");
-    }
-    note(format_args!("WARNING: {loss}."));
-    Ok(())
+    let cuts = record_loss::cuts(client, BTreeMap::from([(name.to_owned(), changes)]), &Changes::new())?;
+    record_loss::announce(client, access, &record_loss::count(access, &cuts)?, is_accepted)
 }
 
 /// Refuses a deletion as a whole if it names an internal topic, as the output of `topic list` does.

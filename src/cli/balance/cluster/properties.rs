@@ -4,8 +4,8 @@ use super::plan::{COPIES, Node, Plan, is_loopback};
 use crate::table::joined;
 use coreline_config::founding::{self, FOLDER, STRICT, can_be_stored, with_folder};
 use coreline_config::{
-    BrokerConfig, Endpoint, VariableSource, backup, deletion, is_password, is_value_used, parse_properties, racks,
-    replace_variables, tiering,
+    BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, parse_properties,
+    racks, replace_variables, tiering, topic_key, unused_settings,
 };
 use coreline_security::keyring;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +21,7 @@ pub(super) const TRUST_STORE: &str = "ca.pem";
 /// Each node would otherwise plan with all the memory of its machine.
 const SHARED_MEMORY: [&str; 3] = ["coreline.cache.bytes", "coreline.unflushed.bytes", "queued.max.request.bytes"];
 const SHARED_MEMORY_BYTES: usize = 64 << 20;
+const SUPER_USERS: &str = "super.users";
 
 type Settings = Vec<(String, String)>;
 
@@ -64,6 +65,10 @@ fn of_quorum(plan: &Plan) -> Settings {
     ])
 }
 
+fn super_users() -> String {
+    format!("User:{ADMINISTRATOR};User:CN={NODE_NAME}")
+}
+
 fn of_security(plan: &Plan) -> Settings {
     settings([
         ("listener.security.protocol.map", "CLIENTS:SASL_SSL,BROKERS:SSL,CONTROLLER:SSL"),
@@ -74,7 +79,7 @@ fn of_security(plan: &Plan) -> Settings {
         ("ssl.truststore.type", "PEM"),
         ("ssl.truststore.location", &format!("{FOLDER}/{TRUST_STORE}")),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-        ("super.users", &format!("User:{ADMINISTRATOR};User:CN={NODE_NAME}")),
+        (SUPER_USERS, &super_users()),
         // Not in the folder: the value must be the same on all nodes.
         ("coreline.mirror.allowed.paths", "/etc/coreline/mirrors"),
         // The node needs it before it has any metadata.
@@ -137,7 +142,14 @@ impl NodeFiles {
         if let Some(key) = plan.settings.keys().find(is_fixed) {
             return Err(format!("--set {key}: this follows from --nodes, --racks, --data-dir and --backup; omit it"));
         }
+        let given = Vec::from_iter(plan.settings.clone());
+        if let Some(Unused { key, why }) = unused_settings(&given).iter().find(|unused| topic_key(&unused.key).is_ok())
+        {
+            return Err(format!("--set {key} would have no effect: {why}"));
+        }
         let mut more = plan.settings.clone();
+        // Without the nodes and the administrator among them, the cluster would never form.
+        more.entry(SUPER_USERS.to_owned()).and_modify(|users| *users = format!("{};{users}", super_users()));
         let mut overridden = |all: Settings| -> Settings {
             all.into_iter().map(|(key, value)| (key.clone(), more.remove(&key).unwrap_or(value))).collect()
         };

@@ -34,7 +34,7 @@ def files_in(directory):
 
 
 def test_one_command_makes_a_production_cluster_on_one_machine(founded, home):
-    founded.init(addresses(3), "--backup", f"file://{home}/store", "--set", "coreline.backup.interval.ms=1s")
+    founded.init(addresses(3), "--backup", f"file://{home}/store", "--set", "coreline.backup.interval.ms=1s", "--set", "super.users=User:ops")
     founded.start(3, 2, 1)
     founded.check_record_and_backup()
     stored = {one["key"]: one["value"] for one in json.loads(founded.run("setting", "list", "--json")) if one["source"] == "cluster"}
@@ -59,6 +59,7 @@ def test_init_keeps_secrets_apart_and_overwrites_nothing(home, binary):
         ("--backup=/mnt/backups", "expected s3://"),
         ("--set=node.id=7", "follows from --nodes"),
         ("--set=min.insync.replicas=none", "min.insync.replicas"),
+        ("--set=retention.ms=1", "log.retention.ms"),
         ("--set=log.retension.ms=1", "log.retention.ms"),
         ("--data-dir=data", "absolute path"),
     ]:

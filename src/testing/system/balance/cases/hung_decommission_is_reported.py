@@ -28,7 +28,7 @@ with Cluster("log.retention.hours=-1", *COMMON) as cluster:
     cluster.create("orders", [[1, 2, 3]] * 2)
     cluster.join(4, *COMMON)
     assert wait_for(lambda: cluster.health(4, "ready") == 200, 30)
-    assert json.loads(status("--json").stdout)["settings"] == {"differences": [], "not_compared": []}
+    assert json.loads(status("--json").stdout)["settings"] == {"differences": [], "overridden": [], "not_compared": []}
     set_on_4("log.retention.ms", "3600000")
     assert wait_for(lambda: "log.retention.ms differs: -1 on brokers 1, 2, 3; 3600000 on broker 4" in status().stdout, 10)
     assert status().returncode == 0, "a rolling change waits for a healthy cluster"
