@@ -26,6 +26,7 @@ use crate::partition::truncation_lock::Turns;
 use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;
+use crate::recovery::directory_names::DirectoryNames;
 use crate::recovery::journal_replay::replay;
 use crate::recovery::refused_partitions::{RefusedRecords, list_refused};
 use crate::removals::Removals;
@@ -38,7 +39,9 @@ use crate::truncation::Truncation;
 use crate::types::{StoreError, StoreOptions};
 use crate::verification::Verifier;
 use coreline_io::{Runtime, TaskGroup};
+use futures_util::future::join;
 use std::rc::Rc;
+use std::sync::Arc;
 
 impl<R: Runtime> LogStore<R> {
     /// Opens the store of `options.shard` and reads its journal. Partitions are loaded at their first use.
@@ -51,7 +54,10 @@ impl<R: Runtime> LogStore<R> {
         let common = Common::new(runtime, options);
         let Common { rt, options, lifecycle, .. } = &common;
         let saved_states = SavedStates::read(rt, &journal_dir(options)).await;
-        let replay = replay(rt, options, &|id| saved_states.as_ref()?.end_of(id)).await?;
+        let has_states = saved_states.is_some();
+        let names = async { if has_states { DirectoryNames::read(rt, options).await } else { Arc::default() } };
+        let (replay, names) = join(replay(rt, options, &|id| saved_states.as_ref()?.end_of(id)), names).await;
+        let replay = replay?;
         let journal = Journal::new(&common, replay.ring, replay.costs);
         let refused_files = list_refused(rt, journal.dir()).await?;
         let states = StateCheckpoints::new(&common, journal.dir());
@@ -120,6 +126,7 @@ impl<R: Runtime> LogStore<R> {
             &commits,
             &contents,
             &refused,
+            names,
         );
         let flusher = Flusher::new(&common, &turns, &damage, &flush_queue, &locks, &segments, &loader);
         let appender = Appender::new(&common, &commits, &loader);

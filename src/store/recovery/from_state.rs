@@ -10,8 +10,8 @@ use coreline_io::{DirContents, Runtime};
 use std::rc::Rc;
 
 impl<R: Runtime> Loader<R> {
-    /// Returns the log according to its state. `None` if there is no state, or if the journal does not continue where
-    /// the state ends. A state can be used only once.
+    /// Returns the log according to its state. `None` if there is no state or no directory, or if the journal does not
+    /// continue where the state ends. A state can be used only once.
     pub(super) fn log_from_checkpoint(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {
         let (to, bytes) = self.states.take(partition.id)?;
         let known = self.log_of_state(partition, to, &bytes);
@@ -26,6 +26,9 @@ impl<R: Runtime> Loader<R> {
     fn log_of_state(self: &Rc<Self>, partition: &Partition, to: i64, bytes: &Bytes) -> Option<OnDisk> {
         let config = partition.spec.borrow().config.clone();
         let state = PartitionState::decode(bytes).filter(|_| !config.compacted)?;
+        if self.names.lacks(&partition.dir_name()) {
+            return None;
+        }
         let start = state.log_start;
         if self.contents.with(partition.id, |recovered| recovered.continues_from(to)) == Some(false) {
             return None;

@@ -181,8 +181,29 @@ fn a_last_segment_that_was_cut_refuses_its_partition() {
     assert!(refused(&world, &node, "cut").contains("expected at least 60"));
 }
 
-/// The load after a crash uses the partition's state, and does not see that the directory is gone. The first write to it
-/// does: of records, or of the log start. To see it fail, let `find_files` return at once.
+/// The partition has a state, from which a load would find all records there.
+#[test]
+fn a_directory_that_is_missing_after_a_crash_refuses_its_partition() {
+    let (world, node) = world(78);
+    with_store(&world, &node, async |store| {
+        store.append(id(0), batch_of(&[0], 100), LOCAL).await.expect("acked");
+        flush(&store, id(0)).await;
+        // The journal uses all of its files again.
+        for number in 0..100 {
+            store.append(id(1), batch_of(&[number], 4_000), LOCAL).await.expect("acked");
+        }
+    });
+    restart(&node);
+    assert!(node.remove_path(segment(0).parent().expect("a directory")));
+    with_store(&world, &node, async |store| {
+        let error = store.log(id(0)).load_local_offsets().await.expect_err("its record is gone");
+        assert_eq!(error.code, ErrorCode::KafkaStorageError, "{error}");
+        assert_eq!(read_all(&store, id(1), 0, 50_000).await.len(), 100);
+    });
+}
+
+/// The load after a crash uses the partition's state, and does not see that the directory has gone since startup. The first
+/// write to it does: of records, or of the log start. To see it fail, let `find_files` return at once.
 #[test]
 fn a_lost_directory_ends_the_process_only_once() {
     for moves_start in [false, true] {
@@ -200,11 +221,11 @@ fn a_lost_directory_ends_the_process_only_once() {
         });
         restart(&node);
         let directory = segment(0).parent().expect("a directory").to_path_buf();
-        assert!(node.remove_path(&directory));
         let mut taken = Vec::new();
         for epoch in 1..4 {
             taken.push(world.block_on(async {
                 let store = open(&node, &fatals, 2, epoch).await;
+                assert_eq!(node.remove_path(&directory), epoch == 1);
                 run_task(&node, async move {
                     let mut taken = Vec::new();
                     for n in 0..2 {
