@@ -72,7 +72,7 @@ pub(crate) fn cuts(
         let values =
             synonyms.filter_map(|one| Some(((one.name.to_string(), one.source), one.value.as_ref()?.to_string())));
         let before = Sources(values.collect());
-        let cut = of_topics.get(name).and_then(|changes| before.tightened(&before.changed(changes, of_cluster)));
+        let cut = of_topics.get(name).and_then(|changes| before.cut_by(changes, of_cluster));
         cuts.extend(cut.map(|cut| (name.to_owned(), cut)));
     })?;
     Ok(cuts)

@@ -48,8 +48,6 @@ const BACKED_UP: [Requirement; 2] = [
     (tiering::URL, "s3://BUCKET/PREFIX", |value| !value.trim().is_empty()),
     (backup::INTERVAL, "60000", |value| is_at_least(value, 1)),
 ];
-const NO_ANONYMOUS_ADMINISTRATOR: Requirement =
-    ("super.users", "User:admin;User:NODE", |users| !users.split(';').any(|user| user.trim() == "User:ANONYMOUS"));
 const OPEN: &str = "allow.everyone.if.no.acl.found";
 
 /// Something that keeps a point from passing.
@@ -246,23 +244,22 @@ impl Facts {
         found
     }
 
-    /// Advises 2 steps: an authorizer that denies by default would lock the applications out, and the nodes, too.
+    /// Prints no line to add: which principals the nodes have is not known here, and without them among the super users, an
+    /// authorizer locks the nodes out.
     fn authorization(&self) -> Vec<Finding> {
-        let mut found = self.on_brokers(|_, settings| {
-            if settings.text(AUTHORIZER_KEY).trim().is_empty() {
-                let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-                let command = format!(
-                    "printf '%s\\n' {AUTHORIZER_KEY}={class} {OPEN}=true 'super.users=User:admin;User:NODE' >> \
-                     server.properties  # on each, then restart them one at a time"
-                );
-                return Some(finding(format!("{AUTHORIZER_KEY} is not set"), command));
-            }
-            let first = "; but first create the ACLs of all applications, and add the nodes to super.users";
-            (!is_false(settings.text(OPEN)))
-                .then(|| finding(format!("{OPEN} is true"), in_file(&format!("{OPEN}=false")) + first))
-        });
-        found.extend(self.require(&[NO_ANONYMOUS_ADMINISTRATOR]));
-        found
+        const COMMAND: &str = "# follow security.md#enable-security-on-a-running-cluster: in another order, the nodes lock each other out";
+        self.on_brokers(|_, settings| {
+            let is_anonymous = |user: &str| user.trim() == "User:ANONYMOUS";
+            let problems = [
+                (settings.text(AUTHORIZER_KEY).trim().is_empty(), format!("{AUTHORIZER_KEY} is not set")),
+                (!is_false(settings.text(OPEN)), format!("{OPEN} is true")),
+                (
+                    settings.text("super.users").split(';').any(is_anonymous),
+                    "super.users has User:ANONYMOUS".to_owned(),
+                ),
+            ];
+            problems.into_iter().find_map(|(applies, problem)| applies.then(|| finding(problem, COMMAND)))
+        })
     }
 
     fn credentials(&self) -> Vec<Finding> {

@@ -27,6 +27,15 @@ fn synonyms(key: &str) -> &'static [(&'static str, i64)] {
 pub struct Sources(pub BTreeMap<(String, i8), String>);
 
 impl Sources {
+    /// Returns the rules that these changes make stricter: on the broker that has told the values, or on one without values of
+    /// its own, which would hide the changes.
+    #[must_use]
+    pub fn cut_by(&self, of_topic: &Changes, of_cluster: &Changes) -> Option<Cut> {
+        let mut of_others = self.clone();
+        of_others.0.retain(|(_, source), _| *source != Source::DynamicBroker.wire());
+        [&of_others, self].into_iter().find_map(|before| before.tightened(&before.changed(of_topic, of_cluster)))
+    }
+
     /// Returns the values after changes of the topic and of the cluster.
     #[must_use]
     pub fn changed(&self, of_topic: &Changes, of_cluster: &Changes) -> Self {
@@ -128,6 +137,13 @@ mod tests {
         let change =
             |one: &str| one.split_once('=').map_or((one.into(), None), |(key, to)| (key.into(), Some(to.into())));
         text.split_whitespace().map(change).collect()
+    }
+
+    #[test]
+    fn the_own_value_of_one_broker_hides_no_cut() {
+        let own = (("log.retention.ms".to_owned(), Source::DynamicBroker.wire()), "999999999999".to_owned());
+        let cut = Sources(BTreeMap::from([own])).cut_by(&Changes::new(), &changes("log.retention.ms=30"));
+        assert_eq!(cut, Some(Cut { age_ms: Some(30), ..Cut::default() }));
     }
 
     #[test]
