@@ -353,7 +353,11 @@ def switching_off(admin, log, store):
     log.check(special_offset(log.name, "earliest"))
     admin.delete_topics([log.name])[log.name].result(60)
     until("the deleted topic has left the store", lambda: (status := tier("status"))["partitions"] == status["problems"] == [])
-    assert KIND != "directory" or sorted(file.name for file in store.path.rglob("[!.]*") if file.is_file()) == ["cluster", "owner"]
+    if KIND == "directory":
+        left = [file for file in store.path.rglob("[!.]*") if file.is_file()]
+        witnesses = [file for file in left if file.parent.parent.name == "witnesses"]
+        assert {file.name for file in witnesses} <= {str(n) for n in cluster.nodes}, witnesses
+        assert sorted(file.name for file in left if file not in witnesses) == ["cluster", "owner"], left
 
 
 def main(store):
