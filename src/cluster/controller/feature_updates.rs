@@ -147,18 +147,16 @@ pub(super) fn levels_of_new_cluster(image: &ClusterImage) -> Vec<MetadataRecord>
         return Vec::new();
     }
     let is_supported = |(name, level): (&str, i16)| obstacle(image, name, level).is_none();
+    let highest = |name: &str| {
+        let max = Feature::find(name).map_or(0, |feature| feature.max);
+        (1..=max).rfind(|level| is_supported((name, *level))).unwrap_or(0)
+    };
     // Levels that `kafka-storage format` has stored were chosen by the operator.
     let mut newest = FeatureLevels::newest();
-    if !is_supported((FORMAT_VERSION, newest.level(FORMAT_VERSION))) {
-        newest.set(FORMAT_VERSION, 0);
-    }
+    newest.set(FORMAT_VERSION, highest(FORMAT_VERSION));
     let is_open = image.features == FeatureLevels::default() && newest.changed().all(is_supported);
     let mut levels = if is_open { newest } else { FeatureLevels::default() };
-    let highest = Feature::find(REPLICATION_VERSION).map_or(0, |feature| feature.max);
-    levels.set(
-        REPLICATION_VERSION,
-        (1..=highest).rfind(|level| is_supported((REPLICATION_VERSION, *level))).unwrap_or(0),
-    );
+    levels.set(REPLICATION_VERSION, highest(REPLICATION_VERSION));
     levels.to_records().collect()
 }
 

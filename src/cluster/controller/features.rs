@@ -46,7 +46,8 @@ pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 
 /// Coreline's own feature, of single nodes, too. From level 1 on, a cluster [records the decisions](FeatureLevels::has_recorded_decisions)
 /// that delete or hide data, in formats that release b1b18319 cannot read. A broker that supports level 1 also reports its
-/// [incomplete logs](super::log_comparison), whatever the level of the cluster is.
+/// [incomplete logs](super::log_comparison), whatever the level of the cluster is. Level 2 allows the
+/// [formats of 0.5.0](FeatureLevels::has_formats_of_0_5).
 pub const FORMAT_VERSION: &str = "coreline.format.version";
 
 /// A feature, and the levels of it that this version supports.
@@ -76,7 +77,7 @@ pub static FEATURES: &[Feature] = &[
     feature(SHARE_VERSION, 0, 2, 0),
     feature(STREAMS_VERSION, 0, 1, 0),
     feature("transaction.version", 0, 2, 2),
-    feature(FORMAT_VERSION, 0, 1, 0),
+    feature(FORMAT_VERSION, 0, 2, 0),
     feature(REPLICATION_VERSION, 0, 3, 0),
 ];
 
@@ -279,6 +280,13 @@ impl FeatureLevels {
         self.level(FORMAT_VERSION) >= 1
     }
 
+    /// Returns true from level 2 of [`FORMAT_VERSION`] on, which no node of 0.4.0 supports and which cannot be lowered. Only
+    /// then may disks, buckets and messages between nodes hold what that release cannot read.
+    #[must_use]
+    pub fn has_formats_of_0_5(&self) -> bool {
+        self.level(FORMAT_VERSION) >= 2
+    }
+
     /// Checks that the cluster [has recorded decisions](Self::has_recorded_decisions).
     ///
     /// # Errors
@@ -355,7 +363,7 @@ mod tests {
         assert_eq!(this.check_all(&used), Ok(()));
         let told = |group: (i16, i16)| -> SupportedLevels {
             let others = [
-                (FORMAT_VERSION, (0, 1)),
+                (FORMAT_VERSION, (0, 2)),
                 (REPLICATION_VERSION, (0, 3)),
                 (METADATA_VERSION, (7, 33)),
                 ("transaction.version", (0, 2)),

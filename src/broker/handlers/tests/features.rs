@@ -57,7 +57,7 @@ fn api_versions_tells_the_features_as_kafka_does() {
             ("share.version", 0, 2),
             ("streams.version", 0, 1),
             ("transaction.version", 0, 2),
-            ("coreline.format.version", 0, 1),
+            ("coreline.format.version", 0, 2),
         ];
         assert_eq!(supported(&new), all.map(|(name, min, max)| (name.to_owned(), min, max)));
         let first = levels(&[("group.version", 1), ("metadata.version", 29), ("transaction.version", 2)]);
