@@ -43,6 +43,7 @@ use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Phase, Segment};
 use crate::recovery::Loader;
 use crate::removals::Removals;
+use crate::retention::delete_records::ROLL_BYTES_MIN;
 use crate::retention::untimed_segments::{FileTimes, UntimedSegments, has_no_times};
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
@@ -383,6 +384,11 @@ fn policy(spec: &PartitionSpec) -> Policy {
 /// segment has expired, the start moves up to the high watermark.
 fn plan_for(now_ms: i64, spec: &PartitionSpec, policy: Policy, log: LogFacts<'_>) -> Plan {
     let planned = plan(now_ms, policy, log);
+    let is_dead = log.start == log.end && log.segments.last().is_some_and(|active| active.size >= ROLL_BYTES_MIN);
+    if is_dead && matches!(planned, Plan::Keep { .. }) {
+        // A crash or a full disk has undone the roll that goes with the deletion of all records.
+        return Plan::Delete { start: log.start, segments: 1, roll: true };
+    }
     let is_held_back = !spec.all_in_sync && log.start < log.high_watermark && log.high_watermark < log.end;
     if !is_held_back || !matches!(planned, Plan::Keep { .. }) {
         return planned;

@@ -550,6 +550,23 @@ fn a_segment_is_not_as_old_as_the_one_in_whose_place_it_is() {
     assert!(fatals.borrow().is_empty());
 }
 
+/// As after a crash: the journal has the new log start, but an empty segment has no file yet.
+#[test]
+fn a_pass_frees_an_active_segment_whose_records_are_all_deleted() {
+    in_world(88, async |_, node| {
+        let fatals = Fatals::default();
+        let store = filled(node, &fatals, 30, LogConfig { segment_bytes: 8 << 20, ..small_config() }).await;
+        flush(&store, id(0)).await;
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.retention.begin_at(&partition, 30).await.expect("journaled");
+        assert_eq!(files(node, ".log"), [0]);
+        store.retention.retain_all().await;
+        assert!(!files(node, ".log").contains(&0));
+        store.append(id(0), batch_of(&[30], 100), LOCAL).await.expect("acked");
+        assert_eq!(read_all(&store, id(0), 30, 100_000).await, [(30, 30)]);
+    });
+}
+
 /// Nothing is appended afterwards, so only the deletion can tell the cleaner.
 #[test]
 fn a_log_is_compacted_once_deletions_have_made_its_dirty_share_large_enough() {
