@@ -301,7 +301,7 @@ async fn cut(
         let mut oracle = world.oracle.borrow_mut();
         let (topic, partition) = (oracle.topics.get(life).name.clone(), oracle.topics.get(life).partitions[index]);
         let (start, end) = (oracle.start(partition), oracle.committed_end(partition));
-        let floor = oracle.floor(partition, world.teller(connection.server)).1;
+        let floor = oracle.floor(partition, world.teller(connection.server));
         let to = start.1 + (end - start.1).max(0) * thousandth as i64 / 1000;
         oracle.cutting(partition, to);
         (topic, partition, floor, to, oracle.checks())
@@ -316,14 +316,14 @@ async fn cut(
         Some(ErrorCode::None) => {
             world.trace(|| format!("{topic}-{index}: records before {to} are deleted"));
             let now_ms = world.broker_ms_max();
-            let seen = world.oracle.borrow_mut().start_seen(partition, floor.max(to), found.low_watermark, now_ms);
+            let seen = world.oracle.borrow_mut().start_seen(partition, floor.1.max(to), found.low_watermark, now_ms);
             world.check(seen);
             world.oracle.borrow_mut().deleted(partition, to);
             Ok(())
         }
         code if is_temporary(world, code) || code == Some(ErrorCode::NotLeaderOrFollower) => Err(Lost),
-        // A new leader may not know yet how far its predecessor was.
-        Some(ErrorCode::OffsetOutOfRange) if world.is_replicated() => Err(Lost),
+        // A new leader may not know yet how far its predecessor was, until it has told that high watermark itself.
+        Some(ErrorCode::OffsetOutOfRange) if world.is_replicated() && floor.0 < to => Err(Lost),
         // The topic may be deleted or not be known to all cores, or there is a new topic of this name with a shorter log.
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::OffsetOutOfRange)
             if !world.oracle.borrow().topics.get(life).has(connection.server, index as i32, asked_at) =>

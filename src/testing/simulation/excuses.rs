@@ -5,6 +5,7 @@
 //! | a core answers with older metadata than another one has told | [`CORES_CATCH_UP`] after the fault |
 //! | compaction gives a partition up, as in Kafka | the process that has met the fault ends |
 //! | a replica is set aside as corrupt | the same. Its directory stays |
+//! | a compacted replica is set aside as outdated | the end, if it was removed once, or an operator has worked on its server |
 
 use crate::topics::ServerNumber;
 use coreline_io::Monotonic;
@@ -24,6 +25,8 @@ pub(crate) struct Excuses {
     sick_disks: BTreeMap<ServerNumber, bool>,
     /// The directories that earlier processes had a reason to set aside.
     set_aside: BTreeSet<(ServerNumber, String)>,
+    /// Where an old directory may return. The name of the partition is empty for all.
+    outdated: BTreeSet<(ServerNumber, String)>,
 }
 
 /// Returns the beginning of a path up to a directory that was set aside as corrupt.
@@ -49,6 +52,15 @@ impl Excuses {
     /// An empty name stands for all partitions.
     pub(crate) fn io_fails(&mut self, server: ServerNumber, partition: &str) {
         self.failed_io.insert((server, partition.to_owned()), true);
+    }
+
+    /// An empty name stands for all partitions.
+    pub(crate) fn directory_may_return(&mut self, server: ServerNumber, partition: &str) {
+        self.outdated.insert((server, partition.to_owned()));
+    }
+
+    pub(crate) fn may_be_outdated(&self, server: ServerNumber, directory: &str) -> bool {
+        self.outdated.iter().any(|(at, partition)| *at == server && directory.contains(partition))
     }
 
     pub(crate) fn disk_is_sick(&mut self, server: ServerNumber) {

@@ -10,10 +10,8 @@ use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
 use crate::deleted_keys;
 use crate::excuses::damaged_directory;
-use crate::finale::Finale;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
-use crate::scenario::Fault;
 use crate::side_topic;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
@@ -346,7 +344,8 @@ pub(crate) fn none_is_damaged(world: &World) {
         let files = world.servers[server].machine.files();
         let is_damaged = |path: &str| {
             let is_excused = |directory| world.excuses.borrow().may_have_set_aside(server, directory);
-            damaged_directory(path).is_some_and(|directory| !is_excused(directory)) && !may_be_outdated(world, path)
+            damaged_directory(path)
+                .is_some_and(|directory| !is_excused(directory) && !may_be_outdated(world, server, directory))
         };
         if let Some((path, _)) = files.iter().find(|(path, _)| is_damaged(&path.to_string_lossy())) {
             fail(format!("{} took {} for damaged, but its disk has never failed", server_name(server), path.display()));
@@ -354,15 +353,12 @@ pub(crate) fn none_is_damaged(world: &World) {
     }
 }
 
-/// Returns true for a file of a compacted topic whose replica may have missed tombstones. Such a replica is set aside, too.
-fn may_be_outdated(world: &World, path: &str) -> bool {
-    let has_operator = world.scenario.faults.iter().any(|(_, fault)| matches!(fault, Fault::Operator(_)));
-    let may_return = has_operator || world.scenario.finale == Some(Finale::Handovers);
-    let compacted = world.scenario.topics.iter().filter(|plan| may_return && plan.intent().cleanup.compacted);
-    compacted
-        .map(|plan| plan.name.as_str())
-        .chain([deleted_keys::TOPIC])
-        .any(|name| path.contains(&format!("/{name}-")))
+/// Returns true for a directory of a compacted topic whose replica may have missed tombstones. Such a replica is set aside, too.
+fn may_be_outdated(world: &World, server: ServerNumber, directory: &str) -> bool {
+    let compacted = world.scenario.topics.iter().filter(|plan| plan.intent().cleanup.compacted);
+    let mut names = compacted.map(|plan| plan.name.as_str()).chain([deleted_keys::TOPIC]);
+    names.any(|name| directory.contains(&format!("/{name}-")))
+        && world.excuses.borrow().may_be_outdated(server, directory)
 }
 
 /// Asks any replica for its first offset, or for its end.

@@ -164,7 +164,11 @@ impl World {
     /// Tells the oracle of the replicas that were removed, also by the balancer, which announces nothing.
     pub(crate) fn note_removed_replicas(&self) {
         for (partition, broker, is_back) in self.metadata.take_removed_replicas() {
-            let (mut oracle, teller) = (self.oracle.borrow_mut(), self.teller(self.server_with_id(broker.0, None)));
+            let server = self.server_with_id(broker.0, None);
+            if !is_back {
+                self.excuses.borrow_mut().directory_may_return(server, &partition);
+            }
+            let (mut oracle, teller) = (self.oracle.borrow_mut(), self.teller(server));
             if is_back { oracle.moved_back(&partition, teller) } else { oracle.moving_away(partition, teller) }
         }
     }
