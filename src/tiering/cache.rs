@@ -14,7 +14,7 @@ use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Monotonic, Runtime, TaskGroup, within};
 use coreline_pacing::rate_limiter::RateLimiter;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -34,11 +34,68 @@ struct Slot {
 }
 
 impl Slot {
-    fn is_evictable(&self, now: Monotonic) -> bool {
-        match self.result {
-            None => false,
-            Some(Ok(_)) => self.is_finished || now.since(self.used) >= KEEP_UNREAD,
-            Some(Err(_)) => now.since(self.used) >= RETRY_AFTER,
+    /// Returns the time from which it may be evicted; `None` during the download.
+    fn kept_until(&self) -> Option<Monotonic> {
+        Some(match self.result.as_ref()? {
+            Ok(_) if self.is_finished => self.used,
+            Ok(_) => self.used.plus(KEEP_UNREAD),
+            Err(_) => self.used.plus(RETRY_AFTER),
+        })
+    }
+}
+
+/// The parts in memory, of which there may be 50,000. No operation visits all of them.
+///
+/// Invariant: each part is counted in `downloads`, or is in `kept`, or is in `evictable`.
+#[derive(Default)]
+struct Slots {
+    all: BTreeMap<Part, Slot>,
+    downloads: usize,
+    /// By [`Slot::kept_until`].
+    kept: BTreeSet<(Monotonic, Part)>,
+    /// By their last use.
+    evictable: BTreeSet<(Monotonic, Part)>,
+    /// The sum of their charges.
+    evictable_bytes: usize,
+}
+
+impl Slots {
+    fn insert(&mut self, part: Part, slot: Slot) {
+        self.remove(part);
+        match slot.kept_until() {
+            Some(until) => _ = self.kept.insert((until, part)),
+            None => self.downloads += 1,
+        }
+        self.all.insert(part, slot);
+    }
+
+    fn remove(&mut self, part: Part) -> Option<Slot> {
+        let slot = self.all.remove(&part)?;
+        match slot.kept_until() {
+            None => self.downloads -= 1,
+            Some(until) if self.kept.remove(&(until, part)) => {}
+            Some(_) => {
+                assert!(self.evictable.remove(&(slot.used, part)), "a downloaded part is kept or evictable");
+                self.evictable_bytes -= charge(&part);
+            }
+        }
+        Some(slot)
+    }
+
+    /// Changes the slot of a part, if it has one.
+    fn update<T>(&mut self, part: Part, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
+        let mut slot = self.remove(part)?;
+        let result = change(&mut slot);
+        self.insert(part, slot);
+        Some(result)
+    }
+
+    /// Makes the parts evictable whose time is over.
+    fn release(&mut self, now: Monotonic) {
+        while let Some(&(_, part)) = self.kept.first().filter(|(until, _)| *until <= now) {
+            self.kept.pop_first();
+            self.evictable.insert((self.all[&part].used, part));
+            self.evictable_bytes += charge(&part);
         }
     }
 }
@@ -64,7 +121,7 @@ pub(crate) struct Cache<R> {
     bytes_max: usize,
     /// The sum of the charges. It exceeds `bytes_max` only if a single part does.
     pub(crate) bytes: Cell<usize>,
-    slots: RefCell<BTreeMap<Part, Slot>>,
+    slots: RefCell<Slots>,
     waiting: RefCell<Waiting>,
     changed: Notify,
     pace: RateLimiter,
@@ -99,11 +156,11 @@ impl<R: Runtime> Cache<R> {
     pub(crate) async fn get(self: &Rc<Self>, part: Part) -> Result<Bytes, TierError> {
         loop {
             let (changed, now) = (self.changed.notified(), self.rt.now());
-            match self.slots.borrow_mut().get_mut(&part) {
-                Some(Slot { result: Some(Ok(bytes)), used, .. }) => {
-                    *used = now;
-                    return Ok(bytes.clone());
-                }
+            if let Some(bytes) = self.peek(part) {
+                self.slots.borrow_mut().update(part, |slot| slot.used = now);
+                return Ok(bytes);
+            }
+            match self.slots.borrow().all.get(&part) {
                 Some(Slot { result: Some(Err(error)), used, .. }) if now.since(*used) < RETRY_AFTER => {
                     return Err(error.clone());
                 }
@@ -127,22 +184,23 @@ impl<R: Runtime> Cache<R> {
         if self.waiting.borrow().order.is_empty() {
             self.start(part, self.bytes_max / 4 * 3);
         }
-        let mut slots = self.slots.borrow_mut();
-        let Some(slot) = slots.get_mut(&part) else { return false };
-        if matches!(slot.result, Some(Ok(_))) {
-            slot.used = self.rt.now();
+        let (mut slots, now) = (self.slots.borrow_mut(), self.rt.now());
+        let Some(slot) = slots.all.get(&part) else { return false };
+        // Each read asks for all parts ahead of it, so most of these calls must be cheap.
+        if matches!(slot.result, Some(Ok(_))) && now.since(slot.used) >= KEEP_UNREAD / 10 {
+            slots.update(part, |slot| slot.used = now);
         }
         true
     }
 
     /// Returns a part if it is downloaded.
     pub(crate) fn peek(&self, part: Part) -> Option<Bytes> {
-        self.slots.borrow().get(&part)?.result.as_ref()?.as_ref().ok().cloned()
+        self.slots.borrow().all.get(&part)?.result.as_ref()?.as_ref().ok().cloned()
     }
 
     /// Notes that a reader is done with a part.
     pub(crate) fn finish(self: &Rc<Self>, part: Part) {
-        if self.slots.borrow_mut().get_mut(&part).is_some_and(|slot| !std::mem::replace(&mut slot.is_finished, true)) {
+        if self.slots.borrow_mut().update(part, |slot| std::mem::replace(&mut slot.is_finished, true)) == Some(false) {
             self.start_waiting();
         }
     }
@@ -174,25 +232,25 @@ impl<R: Runtime> Cache<R> {
     /// Begins a download, unless more than `pinned_max` bytes could not be evicted then. Returns false in that case.
     fn start(self: &Rc<Self>, part: Part, pinned_max: usize) -> bool {
         let (mut slots, now) = (self.slots.borrow_mut(), self.rt.now());
-        let remove = |slots: &mut BTreeMap<Part, Slot>, part: &Part| {
+        let remove = |slots: &mut Slots, part: Part| {
             slots.remove(part);
-            self.bytes.set(self.bytes.get() - charge(part));
+            self.bytes.set(self.bytes.get() - charge(&part));
         };
-        match slots.get(&part) {
-            Some(slot) if matches!(slot.result, Some(Err(_))) && slot.is_evictable(now) => remove(&mut slots, &part),
+        match slots.all.get(&part) {
+            Some(Slot { result: Some(Err(_)), used, .. }) if now.since(*used) >= RETRY_AFTER => {
+                remove(&mut slots, part)
+            }
             Some(_) => return true,
             None => {}
         }
-        let pinned: usize =
-            slots.iter().filter(|(_, slot)| !slot.is_evictable(now)).map(|(part, _)| charge(part)).sum();
-        let downloads = slots.values().filter(|slot| slot.result.is_none()).count();
-        if pinned > 0 && pinned + charge(&part) > pinned_max || downloads >= DOWNLOADS_MAX {
+        slots.release(now);
+        let pinned = self.bytes.get() - slots.evictable_bytes;
+        if pinned > 0 && pinned + charge(&part) > pinned_max || slots.downloads >= DOWNLOADS_MAX {
             return false;
         }
         while self.bytes.get() + charge(&part) > self.bytes_max {
-            let evictable = slots.iter().filter(|(_, slot)| slot.is_evictable(now));
-            let Some((&oldest, _)) = evictable.min_by_key(|(_, slot)| slot.used) else { break };
-            remove(&mut slots, &oldest);
+            let Some(&(_, oldest)) = slots.evictable.first() else { break };
+            remove(&mut slots, oldest);
         }
         slots.insert(part, Slot { result: None, used: now, is_finished: false });
         self.bytes.set(self.bytes.get() + charge(&part));

@@ -280,3 +280,46 @@ fn local_records_stay_if_their_objects_were_given_up_meanwhile() {
     single.clean_up_for(2);
     assert_eq!(single.world.block_on(consume(&single.tiers, partition(0), 16)), Ok((0, single.broker.between(0, 16))));
 }
+
+/// Returns a day of a quiet partition with one object a minute, in a store that takes 20 ms for a request.
+fn day_of_small_objects() -> Single {
+    let batch = new_batch(0, 0, 0).len();
+    let options = Options { cache_bytes: 64 << 20, block_bytes: batch, object_bytes: batch, ..Options::default() };
+    let single = Single::new(1, 0..1440, options);
+    single.clean_up_for(5);
+    assert_eq!(single.data_keys().len(), 1440);
+    single.store.faults.set(ObjectFaults { delay: SECOND / 50, ..ObjectFaults::default() });
+    single
+}
+
+#[test]
+fn a_day_of_small_objects_is_replayed_within_seconds() {
+    let single = day_of_small_objects();
+    let began = single.world.now();
+    let read = single.world.block_on(consume(&single.tiers, partition(0), 2880));
+    assert_eq!(read, Ok((0, single.broker.between(0, 2880))));
+    let took = single.world.now().since(began);
+    assert!(took <= 5 * SECOND, "{took:?} of simulated time");
+}
+
+#[test]
+fn a_tool_reads_small_objects_at_once_with_one_request_each() {
+    use futures_util::TryStreamExt;
+    let (single, id) = (day_of_small_objects(), partition(0));
+    let bucket = &single.tiers.bucket;
+    single.world.block_on(async {
+        let (manifest, _) = bucket.manifest(id).await.expect("readable").expect("a manifest");
+        let began = single.world.now();
+        single.bucket.borrow_mut().requests = 0;
+        let downloads = bucket.unread_objects(id, &manifest, 0).map_ok(|(_, _, download)| download);
+        let objects: Vec<_> = downloads.try_buffered(64).try_collect().await.expect("readable");
+        let records: Vec<u8> = objects.into_iter().flat_map(|parts| parts.expect("intact").concat()).collect();
+        assert_eq!(records, single.broker.between(0, 2880));
+        let (requests, took) = (single.bucket.borrow().requests, single.world.now().since(began));
+        assert!(requests <= 1450 && took <= SECOND, "{requests} requests in {took:?} of simulated time");
+        // The object with the offsets 2n and 2n + 1 has the times n and n + 1.
+        for (from, expected) in [((0, 0), Some(0)), ((7, 0), Some(7)), ((0, 700), Some(1398)), ((0, 1441), None)] {
+            assert_eq!(bucket.first_object_since(id, &manifest, from).await, Ok(expected), "{from:?}");
+        }
+    });
+}
