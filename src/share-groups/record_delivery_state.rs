@@ -304,6 +304,16 @@ impl SharePartition {
         before != (self.end, self.unfinished)
     }
 
+    /// [Skips](Self::skip) the offsets that the log no longer has, and counts them as dropped. Returns their number, which may include
+    /// transaction markers: what the offsets held is not known any more.
+    pub(crate) fn drop_before(&mut self, log_start: i64) -> u64 {
+        let before = self.lag(log_start);
+        self.skip(0, log_start - 1);
+        let count = before.abs_diff(self.lag(log_start));
+        self.outcomes.dropped += count;
+        count
+    }
+
     /// Acquires available records of the batch with the offsets `first..=last`, and adds them to `acquired`. Returns true
     /// if it has acquired any. Their locks begin with [`Self::sent`].
     pub fn acquire(

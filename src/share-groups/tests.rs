@@ -416,3 +416,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn unfinished_records_before_the_log_start_are_counted_as_dropped_once() {
+    let unfinished = vec![Unfinished { first: 2, last: 5, deliveries: 1, dead: None }];
+    let snapshot = Snapshot { unfinished, ..Snapshot::at(10) };
+    let mut partition = SharePartition::restore(&snapshot, 10, Arc::new(DEFAULTS.clone()));
+    assert_eq!([0, 2, 4, 4, 10, 110, 110].map(|log_start| partition.drop_before(log_start)), [0, 0, 2, 0, 2, 100, 0]);
+    assert_eq!((partition.outcomes.dropped, partition.start()), (104, 110));
+}

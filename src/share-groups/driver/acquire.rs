@@ -243,13 +243,19 @@ impl<H: ShareHost> Shares<H> {
         Some(start.0).filter(|start| *start > offset)
     }
 
-    /// Finishes the records that retention or DeleteRecords has removed. Returns true if there were any.
+    /// Finishes the records that retention or DeleteRecords has removed, and reports them as dropped. Returns true if there were any.
     pub(super) fn follow_log_start(&self, queue: &Queue) -> bool {
         self.host.end_offsets(queue.id).into_iter().for_each(|ends| queue.ends.set(ends));
-        let has_skipped = self.update(queue, |state| state.skip(0, queue.ends.get().log_start.0 - 1)) == Some(true);
-        if has_skipped {
-            queue.request_write();
-        }
-        has_skipped
+        let log_start = queue.ends.get().log_start.0;
+        let Some(records @ 1..) = self.update(queue, |state| state.drop_before(log_start)) else { return false };
+        tracing::warn!(target: "coreline_broker::share::upkeep",
+            group = %queue.group,
+            partition = %self.name_of(queue.id),
+            records,
+            log_start,
+            "a share group drops records: retention or DeleteRecords has removed them before they were finished"
+        );
+        queue.request_write();
+        true
     }
 }

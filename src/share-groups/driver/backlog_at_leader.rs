@@ -1,11 +1,13 @@
 //! Measures backlogs on the leader of their partitions. It needs no queue, claims nothing and writes nothing: the coordinator
-//! sends the stored snapshots, and the leader compares them with its logs as a new queue would.
+//! sends the stored snapshots, and the leader compares them with its logs as a new queue would. Only if the log has lost unfinished
+//! records does it start a queue, which reports them once, even if the group's consumers never return.
 
 use super::Shares;
 use super::messages::{ShareReply, ShareTask};
 use crate::backlog::{Backlog, unfinished_in};
 use crate::batch_acquisition::Batches;
 use crate::host::ShareHost;
+use crate::session::SessionKey;
 use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -116,7 +118,7 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Returns the first unfinished offset and the lag; `None` if this shard does not lead the log, or cannot read it.
-    async fn lag_at(&self, id: PartitionId, position: &Position) -> Option<(First, i64)> {
+    async fn lag_at(self: &Rc<Self>, id: PartitionId, position: &Position) -> Option<(First, i64)> {
         let epoch = LeaderEpoch(self.host.look(|image| self.leader_epoch(image, id)).ok()?);
         let mut snapshot = match position.snapshot.is_empty() {
             true => Snapshot::at(self.first_start_offset(&position.group, id, epoch).await.ok()?),
@@ -124,6 +126,15 @@ impl<H: ShareHost> Shares<H> {
         };
         let ends = self.host.load_end_offsets(id).await.ok()?;
         let common_end = self.common_end((id, epoch), &mut snapshot, ends.log_end.0).await.ok()?;
+        // The position in a mirrored topic is a copy, and the source reports what its group has lost.
+        let is_mirrored = self.host.look(|image| image.mirrors.read_only(id.topic).is_some());
+        if snapshot.start().min(common_end) < ends.log_start.0 && !is_mirrored {
+            let nobody = SessionKey { group: position.group.as_str().into(), member: "".into(), id: 0 };
+            // A new queue does this when it has loaded. Without memory for one, the next survey tries again.
+            if let Ok(queue) = self.open(&nobody, id, false) {
+                self.follow_log_start(&queue);
+            }
+        }
         let (first, lag) = unfinished_in(&snapshot, common_end, ends.log_start.0..ends.high_watermark.0);
         Some(((epoch, first), lag))
     }
