@@ -1,6 +1,7 @@
 //! Creates missing topics that clients name in Metadata requests. A cluster may have no active controller for a while:
 //! the client is then told to ask again, and the topic is created in the background.
 
+use super::mirrored_names::MirroredNames;
 use crate::Shard;
 use crate::coordinator::groups::offsets_topic;
 use crate::coordinator::transactions::state_topic;
@@ -32,10 +33,11 @@ type Created = Result<Outcome, CommandError>;
 #[derive(Debug, Default)]
 pub(in crate::handlers) struct MissingTopics {
     late: RefCell<BTreeSet<String>>,
+    mirrored: MirroredNames,
 }
 
 impl MissingTopics {
-    /// Creates the topics that do not exist, as far as the client's quota allows it. Returns those that could not be
+    /// Creates the topics that do not exist, as far as mirrors and the client's quota allow it. Returns those that could not be
     /// created, or not yet, with their errors.
     pub(in crate::handlers) async fn create<R: Runtime>(
         self: &Rc<Self>,
@@ -46,8 +48,12 @@ impl MissingTopics {
         let image = shard.image();
         // As in Kafka, a reserved name is an unknown topic here; only CreateTopics reports that it is reserved.
         let is_allowed = |name: &str| topic_name::check(name).is_ok() && !topic_name::is_reserved(name);
-        let missing = names.iter().filter(|name| image.topic(name).is_none() && is_allowed(name)).cloned();
-        let (late, new): (BTreeSet<String>, BTreeSet<String>) = missing.partition(|name| self.is_late(name));
+        let mut missing =
+            names.iter().filter(|name| image.topic(name).is_none() && is_allowed(name)).cloned().collect();
+        // Boxed, because the future of every Metadata request would have space for it.
+        Box::pin(self.mirrored.remove_from(&mut missing, &image, &shard.runtime)).await;
+        let (late, new): (BTreeSet<String>, BTreeSet<String>) =
+            missing.into_iter().partition(|name| self.is_late(name));
         let brokers = candidates(&image).len();
         drop(image);
         let now = shard.runtime.now();

@@ -15,6 +15,7 @@ pub(super) mod forward;
 pub(super) mod group_client;
 pub(super) mod internal_topics;
 pub(crate) mod metadata_access;
+mod mirrored_names;
 pub(super) mod missing_topics;
 pub(super) mod nearest_replica;
 pub(super) mod out_of_order_sequence;
