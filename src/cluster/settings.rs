@@ -3,6 +3,7 @@
 use crate::controller::commands::{TopicRef, TrashRule};
 use crate::controller::elections::ElectionSettings;
 use crate::controller::{ClusterImage, Command, CommandError, TopicImage};
+use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::TRASH_MS;
 use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
 use coreline_formats::error_code::ErrorCode;
@@ -71,6 +72,15 @@ pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
     topic.has_restore_mark && !topic.internal && image.features.has_recorded_decisions()
 }
 
+/// Ends the value of a [restoring](is_restoring) topic's mark until the restore has set the positions of its groups.
+pub const AWAITS_POSITIONS: &str = "/positions";
+
+/// Returns true while the mark of a topic ends with [`AWAITS_POSITIONS`].
+#[must_use]
+pub fn awaits_positions(image: &ClusterImage, topic: &TopicImage) -> bool {
+    is_restoring(image, topic) && topic.configs.get(RESTORING_FROM).is_some_and(|mark| mark.ends_with(AWAITS_POSITIONS))
+}
+
 /// Returns the command with which a node deletes topics.
 ///
 /// # Errors
@@ -94,7 +104,6 @@ mod tests {
     use crate::controller::features::FORMAT_VERSION;
     use crate::controller::trash::Trashed;
     use crate::controller::{ConfigResource, MetadataRecord};
-    use coreline_config::backup::RESTORING_FROM;
 
     #[test]
     fn a_topic_is_restoring_while_its_mark_has_a_value_also_after_a_snapshot() {

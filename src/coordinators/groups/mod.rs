@@ -251,6 +251,11 @@ pub trait Topics {
     fn mirrored_until(&self, _id: TopicId) -> Option<i64> {
         None
     }
+    /// True while a restore sets the positions of groups in a topic. No member can have read it yet, so a tool may set them even
+    /// in groups with members. These wait for that, or they would apply `auto.offset.reset`.
+    fn awaits_positions(&self, _id: TopicId) -> bool {
+        false
+    }
     /// All topic names, for regular expressions.
     fn names(&self) -> Vec<Arc<str>>;
     /// The number of partitions of all topics. It only tells which steps may take long, and is asked before most of them.

@@ -15,6 +15,9 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+/// The first version whose clients ask again after `UNSTABLE_OFFSET_COMMIT` (KIP-447).
+const UNSTABLE_OFFSETS: i16 = 7;
+
 /// Handles OffsetFetch for one group. With `require_stable`, partitions with pending offsets get an error.
 pub(super) fn fetch(
     topics: &dyn Topics,
@@ -47,7 +50,11 @@ pub(super) fn fetch(
             .iter()
             .map(|topic| {
                 let id = if topic.topic_id.is_nil() { current_id(&topic.name) } else { TopicId(topic.topic_id) };
-                let one = |&index: &i32| fetched(&topic.name, index, offsets.get_for(&topic.name, id, index));
+                let waits = client.api_version >= UNSTABLE_OFFSETS && topics.awaits_positions(id);
+                let one = |&index: &i32| match waits {
+                    true => fetched_unstable(index),
+                    false => fetched(&topic.name, index, offsets.get_for(&topic.name, id, index)),
+                };
                 OffsetFetchResponseTopics::default()
                     .with_name(topic.name.clone())
                     .with_topic_id(topic.topic_id)

@@ -6,7 +6,7 @@ use super::coordinator::{Context, Group, Groups, Slot};
 use super::records::{OffsetCommitValue, offset_commit_key};
 use super::renamed_topics::check_name;
 use super::transactional_offsets::Pending;
-use super::{Client, Effects, Record};
+use super::{Client, Effects, Record, Topics};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use kafka_protocol::messages as codec;
@@ -173,7 +173,7 @@ pub(super) fn commit(
         });
         codec::OffsetCommitResponse::default().with_topics(topics.collect())
     };
-    if let Err(code) = validate_commit(groups, client, request) {
+    if let Err(code) = validate_commit(cx.topics, groups, client, request) {
         return refused(code);
     }
     let topics = request.topics.iter().map(|topic| (&**topic.name, topic.partitions.len()));
@@ -199,10 +199,20 @@ pub(super) fn commit(
     response
 }
 
-fn validate_commit(groups: &Groups, client: &Client, request: &codec::OffsetCommitRequest) -> Result<(), ErrorCode> {
+fn validate_commit(
+    topics: &dyn Topics,
+    groups: &Groups,
+    client: &Client,
+    request: &codec::OffsetCommitRequest,
+) -> Result<(), ErrorCode> {
     let (member, instance) = (&request.member_id, request.group_instance_id.as_deref());
     let epoch = request.generation_id_or_member_epoch;
+    let is_restore = epoch < 0
+        && member.is_empty()
+        && !request.topics.is_empty()
+        && request.topics.iter().all(|topic| topics.awaits_positions(TopicId(topic.topic_id)));
     match groups.get(request.group_id.as_str()).map(|slot| &slot.group) {
+        Some(Group::Classic(_) | Group::Consumer(_) | Group::Streams(_)) if is_restore => Ok(()),
         Some(Group::Classic(group)) => group.validate_offset_commit(member, instance, epoch, false),
         Some(Group::Consumer(group)) => group.validate_offset_commit(member, epoch, client.api_version),
         Some(Group::Streams(group)) => {

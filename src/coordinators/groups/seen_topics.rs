@@ -41,6 +41,10 @@ impl Topics for SeenTopics<'_> {
         self.topics.mirrored_until(id)
     }
 
+    fn awaits_positions(&self, id: TopicId) -> bool {
+        self.topics.awaits_positions(id)
+    }
+
     fn names(&self) -> Vec<Arc<str>> {
         self.topics.names()
     }

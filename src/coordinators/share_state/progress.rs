@@ -114,7 +114,7 @@ pub type ProgressResponse = Vec<(PartitionId, Stored)>;
 pub struct Surroundings<'a> {
     /// The wall clock.
     pub wall_ms: i64,
-    /// True if the group has no members.
+    /// True if the group has no members, or none that can have read the partitions of the request.
     pub is_empty: bool,
     /// The size in bytes of the largest value that the log takes in a record of this group.
     pub value_bytes_max: usize,

@@ -130,6 +130,10 @@ impl Topics for TopicsView {
         Some(if topic.state == TopicState::Promoted { topic.promoted_ms } else { i64::MAX })
     }
 
+    fn awaits_positions(&self, id: TopicId) -> bool {
+        self.image.topic_by_id(id).is_some_and(|topic| coreline_cluster::settings::awaits_positions(&self.image, topic))
+    }
+
     fn names(&self) -> Vec<Arc<str>> {
         self.image.visible_topics().map(|topic| Arc::clone(&topic.name)).collect()
     }

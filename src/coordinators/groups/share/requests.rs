@@ -92,13 +92,19 @@ pub(in crate::groups) fn change_topics(
     remove: &[TopicId],
 ) -> Result<ShareGroupStatus, CommandError> {
     let group = existing(groups, id)?;
-    if !group.members.is_empty() {
+    let is_restore = remove.is_empty() && await_positions(cx, add.iter().copied());
+    if !group.members.is_empty() && !is_restore {
         return Err(CommandError::new(ErrorCode::NonEmptyGroup, "The group is not empty."));
     }
     let add: Vec<_> = add.iter().filter_map(|id| cx.topics.by_id(*id)).collect();
     // The state goes first: after a crash, the group must still list every topic in which it has any.
     group.remove_progress(cx, |topic| remove.contains(&topic));
     if group.put_topics(cx, &add, remove) { Ok(group.status(cx.topics)) } else { Err(too_large()) }
+}
+
+/// Returns true if there are topics, and all [await positions](crate::groups::Topics::awaits_positions).
+fn await_positions(cx: &Context<'_>, mut ids: impl ExactSizeIterator<Item = TopicId>) -> bool {
+    ids.len() > 0 && ids.all(|id| cx.topics.awaits_positions(id))
 }
 
 /// Handles a request about the state of a group's share-partitions.
@@ -117,9 +123,10 @@ pub(in crate::groups) fn progress(
     {
         group.begin_added_partitions(cx, topic.id, topic.partitions);
     }
+    let is_restore = matches!(&request, ProgressRequest::Reset(offsets) if await_positions(cx, offsets.iter().map(|(id, _)| id.topic)));
     let around = Surroundings {
         wall_ms: cx.now.wall_ms,
-        is_empty: group.members.is_empty(),
+        is_empty: group.members.is_empty() || is_restore,
         value_bytes_max: cx.effects.batch_bytes_max().saturating_sub(id.len() + OVERHEAD),
         exists: &|id| topics.by_id(id.topic).is_some_and(|topic| (0..topic.partitions).contains(&id.index.0)),
     };
