@@ -2,7 +2,7 @@
 
 use super::support::metadata_access::MetadataAccess;
 use crate::cores::pauses::Pauses;
-use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
+use coreline_cluster::controller::commands::{PurgeReason, REPLACES, TrashEntry};
 use coreline_cluster::controller::trash::Trashed;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
 use coreline_cluster::settings::dynamic_values;
@@ -11,7 +11,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::manage_trash::{
-    LIST, ManageTrashRequest, ManageTrashResponse, PURGE, TrashedTopic, UNDELETE,
+    LIST, ManageTrashRequest, ManageTrashResponse, PURGE, REPLACE, TrashedTopic, UNDELETE,
 };
 use coreline_formats::protocol::topic_name::beginning;
 use coreline_io::Runtime;
@@ -30,8 +30,8 @@ pub(super) async fn handle<R: Runtime>(
 ) -> ManageTrashResponse {
     let done = match request.action {
         LIST => list(node).await,
-        UNDELETE | PURGE => change(node, &request).await,
-        other => invalid(format!("Expected an action from {LIST} to {PURGE}, got {other}.")),
+        UNDELETE | PURGE | REPLACE => change(node, &request).await,
+        other => invalid(format!("Expected an action from {LIST} to {REPLACE}, got {other}.")),
     };
     match done {
         Ok(mut topics) => {
@@ -80,21 +80,28 @@ async fn change<R: Runtime>(
         pauses.step().await;
     }
     let (image, mut found) = (node.newest_image(TIMEOUT_MS).await?, Vec::new());
+    if request.action == REPLACE && !image.features.has_formats_of_0_5() {
+        let message = "--replace requires coreline.format.version 2. Upgrade all nodes, then run \
+                       `coreline feature upgrade coreline.format.version=2`.";
+        return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
+    }
     for name in names {
         found.extend(find(&image, request, name)?);
         pauses.step().await;
     }
     let mut rows = pauses.collect(found.iter().map(|found| row(&image, *found))).await;
-    let command = if request.action == UNDELETE {
+    let command = if request.action != PURGE {
         for (row, found) in rows.iter_mut().zip(&found) {
             row.retention_ms = check_retention(node, &image, request, *found)?;
             pauses.step().await;
         }
         let topics = found.iter().map(|found| (TrashEntry::of(*found), next_name(request, &found.1.name).to_owned()));
         let (accept_loss, validate_only) = (request.accept_loss, request.validate_only);
+        // The client's own settings were checked, so this is not among them.
+        let replaces = (request.action == REPLACE).then(|| (REPLACES.to_owned(), String::new()));
         Command::UndeleteTopics {
             topics: topics.collect(),
-            settings: request.settings.clone(),
+            settings: request.settings.iter().cloned().chain(replaces).collect(),
             accept_loss,
             validate_only,
         }
@@ -148,29 +155,29 @@ fn check_rights<R: Runtime>(
     request: &ManageTrashRequest,
     name: &str,
 ) -> Result<(), CommandError> {
-    let check = |operation: Operation, name: &str| {
-        if matches!(operation, Operation::Create | Operation::Delete) && node.rights.sees(operation, Resource::Cluster)
-        {
-            return Ok(());
-        }
-        node.rights.check(operation, Resource::Topic(name)).map_err(|code| {
-            let message = format!("The client needs {} permission on topic {}.", operation.name(), beginning(name));
-            CommandError::new(code, message)
-        })
-    };
-    check(Operation::Delete, name)?;
-    if request.action == UNDELETE {
-        let next = next_name(request, name);
-        check(Operation::Create, next)?;
-        if !request.settings.is_empty() {
-            check(Operation::AlterConfigs, next)?;
-        }
+    let (next, returns) = (next_name(request, name), request.action != PURGE);
+    let needed = [
+        (Operation::Delete, name, true),
+        (Operation::Create, next, returns),
+        (Operation::AlterConfigs, next, returns && !request.settings.is_empty()),
         // ACLs go by name, so other clients may read the records from then on.
-        if next != name {
-            check(Operation::Read, name)?;
-        }
+        (Operation::Read, name, returns && next != name),
+        (Operation::Delete, next, request.action == REPLACE && next != name),
+    ];
+    let is_missing = |(operation, name, is_needed): &(Operation, &str, bool)| {
+        let counts_for_all = matches!(operation, Operation::Create | Operation::Delete);
+        *is_needed
+            && !(counts_for_all && node.rights.sees(*operation, Resource::Cluster))
+            && !node.rights.may(*operation, Resource::Topic(name))
+    };
+    let missing = needed.into_iter().filter(is_missing);
+    let missing: Vec<String> = missing
+        .map(|(operation, name, _)| format!("{} permission on topic {}", operation.name(), beginning(name)))
+        .collect();
+    if missing.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    Err(CommandError::new(ErrorCode::TopicAuthorizationFailed, format!("The client needs {}.", missing.join(", and "))))
 }
 
 /// Returns the topics in the trash that a name stands for. Which of several should come back is not guessed: the newest is often
@@ -190,7 +197,7 @@ fn find<'a>(
         let message = format!("The trash has no topic '{}'{id}. `coreline topic trash` lists it.", beginning(name));
         return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
     }
-    if found.len() > 1 && request.action == UNDELETE {
+    if found.len() > 1 && request.action != PURGE {
         return invalid(format!(
             "The trash has {} topics '{name}'. Choose one with --id; `coreline topic trash` lists them.",
             found.len()

@@ -84,7 +84,7 @@ pub use coreline_formats::error_code::CommandError;
 pub use delete_topics::{TrashRule, find_topic};
 pub use mirrored_acls_and_quotas::{SourceSecurity, security_records};
 pub use mirrored_topics::SourceTopic;
-pub use undelete_and_purge::{PurgeReason, TrashEntry};
+pub use undelete_and_purge::{PurgeReason, REPLACES, TrashEntry};
 
 use super::broker_sessions::DiskState;
 use super::core_placement;
@@ -252,7 +252,7 @@ pub enum Command {
     UndeleteTopics {
         /// The topics, each with the name that it gets.
         topics: Vec<(TrashEntry, String)>,
-        /// Settings that change in the same step.
+        /// Settings that change in the same step, and possibly [`REPLACES`].
         settings: Vec<(String, String)>,
         /// Whether a topic may have lost records in the trash.
         accept_loss: bool,
@@ -643,7 +643,7 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, None, context),
         Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, Some(*rule), context),
         Command::UndeleteTopics { topics, settings, accept_loss, validate_only } => {
-            undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only, context.policies)
+            undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only, context)
         }
         Command::PurgeTopics { topics, reason } => undelete_and_purge::purge(image, topics, reason),
         Command::CreatePartitions { topics, validate_only } => {

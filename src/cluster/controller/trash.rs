@@ -18,6 +18,8 @@
 //! create orders            orders~<A>   orders-0      orders   orders.<B>-0
 //! undelete orders as old   old          orders-0      orders   orders.<B>-0
 //! ```
+//!
+//! With `--replace`, the last step instead renames B to `orders~<B>` and A to `orders`, in one batch of records.
 
 use super::encoding::{DecodeError, Decoder, put_string};
 use bytes::{BufMut, BytesMut};

@@ -16,11 +16,13 @@ pub const LIST: i8 = 0;
 pub const UNDELETE: i8 = 1;
 /// The action that deletes topics permanently.
 pub const PURGE: i8 = 2;
+/// As [`UNDELETE`], but topics that have taken the names go into the trash in the same step. Release 0.4.0 refuses it.
+pub const REPLACE: i8 = 3;
 
 /// Lists the trash, or changes all named topics or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ManageTrashRequest {
-    /// [`LIST`], [`UNDELETE`] or [`PURGE`].
+    /// [`LIST`], [`UNDELETE`], [`PURGE`] or [`REPLACE`].
     pub action: i8,
     /// The names that the topics had when they were deleted.
     pub names: Vec<String>,

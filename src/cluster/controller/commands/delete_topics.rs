@@ -69,27 +69,36 @@ pub(super) fn delete_topics(
         }
         let result = match found {
             _ if twice.contains(topic) => Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name.")),
-            _ if !context.delete_topics => {
-                Err(CommandError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled."))
-            }
+            _ if !context.delete_topics => Err(disabled()),
             Err(e) => Err(e),
-            Ok(t) if t.is_audit_log() => Err(super::audit_log::refusal()),
-            Ok(t) if is_protected(&t.configs) => {
-                Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&t.name)))
-            }
-            Ok(t) => {
+            Ok(t) => check_deletable(t).map(|()| {
                 if gone.insert(t.id) {
                     match rule.and_then(|rule| into_trash(image, t, rule)) {
                         Some(hiding) => records.extend(hiding),
                         None => records.extend(permanently(image, t)),
                     }
                 }
-                Ok((-1, -1))
-            }
+                (-1, -1)
+            }),
         };
         outcomes.push(TopicOutcome { name, id, result });
     }
     (records, Outcome::Topics(outcomes))
+}
+
+pub(super) fn disabled() -> CommandError {
+    CommandError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.")
+}
+
+/// Refuses a topic that must not be deleted, not even into the trash.
+pub(super) fn check_deletable(topic: &TopicImage) -> Result<(), CommandError> {
+    if topic.is_audit_log() {
+        return Err(super::audit_log::refusal());
+    }
+    if is_protected(&topic.configs) {
+        return Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&topic.name)));
+    }
+    Ok(())
 }
 
 /// Returns the records that delete a topic, with its files and objects.
@@ -101,21 +110,24 @@ pub(super) fn permanently(image: &ClusterImage, topic: &TopicImage) -> impl Iter
 /// coordinator could not take its old log back.
 fn into_trash(image: &ClusterImage, topic: &TopicImage, rule: TrashRule) -> Option<[MetadataRecord; 2]> {
     let kept_ms = trash_ms(&topic.configs).unwrap_or(rule.default_ms);
-    if kept_ms <= 0 || topic.internal || !image.features.has_recorded_decisions() {
-        return None;
-    }
+    let is_kept = kept_ms > 0 && !topic.internal && image.features.has_recorded_decisions();
+    is_kept.then(|| hide(image, topic, rule.now_ms, kept_ms))
+}
+
+/// Returns the records that move a topic into the trash for `kept_ms`.
+pub(super) fn hide(image: &ClusterImage, topic: &TopicImage, now_ms: i64, kept_ms: i64) -> [MetadataRecord; 2] {
     let trashed = Trashed {
         name: Arc::clone(&topic.name),
-        at_ms: rule.now_ms,
-        until_ms: rule.now_ms.saturating_add(kept_ms),
+        at_ms: now_ms,
+        until_ms: now_ms.saturating_add(kept_ms),
         has_lost_records: false,
         was_mirrored: image.mirrors.read_only(topic.id).is_some(),
     };
     let name = topic_name::hidden(&topic.name, topic.id).into();
     let mut naming = Naming { name, trashed: Some(trashed), ..topic.naming() };
     naming.former_names.retain(|(name, _)| *name != topic.name);
-    naming.former_names.push((Arc::clone(&topic.name), rule.now_ms));
+    naming.former_names.push((Arc::clone(&topic.name), now_ms));
     naming.former_names.drain(..naming.former_names.len().saturating_sub(FORMER_NAMES_MAX));
     // New leader epochs end the requests that wait for its partitions.
-    Some([MetadataRecord::TopicRenamed(Box::new(naming)), new_leader_epochs(topic, LeaderEpoch(0))])
+    [MetadataRecord::TopicRenamed(Box::new(naming)), new_leader_epochs(topic, LeaderEpoch(0))]
 }

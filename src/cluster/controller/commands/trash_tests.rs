@@ -135,3 +135,34 @@ fn older_nodes_get_no_setting_that_they_would_ignore() {
         assert_eq!(create(&mut image(), with("t", &[setting])), [Err(ErrorCode::UnsupportedVersion)]);
     }
 }
+
+fn replace(image: &mut ClusterImage, id: TopicId, validate_only: bool) -> Result<(), ErrorCode> {
+    let entry = image.trash().map(TrashEntry::of).find(|entry| entry.id == id).expect("it is in the trash");
+    let (topics, settings) = (vec![(entry, "t".into())], vec![(REPLACES.into(), String::new())]);
+    decided(image, &Command::UndeleteTopics { topics, settings, accept_loss: false, validate_only })
+}
+
+#[test]
+fn a_topic_that_is_replaced_goes_into_the_trash_whatever_its_settings_are() {
+    let (mut image, old) = with_topic(&[]);
+    assert_eq!(delete(&mut image, "t", 5), Ok(()));
+    create(&mut image, with("t", &[(TRASH_MS, "0")]));
+    let holder = |image: &ClusterImage| image.topic("t").map(|topic| (topic.id, topic.partitions[0].leader_epoch));
+    let (new, _) = holder(&image).expect("created");
+    image.apply(&mirrored_topics::new_leader_epochs(image.topic("t").expect("created"), LeaderEpoch(8)));
+    assert_eq!((replace(&mut image, old, true), holder(&image)), (Ok(()), Some((new, LeaderEpoch(9)))));
+    assert_eq!((replace(&mut image, old, false), holder(&image)), (Ok(()), Some((old, LeaderEpoch(10)))));
+    let kept = image.trash().map(|(topic, trashed)| (topic.id, &*trashed.name, trashed.until_ms - trashed.at_ms));
+    assert_eq!(Vec::from_iter(kept), [(new, "t", 100)]);
+    assert_eq!(replace(&mut image, new, false), Ok(()), "the replacement can be undone");
+    assert_eq!(Vec::from_iter(image.trash().map(|(topic, _)| topic.id)), [old]);
+}
+
+#[test]
+fn a_protected_topic_is_not_replaced() {
+    let (mut image, old) = with_topic(&[]);
+    assert_eq!(delete(&mut image, "t", 5), Ok(()));
+    create(&mut image, with("t", &[(PROTECTION, "true")]));
+    assert_eq!(replace(&mut image, old, false), Err(ErrorCode::PolicyViolation));
+    assert_eq!(Vec::from_iter(image.trash().map(|(topic, _)| topic.id)), [old]);
+}

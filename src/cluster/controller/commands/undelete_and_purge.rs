@@ -2,20 +2,26 @@
 
 use super::alter_configs::{alter_resource, check_tiering};
 use super::create_topics::check_name;
-use super::delete_topics::permanently;
+use super::delete_topics::{check_deletable, disabled, hide, permanently};
 use super::mirrored_topics::new_leader_epochs;
-use super::policy_checks::{PolicyCheck, shape_of};
-use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef};
+use super::policy_checks::shape_of;
+use super::{CommandError, ConfigChange, Context, Evaluated, Outcome, ResourceRef};
 use crate::controller::image::{ClusterImage, INTERNAL_TOPICS, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
 use coreline_config::AlterOperation;
+use coreline_config::deletion::trash_ms;
 use coreline_config::policy::Shape;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+
+/// A key among the settings of [`Command::UndeleteTopics`](super::Command::UndeleteTopics) that is no setting: the topics that have
+/// taken the names go into the trash in the same step. The released command cannot get another field. Only sent from level 2 of
+/// `coreline.format.version` on.
+pub const REPLACES: &str = "--replace";
 
 /// One stay of a topic in the trash. A command that comes late does not apply to the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -69,17 +75,29 @@ pub(super) fn undelete(
     settings: &[(String, String)],
     accept_loss: bool,
     validate_only: bool,
-    policies: &PolicyCheck,
+    context: &Context<'_>,
 ) -> Evaluated {
+    let (flags, settings): (Vec<_>, Vec<_>) = settings.iter().partition(|(key, _)| key == REPLACES);
     let decide = || -> Decided {
         let (mut working, mut records, mut texts) = (image.clone(), Vec::new(), Vec::new());
         for (entry, name) in topics {
+            let mut seen_epoch = LeaderEpoch(0);
+            // Not a topic that this command has brought back.
+            let newer = working.topic(name).filter(|newer| image.visible_topic_by_id(newer.id).is_some()).cloned();
+            if let Some(newer) = newer.filter(|newer| !flags.is_empty() && !newer.internal) {
+                let hiding = set_aside(&working, &newer, entry.find(&working)?.1, context)?;
+                texts.push(format!("moved topic {name} with id {} to the trash", encode_id(newer.id)));
+                // Clients that go by the name ignore metadata with a lower epoch than they have seen.
+                seen_epoch = newer.partitions.iter().map(|partition| partition.leader_epoch).fold(seen_epoch, Ord::max);
+                hiding.iter().for_each(|record| working.apply(record));
+                records.extend(hiding);
+            }
             let (topic, trashed) = entry.find(&working)?;
             check_return(&working, (topic, trashed), name, accept_loss)?;
             texts.push(format!("undeleted topic {} with id {} as {name}", trashed.name, encode_id(topic.id)));
             let naming = Naming { name: name.as_str().into(), trashed: None, ..topic.naming() };
             let (renamed, epochs) =
-                (MetadataRecord::TopicRenamed(Box::new(naming)), new_leader_epochs(topic, LeaderEpoch(0)));
+                (MetadataRecord::TopicRenamed(Box::new(naming)), new_leader_epochs(topic, seen_epoch));
             working.apply(&renamed);
             records.extend([renamed, epochs]);
             let operations =
@@ -88,12 +106,28 @@ pub(super) fn undelete(
             let changed = alter_resource(&working, &ConfigChange { resource, operations, replace: false })?;
             // It counts as a topic that exists, so a policy that is newer than the topic cannot keep its records in the trash.
             let (topic, trashed) = entry.find(image)?;
-            policies.check_settings(image, Shape { name: &trashed.name, ..shape_of(topic) }, name, &changed)?;
+            context.policies.check_settings(image, Shape { name: &trashed.name, ..shape_of(topic) }, name, &changed)?;
             records.extend(changed);
         }
         Ok(if validate_only { Default::default() } else { (records, texts) })
     };
     evaluated(decide())
+}
+
+/// Returns the records that move a topic into the trash, to free its name for a `returning` one. It may have acknowledged records,
+/// so it goes there whatever its settings are, and for at least as long as the returning topic was to be kept.
+fn set_aside(
+    image: &ClusterImage,
+    newer: &TopicImage,
+    returning: &Trashed,
+    context: &Context<'_>,
+) -> Result<[MetadataRecord; 2], CommandError> {
+    if !context.delete_topics {
+        return Err(disabled());
+    }
+    check_deletable(newer)?;
+    let kept_ms = returning.until_ms.saturating_sub(returning.at_ms).max(trash_ms(&newer.configs).unwrap_or(0));
+    Ok(hide(image, newer, context.now_ms, kept_ms))
 }
 
 fn check_return(
@@ -103,7 +137,11 @@ fn check_return(
     accept_loss: bool,
 ) -> Result<(), CommandError> {
     if image.topic(name).is_some() {
-        let message = format!("Topic '{name}' already exists. Delete it first, or choose another name with --as.");
+        let advice = match image.features.has_formats_of_0_5() {
+            true => "Add --replace to move that topic to the trash in the same step",
+            false => "Stop its producers and delete it first",
+        };
+        let message = format!("Topic '{name}' already exists. {advice}, or choose another name with --as.");
         return Err(CommandError::new(ErrorCode::TopicAlreadyExists, message));
     }
     check_name(image, name)?;
