@@ -1,5 +1,6 @@
 //! `coreline topic`: creates, lists, describes, alters, deletes and undeletes topics, and deletes their oldest records.
 
+pub(crate) mod denials;
 mod guards;
 mod replication_factor;
 mod trash;
@@ -188,7 +189,7 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
             Ok(log_starts(name, &starts, *dry_run, args.common.json))
         }
         Action::Trash => trash::list(&mut client, args.common.json),
-        Action::Undelete(undelete) => trash::undelete(&mut client, undelete, args.common.json),
+        Action::Undelete(undelete) => trash::undelete(&mut client, &access, undelete, args.common.json),
         Action::Purge(purge) => trash::purge(&mut client, purge, args.common.json),
         Action::Delete { names, if_exists, force, dry_run } => {
             if !force {

@@ -28,6 +28,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "topic delete orders --dry-run",
     "topic trash",
     "topic undelete orders",
+    "topic undelete orders --replace",
     "topic undelete orders --as orders-old",
     "topic purge orders",
     "audit --since 2h --user alice",

@@ -35,6 +35,17 @@ impl Selection {
         let points = head.additions.kept.points.iter().map(|point| (point.time_ms, point.index));
         let all = points.chain(head.latest.map(|latest| (latest.time_ms, latest.index)));
         let (oldest_ms, _) = all.clone().min().ok_or(NO_BACKUP)?;
+        // The clock of a broker may be ahead of this one, and the time of each backup must choose it.
+        let now_ms = now_ms();
+        if at > now_ms && all.clone().all(|(time_ms, _)| time_ms < at) {
+            // The last backup has the mistake that a local time without its offset was meant to precede.
+            return Err(format!(
+                "--at {} is in the future: it is now {}. A time is in UTC unless an offset follows, as in \
+                 2026-01-31T12:00:00+01:00. For the last backup, omit --at",
+                utc(at),
+                utc(now_ms)
+            ));
+        }
         let (_, index) = all.filter(|(time_ms, _)| *time_ms <= at).max().ok_or_else(|| {
             format!(
                 "no kept backup is as old as that: the oldest is of {}. coreline.backup.keep.ms sets how long they are kept",
@@ -80,6 +91,15 @@ pub(crate) fn when(time_ms: i64) -> String {
         Ok(time) if time_ms > 0 => format!("{time:.3}, {} s ago", now_ms().saturating_sub(time_ms) / 1000),
         _ => "an unknown time".to_owned(),
     }
+}
+
+fn utc(time_ms: i64) -> String {
+    jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.0}"))
+}
+
+/// Describes the time before which records are too old for a `retention.ms` now.
+pub(crate) fn expired_before(retention_ms: i64) -> String {
+    utc(now_ms().saturating_sub(retention_ms).max(0))
 }
 
 fn latest_of(index: Name, backup: &Backup) -> Latest {

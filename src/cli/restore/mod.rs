@@ -24,7 +24,7 @@ use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::terminal::note;
 use crate::tier::StoreSettings;
-pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, parse_point, when};
+pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, expired_before, parse_point, when};
 use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_index, trash};
 use coreline_client::in_words::printable;
 use coreline_client::now_ms;
@@ -74,6 +74,9 @@ pub(crate) struct RestoreArgs {
     /// A setting in which the new topic differs from the old one, such as retention.ms=-1; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", requires = "topic")]
     set: Vec<String>,
+    /// Do not restore the positions of consumer groups and share groups in the topic.
+    #[arg(long, requires = "topic")]
+    no_groups: bool,
     /// Carry out the plan. Without --rehearse or --topic, the old cluster can then no longer use the object store.
     #[arg(long)]
     execute: bool,

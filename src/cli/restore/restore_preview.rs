@@ -1,14 +1,16 @@
 //! What a restore would do, and what it cannot bring back.
 
-use super::backup_selection::{earlier_backup, when};
+use super::backup_selection::{earlier_backup, expired_before, when};
 use super::tiered::Manifests;
 use super::{Restore, file_settings};
 use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted, printable};
+use coreline_client::{grouped, now_ms};
 use coreline_cluster::controller::credential_encryption::{Credential, credentials};
 use coreline_cluster::controller::{RackSettings, TopicImage};
+use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
@@ -16,8 +18,11 @@ use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_security::keyring::{KEY, OLD_KEYS};
 use coreline_tiering::Bucket;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+
+/// A line about retention names this many topics.
+const NAMED_MAX: usize = 10;
 
 #[derive(Default)]
 pub(super) struct Survey {
@@ -30,6 +35,8 @@ pub(super) struct Survey {
     warnings: Vec<String>,
     /// The credentials whose encryption key this node lacks.
     to_set_again: Vec<String>,
+    /// The topics with records that can expire, by their `retention.ms`.
+    expiring: BTreeMap<i64, Vec<String>>,
 }
 
 /// One topic of the plan.
@@ -45,6 +52,16 @@ impl Row<'_> {
     fn replicas(&self) -> usize {
         self.topic.partitions.first().map_or(0, |partition| partition.replicas.len())
     }
+}
+
+/// Returns true if a backup is older than a retention time. Its time is 0 if that is not known.
+fn expires_all(backup_ms: i64, retention_ms: i64) -> bool {
+    backup_ms > 0 && now_ms().saturating_sub(backup_ms) > retention_ms
+}
+
+fn first_few(topics: &[String]) -> String {
+    let more = (topics.len() > NAMED_MAX).then(|| format!("and {} more", topics.len() - NAMED_MAX));
+    joined(topics.iter().take(NAMED_MAX).chain(&more), ", ")
 }
 
 impl Survey {
@@ -90,7 +107,42 @@ impl Survey {
         survey.add_metadata(restore);
         survey.add_racks(restore, config);
         survey.add_credentials(restore, config);
+        survey.add_retention(restore, config);
         Ok(survey)
+    }
+
+    /// The index has no timestamps, and a plan downloads no records. But none is newer than the backup.
+    fn add_retention(&mut self, restore: &Restore, config: &BrokerConfig) {
+        let Restore { new, backup, choice, .. } = restore;
+        let can_expire = |topic: &TopicImage, index| {
+            backup.chains.get(&topic.partition_id(index)).is_some_and(|chain| {
+                chain.tiered_offsets().start < chain.end && !(restore.is_rehearsal() && chain.tiered.is_some())
+            })
+        };
+        let topics = new.topics().filter(|topic| (0..topic.partitions.len()).any(|index| can_expire(topic, index)));
+        self.expiring = grouped(topics.filter_map(|topic| {
+            let (log, _) = topic_config(config, new, topic);
+            (log.deletes && log.retention_ms >= 0).then(|| (log.retention_ms, topic.name.to_string()))
+        }));
+        let emptied =
+            self.expiring.iter().filter(|(retention_ms, _)| expires_all(choice.latest.time_ms, **retention_ms));
+        let emptied: Vec<String> = emptied.flat_map(|(_, topics)| topics.clone()).collect();
+        if !emptied.is_empty() {
+            self.warnings.push(format!(
+                "retention deletes ALL records of {} as soon as the nodes start, because the backup is older than retention.ms. \
+                 To keep them, raise log.retention.ms in the files of all nodes. Restore a topic that has its own retention.ms \
+                 with --topic and --set retention.ms=-1",
+                first_few(&emptied)
+            ));
+        }
+    }
+
+    fn retention_lines(&self) -> Vec<String> {
+        let line = |(retention_ms, topics): (&i64, &Vec<String>)| {
+            let (time, topics) = (expired_before(*retention_ms), first_few(topics));
+            format!("retention.ms={retention_ms} at once deletes any records from before {time} in {topics}")
+        };
+        self.expiring.iter().map(line).collect()
     }
 
     fn add_credentials(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {
@@ -254,7 +306,9 @@ impl Survey {
             self.notes.iter().map(|note| ("Not restored", note)).chain(self.losses.iter().map(|loss| ("LOST", loss)));
         let warnings = self.warnings.iter().chain(&restore.obstacle).map(|warning| ("Warning", warning));
         let to_set_again = self.to_set_again.iter().map(|credential| ("Set again", credential));
-        for (label, line) in lines.chain(to_set_again).chain(warnings) {
+        let retention = self.retention_lines();
+        let retention = retention.iter().map(|line| ("Retention", line));
+        for (label, line) in lines.chain(to_set_again).chain(retention).chain(warnings) {
             let _ = writeln!(text, "{label}: {}", printable(line));
         }
         text
@@ -267,6 +321,10 @@ impl Survey {
                 "replicas": row.replicas(), "source": row.source, "bytes": row.bytes, "download_bytes": row.bytes_here,
             })
         };
+        let retention = |(retention_ms, topics): (&i64, &Vec<String>)| {
+            let deletes_all = expires_all(restore.choice.latest.time_ms, *retention_ms);
+            json!({ "retention_ms": retention_ms, "deletes_all": deletes_all, "topics": topics })
+        };
         let nodes = &restore.plan.nodes;
         let plan = json!({
             "cluster_id": restore.new.cluster_id, "backup_time_ms": restore.choice.latest.time_ms, "node_id": restore.node.0,
@@ -275,7 +333,7 @@ impl Survey {
             "brokers": Vec::from_iter(nodes.brokers.keys()), "controllers": Vec::from_iter(nodes.controllers.keys()),
             "topics": Vec::from_iter(Self::rows(restore).into_iter().map(topic)),
             "left_out": self.notes, "lost": self.losses, "warning": restore.obstacle,
-            "credentials_to_set_again": self.to_set_again,
+            "credentials_to_set_again": self.to_set_again, "retention": Vec::from_iter(self.expiring.iter().map(retention)),
         });
         format!("{plan:#}\n")
     }

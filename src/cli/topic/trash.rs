@@ -1,18 +1,20 @@
 //! `coreline topic trash`, `undelete` and `purge`: the deleted topics that the cluster still keeps.
 
+use super::denials;
 use crate::dry_run::DryRun;
+use crate::likely_mistakes::refuse_or_warn;
 use crate::table::{lines, table};
 use crate::terminal::note;
 use crate::units::setting;
 use coreline_client::balance::time_in_words;
 use coreline_client::in_words::{counted, printable};
-use coreline_client::{call_coreline, error_reason, now_ms};
+use coreline_client::{ClusterAccess, call_coreline, error_reason, now_ms};
 use coreline_connection::Client;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
-use coreline_formats::protocol::manage_trash::{LIST, ManageTrashRequest, PURGE, TrashedTopic, UNDELETE};
+use coreline_formats::protocol::manage_trash::{LIST, ManageTrashRequest, PURGE, REPLACE, TrashedTopic, UNDELETE};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Debug, clap::Args)]
@@ -23,6 +25,12 @@ pub(super) struct UndeleteArgs {
     /// Another name for the topic, for example because a new topic has the old one.
     #[arg(long = "as", value_name = "NEW", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     new_name: Option<String>,
+    /// If a newer topic has the name, move it to the trash in the same step, with its records.
+    #[arg(long)]
+    replace: bool,
+    /// Use the name of --as although ACLs that denied access to the old name do not apply to it.
+    #[arg(long, requires = "new_name")]
+    force: bool,
     /// The id of the topic, if the trash has several with its name.
     #[arg(long, value_parser = parse_id)]
     id: Option<TopicId>,
@@ -123,10 +131,61 @@ pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String>
     Ok(table(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "PROBLEMS"], 2..3, &rows))
 }
 
-pub(super) fn undelete(client: &mut Client, args: &UndeleteArgs, as_json: bool) -> Result<String, String> {
+/// Says which denials a new name would lose, before the records are open to anybody.
+fn check_denials(access: &ClusterAccess, args: &UndeleteArgs) -> Result<(), String> {
+    let ([from], Some(to)) = (&args.names[..], &args.new_name) else { return Ok(()) };
+    match denials::lost(access, (from, to), []) {
+        Ok(lost) if lost.is_empty() => {}
+        Ok(lost) => {
+            lost.iter().for_each(|sentence| note(format_args!("WARNING: {}", printable(sentence))));
+            if !args.force {
+                let what = format!("{} would be open to more clients than {} was", printable(to), printable(from));
+                refuse_or_warn(access, &what, "--force")?;
+            }
+        }
+        Err(why) => note(format_args!("WARNING: {}", printable(&why))),
+    }
+    Ok(())
+}
+
+/// Says what an operator should know about a topic that comes back as `name`.
+fn note_effects(topic: &TrashedTopic, name: &str) {
+    if !problems(topic).is_empty() {
+        note(format_args!("WARNING: {name} has {}. See `coreline status`.", problems(topic).join(" and ")));
+    }
+    if topic.retention_ms >= 0 {
+        note(format_args!(
+            "The records of {name} keep their timestamps, so retention.ms={} at once deletes any from before {}. Undeleting \
+             with --set retention.ms=-1 keeps them.",
+            topic.retention_ms,
+            crate::restore::expired_before(topic.retention_ms)
+        ));
+    }
+    if topic.was_mirrored {
+        note(format_args!(
+            "WARNING: {name} was a mirrored topic, and comes back as an ordinary one. Transactions that were open at \
+             its source stay open: see `coreline transaction find-hanging`. Restart producers that \
+             have run since before this cluster's first mirror: their IDs may equal those of the source."
+        ));
+    }
+}
+
+/// Returns the ids of the topics that have the wanted names now, by name.
+fn holders(client: &mut Client, args: &UndeleteArgs) -> Result<BTreeMap<String, TopicId>, String> {
+    let names: Vec<&str> = args.names.iter().map(|name| args.new_name.as_ref().unwrap_or(name).as_str()).collect();
+    let found = client.metadata(Some(&names))?.topics.into_iter().filter(|(_, topic)| topic.error_code == 0);
+    Ok(found.map(|(name, topic)| (name, TopicId(topic.id))).collect())
+}
+
+pub(super) fn undelete(
+    client: &mut Client,
+    access: &ClusterAccess,
+    args: &UndeleteArgs,
+    as_json: bool,
+) -> Result<String, String> {
     let settings = args.set.iter().map(|one| setting(one).map(|(key, value)| (key.to_owned(), value)));
     let request = ManageTrashRequest {
-        action: UNDELETE,
+        action: if args.replace { REPLACE } else { UNDELETE },
         settings: settings.collect::<Result<_, _>>()?,
         names: args.names.clone(),
         id: args.id.unwrap_or_default().0,
@@ -134,31 +193,24 @@ pub(super) fn undelete(client: &mut Client, args: &UndeleteArgs, as_json: bool) 
         accept_loss: args.accept_loss,
         validate_only: args.dry_run.is_on,
     };
+    check_denials(access, args)?;
+    let replaced = if args.replace { holders(client, args)? } else { BTreeMap::new() };
     let topics = send(client, &request)?;
-    for topic in &topics {
-        let name = printable(args.new_name.as_ref().unwrap_or(&topic.name));
-        if !problems(topic).is_empty() {
-            note(format_args!("WARNING: {name} has {}. See `coreline status`.", problems(topic).join(" and ")));
-        }
-        if topic.retention_ms >= 0 {
-            note(format_args!(
-                "The records of {name} keep their timestamps, so retention.ms={} deletes older ones. Undeleting with --set \
-                 retention.ms=-1 keeps them.",
-                topic.retention_ms
-            ));
-        }
-        if topic.was_mirrored {
-            note(format_args!(
-                "WARNING: {name} was a mirrored topic, and comes back as an ordinary one. Transactions that were open at \
-                 its source stay open: see `coreline transaction find-hanging`. Restart producers that \
-                 have run since before this cluster's first mirror: their IDs may equal those of the source."
-            ));
-        }
+    let name_of = |topic: &TrashedTopic| args.new_name.as_ref().unwrap_or(&topic.name).clone();
+    topics.iter().for_each(|topic| note_effects(topic, &printable(&name_of(topic))));
+    for (name, id) in &replaced {
+        note(format_args!(
+            "The newer {name} {} the trash. To read its records before it expires there, run: coreline topic undelete {name} \
+             --id={} --as {name}-newer\nConsumers that have read it may continue at its offsets: see `coreline group describe`.",
+            args.dry_run.words("is now in", "would go to"),
+            encode_id(*id)
+        ));
     }
     if as_json {
         let row = |topic: &TrashedTopic| {
             let mut row = to_json(topic);
-            row["undeleted_as"] = args.new_name.as_ref().unwrap_or(&topic.name).as_str().into();
+            row["undeleted_as"] = name_of(topic).into();
+            row["replaced_id"] = replaced.get(&name_of(topic)).map(|id| encode_id(*id)).into();
             row
         };
         return Ok(format!("{}\n", topics.iter().map(row).collect::<Value>()));

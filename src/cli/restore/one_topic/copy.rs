@@ -1,17 +1,19 @@
 //! Copies the partitions. A request names the log end that it continues, so none is applied twice, whatever fails.
 
-use super::source::Source;
+use super::source::{Object, Source};
 use super::target::{Sender, Target, append};
 use crate::terminal::note;
 use bytes::Bytes;
+use coreline_client::balance::time_in_words;
 use coreline_client::in_words::{bytes, printable};
 use coreline_formats::log::batch;
 use coreline_formats::protocol::backup::RestoreRecordsRequest;
+use futures_util::TryStreamExt;
 use futures_util::future::{Either, join, select, try_join_all};
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const PARTITIONS_AT_ONCE: usize = 8;
 /// Well within the time after which the cluster reports a restore as stuck.
@@ -19,8 +21,23 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 struct Copy {
     accepts_loss: bool,
-    /// Partitions, and the bytes that this run has sent.
-    done: Cell<(usize, u64)>,
+    /// For each partition, about how many bytes are left; `None` once it is complete.
+    left: Vec<Cell<Option<u64>>>,
+    /// The bytes that this run has sent.
+    sent: Cell<u64>,
+}
+
+/// Describes the progress of a run that has sent `sent` bytes in the time `took`.
+fn progress(left: &[Option<u64>], all_bytes: u64, (sent, took): (u64, Duration)) -> String {
+    let (done, left_bytes) = (left.iter().filter(|left| left.is_none()).count(), left.iter().flatten().sum::<u64>());
+    let time = Duration::try_from_secs_f64(took.as_secs_f64() * left_bytes as f64 / sent as f64);
+    format!(
+        "Restored {done} of {} partitions, {} of {}{}",
+        left.len(),
+        bytes(all_bytes.saturating_sub(left_bytes)),
+        bytes(all_bytes),
+        time.map(|time| format!(", about {} left", time_in_words(time))).unwrap_or_default()
+    )
 }
 
 /// Lets a sender work on another thread, while this one downloads.
@@ -56,6 +73,23 @@ fn pieces(parts: &[Bytes], offsets: &Range<i64>) -> Result<Vec<Bytes>, String> {
     Ok(pieces)
 }
 
+/// Joins small pieces, because each request waits for its replicas.
+fn joined(pieces: Vec<Bytes>) -> Vec<Bytes> {
+    let mut requests: Vec<(usize, Vec<Bytes>)> = Vec::new();
+    for piece in pieces {
+        match requests.last_mut().filter(|(len, _)| len + piece.len() <= RestoreRecordsRequest::BYTES_MAX) {
+            Some((len, parts)) => {
+                *len += piece.len();
+                parts.push(piece);
+            }
+            None => requests.push((piece.len(), vec![piece])),
+        }
+    }
+    let join =
+        |(_, parts): (usize, Vec<Bytes>)| if let [only] = &parts[..] { only.clone() } else { parts.concat().into() };
+    requests.into_iter().map(join).collect()
+}
+
 /// Returns whether all pieces were applied, and the log end.
 fn send_all(sender: &mut Sender, partition: i32, mut end: i64, pieces: Vec<Bytes>) -> Result<(bool, i64), String> {
     for piece in pieces {
@@ -69,14 +103,16 @@ fn send_all(sender: &mut Sender, partition: i32, mut end: i64, pieces: Vec<Bytes
 }
 
 pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_loss: bool) -> Result<(), String> {
-    let (copy, waiting) = (Copy { accepts_loss, done: Cell::default() }, RefCell::new(sources.iter()));
+    let left = sources.iter().map(|source| Cell::new(Some(source.bytes()))).collect();
+    let (copy, waiting) = (Copy { accepts_loss, left, sent: Cell::default() }, RefCell::new(sources.iter()));
+    let (began, all_bytes) = (Instant::now(), sources.iter().map(Source::bytes).sum::<u64>());
     let next = || waiting.borrow_mut().next();
     let work = async |_| {
         let mut sender = target.sender()?;
         while let Some(source) = next() {
             sender =
                 copy.partition(sender, source).await.map_err(|why| format!("partition {}: {why}", source.id.index))?;
-            copy.done.set((copy.done.get().0 + 1, copy.done.get().1));
+            copy.left_of(source).set(None);
         }
         Ok::<_, String>(())
     };
@@ -84,8 +120,8 @@ pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_
         let mut sender = target.sender()?;
         loop {
             tokio::time::sleep(PROGRESS_EVERY).await;
-            let (done, size) = copy.done.get();
-            note(format_args!("Restored {done} of {} partitions, {}", sources.len(), bytes(size)));
+            let left = Vec::from_iter(copy.left.iter().map(Cell::get));
+            note(progress(&left, all_bytes, (copy.sent.get(), began.elapsed())));
             // Its leader reports the restore as stuck unless it is called.
             (_, sender) = blocking(sender, |sender| sender.end_of(0)).await?;
         }
@@ -97,6 +133,27 @@ pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_
 }
 
 impl Copy {
+    fn left_of(&self, source: &Source<'_>) -> &Cell<Option<u64>> {
+        &self.left[source.id.index.0 as usize]
+    }
+
+    /// Returns the requests for a run of objects that begins at `offset`, and moves that to its end.
+    fn requests(&self, index: i32, run: Vec<Object>, offset: &mut i64) -> Result<Vec<Bytes>, String> {
+        let mut all = Vec::new();
+        for (end, parts) in run {
+            let offsets = std::mem::replace(offset, end)..end;
+            let lost = |why| format!("offsets {} to {}: {why}", offsets.start, end - 1);
+            match parts {
+                Ok(parts) => all.extend(pieces(&parts, &offsets).map_err(lost)?),
+                Err(why) if self.accepts_loss => {
+                    note(format_args!("lost: partition {index}: {}", printable(&lost(why))))
+                }
+                Err(why) => return Err(lost(why) + ". To continue without them, add --accept-loss"),
+            }
+        }
+        Ok(joined(all))
+    }
+
     async fn partition(&self, sender: Sender, source: &Source<'_>) -> Result<Sender, String> {
         let index = source.id.index.0;
         let (mut end, mut sender) = blocking(sender, move |sender| sender.end_of(index)).await?;
@@ -117,27 +174,24 @@ impl Copy {
         source: &Source<'_>,
     ) -> Result<((bool, i64), Sender), String> {
         let (index, mut offset) = (source.id.index.0, end.max(source.start));
-        let mut object = source.read(offset).await?;
-        while let Some((object_end, parts)) = object {
-            let lost = |why| format!("offsets {offset} to {}: {why}", object_end - 1);
-            let pieces = match parts {
-                Ok(parts) => pieces(&parts, &(offset..object_end)).map_err(lost)?,
-                Err(why) if self.accepts_loss => {
-                    note(format_args!("lost: partition {index}: {}", printable(&lost(why))));
-                    Vec::new()
-                }
-                Err(why) => return Err(lost(why) + ". To continue without them, add --accept-loss"),
-            };
-            let size: usize = pieces.iter().map(Bytes::len).sum();
+        // An earlier run may have copied a part.
+        let part_left = (source.end() - offset).max(0) as f64 / (source.end() - source.start).max(1) as f64;
+        let left = self.left_of(source);
+        left.set(Some((source.bytes() as f64 * part_left) as u64));
+        let mut runs = pin!(source.read(offset));
+        let mut next = runs.try_next().await;
+        while let Some(run) = next? {
+            let pieces = self.requests(index, run, &mut offset)?;
+            let size: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
             let sending = blocking(sender, move |sender| send_all(sender, index, end, pieces));
-            let (sent, next) = join(sending, source.read(object_end)).await;
-            let is_applied;
+            let (sent, is_applied);
+            (sent, next) = join(sending, runs.try_next()).await;
             ((is_applied, end), sender) = sent?;
             if !is_applied {
                 return Ok(((false, end), sender));
             }
-            self.done.set((self.done.get().0, self.done.get().1 + size as u64));
-            (offset, object) = (object_end, next?);
+            self.sent.set(self.sent.get() + size);
+            left.set(left.get().map(|left| left.saturating_sub(size)));
         }
         let last = RestoreRecordsRequest {
             log_start: source.start,
@@ -170,5 +224,14 @@ mod tests {
         assert_eq!(found(1..6), [vec![1, 2], vec![3], vec![4], vec![5]]);
         assert_eq!(found(4..5), [vec![4]]);
         assert!(found(7..9).is_empty() && pieces(&[part.slice(..20)], &(0..9)).is_err());
+        let apart = (0..).zip(sizes).map(|batch| Bytes::from(one(batch))).collect();
+        assert_eq!(Vec::from_iter(joined(apart).iter().map(offsets)), [vec![0, 1, 2], vec![3], vec![4], vec![5, 6]]);
+    }
+
+    #[test]
+    fn the_time_left_follows_from_what_this_run_has_sent() {
+        let line = |sent| progress(&[None, Some(200), Some(100)], 1000, (sent, Duration::from_secs(10)));
+        assert_eq!(line(0), format!("Restored 1 of 3 partitions, {} of {}", bytes(700), bytes(1000)));
+        assert_eq!(line(100), line(0) + ", about 30 s left");
     }
 }

@@ -2,32 +2,40 @@
 //!
 //! ```text
 //! 1. create    the new topic, with a setting that names the backup. Clients cannot use it, and a repeated run continues it
-//! 2. copy      each partition, from the end that its leader reports
-//! 3. remove    the setting
+//! 2. set       the positions of groups. Until then, that setting has a suffix, for which their members wait
+//! 3. copy      each partition, from the end that its leader reports
+//! 4. remove    the setting
 //! ```
 
 mod copy;
-mod share_groups;
+mod plan;
+mod positions;
+mod retention;
+mod rights;
 mod source;
 mod target;
 
 use super::backup_selection::{Choice, NO_BACKUP, earlier_backup, when};
 use super::{RestoreArgs, choose_unchanged};
-use crate::table::table;
+use crate::likely_mistakes::refuse_or_warn;
+use crate::table::{joined, shell_word};
 use crate::terminal::note;
+use crate::topic::denials;
 use coreline_backup::{Archive, Backup, Name, incarnation_index};
-use coreline_client::in_words::{bytes, counted, not_found, printable};
+use coreline_client::in_words::{not_found, printable};
 use coreline_client::topic_changes::Mode;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_cluster::settings::{AWAITS_POSITIONS, is_restoring};
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::PROTECTION;
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{TOPIC_KEYS, topic_key};
 use coreline_tiering::{Bucket, Origin};
-use serde_json::json;
+use plan::TopicPlan;
+use positions::Position;
+use retention::Expiry;
 use source::Source;
-use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use target::Target;
 
@@ -93,72 +101,124 @@ fn lost_defaults(backup: &Backup, own: &Settings, effective: &Settings) -> Setti
     lost.collect()
 }
 
+/// Finds the topic in the chosen backup, and checks that it can be restored.
+fn restorable<'a>(old: &'a ClusterImage, choice: &Choice, from: &str) -> Result<&'a TopicImage, String> {
+    let topic = find(old, from)
+        .ok_or_else(|| not_found("topic", from) + &format!(" in the backup of {}", when(choice.latest.time_ms)))?;
+    let (from, backup) = (printable(from), choice.latest.index);
+    if choice.deleted.contains(&topic.id) {
+        return Err(format!("topic {from} was purged from the backups"));
+    }
+    if is_restoring(old, topic) {
+        return Err(format!("topic {from} was itself being restored in backup {backup}: choose another one"));
+    }
+    Ok(topic)
+}
+
+/// The topic that a run creates, or continues.
+struct NewTopic {
+    /// Its numbers of partitions and replicas.
+    shape: (usize, usize),
+    /// The value of [`RESTORING_FROM`], without [`AWAITS_POSITIONS`].
+    mark: String,
+    /// That value as an earlier run has left it.
+    begun: Option<String>,
+    /// Its settings; if it exists, those that change.
+    settings: Settings,
+    /// All settings, including those that it inherits.
+    effective: Settings,
+}
+
+impl NewTopic {
+    /// Has the cluster check the topic.
+    fn prepare(
+        args: &RestoreArgs,
+        target: &mut Target,
+        (backup, topic): (&Backup, &TopicImage),
+        (mark, begun): (String, Option<String>),
+    ) -> Result<Self, String> {
+        let change = |text: &String| crate::units::setting(text).map(|(name, value)| (name.to_owned(), value));
+        let mut changes = args.set.iter().map(change).collect::<Result<Settings, _>>()?;
+        changes.remove(RESTORING_FROM);
+        let mut settings = own_settings(topic, &changes);
+        let shape = (topic.partitions.len(), replicas_of(topic).min(target.brokers));
+        let mut effective;
+        if begun.is_some() {
+            // Release 0.4.0 sets the protection last.
+            settings.retain(|name, _| changes.contains_key(name) || name == PROTECTION);
+            target.change(&settings, Mode::ValidateOnly)?;
+            effective = target.settings()?;
+        } else {
+            settings.insert(RESTORING_FROM.to_owned(), mark.clone() + AWAITS_POSITIONS);
+            effective = target.create(shape, &settings, Mode::ValidateOnly)?;
+            settings.extend(lost_defaults(backup, &settings, &effective));
+        }
+        effective.extend(settings.clone());
+        if target.is_rehearsal && is_enabled(&effective) {
+            return Err(format!(
+                "the cluster is a rehearsal, which cannot upload the records of a tiered topic. Add --set {ENABLE}=false"
+            ));
+        }
+        Ok(Self { shape, mark, begun, settings, effective })
+    }
+
+    fn awaits_positions(&self) -> bool {
+        self.begun.as_ref().is_none_or(|begun| begun.ends_with(AWAITS_POSITIONS))
+    }
+}
+
+fn replicas_of(topic: &TopicImage) -> usize {
+    topic.partitions.first().map_or(1, |partition| partition.target().count())
+}
+
+/// Names the permissions that the user lacks to set these positions.
+fn missing_rights(target: &Target, positions: &[Position], to: &str) -> Result<Option<String>, String> {
+    let (mut client, mut missing) = (target.client()?, BTreeSet::new());
+    for position in positions {
+        missing.extend(rights::missing_for_group(&mut client, &position.group, to)?);
+    }
+    Ok((!missing.is_empty()).then(|| {
+        format!("groups would lose their positions, because these permissions are missing: {}", joined(missing, "; "))
+    }))
+}
+
 pub(super) async fn run(
     args: &RestoreArgs,
     (from, to): (&str, &str),
     store: (&Bucket, &Archive),
 ) -> Result<(), String> {
     crate::dry_run::check_not_internal(to)?;
+    let access = args.common.access(TIMEOUT)?;
     let mut target = Target::connect(args.common.access(TIMEOUT)?, to)?;
     let begun = target.begun_from()?;
     let begun_backup = begun.as_ref().and_then(|mark| Name::parse(mark.split_once('/')?.0));
     let (choice, backup) = choose(args, store.1, from, begun_backup).await?;
     let (old, name) = (backup.image()?, choice.latest.index);
-    let topic = find(&old, from)
-        .ok_or_else(|| not_found("topic", from) + &format!(" in the backup of {}", when(choice.latest.time_ms)))?;
-    if choice.deleted.contains(&topic.id) {
-        return Err(format!("topic {} was purged from the backups", printable(from)));
-    }
-    if coreline_cluster::settings::is_restoring(&old, topic) {
-        return Err(format!(
-            "topic {} was itself being restored in backup {name}: choose another one",
-            printable(from)
-        ));
-    }
+    let topic = restorable(&old, &choice, from)?;
     let mark = format!("{name}/{}", topic.id);
-    if let Some(begun) = begun.as_ref().filter(|begun| **begun != mark) {
+    if let Some(begun) = begun.as_ref().filter(|begun| begun.trim_end_matches(AWAITS_POSITIONS) != mark) {
         let (to, begun) = (printable(to), printable(begun));
         return Err(format!(
             "topic {to} is being restored from {begun}, not from {mark}. Delete it, or choose another name"
         ));
     }
-    let change = |text: &String| crate::units::setting(text).map(|(name, value)| (name.to_owned(), value));
-    let mut changes = args.set.iter().map(change).collect::<Result<Settings, _>>()?;
-    let mut settings = own_settings(topic, &changes);
-    // These two change only when the topic is complete.
-    changes.retain(|name, _| name != RESTORING_FROM && name != PROTECTION);
-    settings.insert(RESTORING_FROM.to_owned(), mark);
-    let had_replicas = topic.partitions.first().map_or(1, |partition| partition.target().count());
-    let replicas = had_replicas.min(target.brokers);
-    let shape = (topic.partitions.len(), replicas);
-    let effective = if begun.is_some() {
-        target.change(&changes, Mode::ValidateOnly)?;
-        target.settings()?.into_iter().chain(changes.clone()).collect()
-    } else {
-        let mut effective = target.create(shape, &settings, Mode::ValidateOnly)?;
-        settings.extend(lost_defaults(&backup, &settings, &effective));
-        effective.extend(settings.clone());
-        effective
-    };
-    if target.is_rehearsal && is_enabled(&effective) {
-        return Err(format!(
-            "the cluster is a rehearsal, which cannot upload the records of a tiered topic. Add --set {ENABLE}=false"
-        ));
-    }
+    let new = NewTopic::prepare(args, &mut target, (&backup, topic), (mark, begun))?;
     let sources =
         Source::of_topic(store, (Origin::new(incarnation_index(&old), &old, topic.id), &backup), topic).await?;
-    let (retention, policy) = (effective.get("retention.ms"), effective.get("cleanup.policy"));
-    let expiry = retention.filter(|ms| *ms != "-1" && policy.is_some_and(|policy| policy.contains("delete")));
-    let mut warnings = Vec::from_iter(choice.warning.clone().into_iter().chain(expiry.map(|ms| {
-        format!("records keep their timestamps, so retention.ms={ms} deletes older ones. To keep them, add --set retention.ms=-1")
-    })));
-    warnings.extend(
-        (replicas < had_replicas)
-            .then(|| format!("the topic had {had_replicas} replicas, but the cluster has fewer brokers")),
-    );
-    warnings.extend(share_groups::warnings(&args.common.access(share_groups::TIMEOUT)?, to));
-    let plan =
-        TopicPlan { choice: &choice, topic, to, replicas, sources: &sources, warnings, is_resumed: begun.is_some() };
+    let expiry = Expiry::of(&sources, &new.effective).await?;
+    let (positions, unread) = match new.awaits_positions() && !args.no_groups {
+        true => positions::read((store.1, &backup), (&old, topic), &sources).await?,
+        false => Default::default(),
+    };
+    let (missing, had_replicas) = (missing_rights(&target, &positions, to)?, replicas_of(topic));
+    let fewer = (new.shape.1 < had_replicas)
+        .then(|| format!("the topic had {had_replicas} replicas, but the cluster has fewer brokers"));
+    let mut warnings = Vec::from_iter([choice.warning.clone(), fewer, unread, missing.clone()].into_iter().flatten());
+    let had_name = topic.trashed.as_ref().map_or(&topic.name, |trashed| &trashed.name);
+    warnings.extend(denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why]));
+    warnings.extend(expiry.warnings.clone());
+    let (sources, positions) = (&sources[..], &positions[..]);
+    let plan = TopicPlan { choice: &choice, topic, to, new: &new, sources, positions, expiry, warnings };
     crate::finish(Ok((if args.common.json { plan.json() } else { plan.text() }, true)));
     if !args.execute {
         if !args.dry_run.is_on {
@@ -169,74 +229,46 @@ pub(super) async fn run(
     if sources.iter().any(|source| !source.losses.is_empty()) && !args.accept_loss {
         return Err(super::WOULD_LOSE.to_owned());
     }
-    if args.dry_run.is_on {
-        return Ok(());
+    if let Some(missing) = missing {
+        refuse_or_warn(&access, &printable(&missing), "--no-groups")?;
     }
-    // An incomplete topic must be deletable.
-    let protection = settings.remove(PROTECTION);
-    if begun.is_none() {
-        target.create(shape, &settings, Mode::Apply)?;
+    if args.dry_run.is_on { Ok(()) } else { carry_out(&plan, target, args.accept_loss).await }
+}
+
+async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, accepts_loss: bool) -> Result<(), String> {
+    let TopicPlan { new, to, .. } = plan;
+    if new.begun.is_none() {
+        target.create(new.shape, &new.settings, Mode::Apply)?;
     } else {
-        target.change(&changes, Mode::Apply)?;
+        target.change(&new.settings, Mode::Apply)?;
     }
-    let copied = copy::partitions(&target, &sources, args.accept_loss).await;
-    copied.and_then(|()| target.finish(protection.as_deref())).map_err(|why| {
-        format!(
-            "{why}\nTopic {} is incomplete, and clients cannot use it. Repeat the command, or delete the topic",
-            printable(to)
-        )
+    let fill = async {
+        if new.awaits_positions() {
+            target.set_positions(plan.positions)?.iter().for_each(|(position, why)| note_refused(position, to, why));
+            target.mark(Some(&new.mark))?;
+        }
+        copy::partitions(&target, plan.sources, accepts_loss).await?;
+        target.mark(None)
+    };
+    let to = printable(to);
+    fill.await.map_err(|why| {
+        format!("{why}\nTopic {to} is incomplete, and clients cannot use it. Repeat the command, or delete the topic")
     })?;
-    note(format_args!("Topic {} is restored.", printable(to)));
+    note(format_args!("Topic {to} is restored."));
     Ok(())
 }
 
-/// What the command would do.
-struct TopicPlan<'a> {
-    choice: &'a Choice,
-    topic: &'a TopicImage,
-    to: &'a str,
-    replicas: usize,
-    sources: &'a [Source<'a>],
-    warnings: Vec<String>,
-    is_resumed: bool,
-}
-
-impl TopicPlan<'_> {
-    fn lines(&self, of: impl Fn(&Source<'_>) -> Vec<String>) -> Vec<String> {
-        let named = |source| of(source).into_iter().map(move |line| format!("partition {}: {line}", source.id.index));
-        self.sources.iter().flat_map(named).collect()
-    }
-
-    fn text(&self) -> String {
-        let row = |source: &Source<'_>| {
-            vec![source.id.index.to_string(), source.start.to_string(), source.end().to_string(), bytes(source.bytes())]
-        };
-        let mut text = format!(
-            "Topic {} (id {}) of backup {} of {} {} {}, with {}.\n\n{}",
-            printable(&self.topic.name),
-            self.topic.id,
-            self.choice.latest.index,
-            when(self.choice.latest.time_ms),
-            if self.is_resumed { "continues as" } else { "becomes" },
-            printable(self.to),
-            counted(self.replicas, "replica"),
-            table(&["partition", "log start", "log end", "size"], .., &Vec::from_iter(self.sources.iter().map(row)))
-        );
-        let (notes, losses) = (self.lines(|source| source.notes.clone()), self.lines(|source| source.losses.clone()));
-        for (label, lines) in [("Not restored", &notes), ("LOST", &losses), ("Warning", &self.warnings)] {
-            lines.iter().for_each(|line| _ = writeln!(text, "{label}: {}", printable(line)));
-        }
-        text
-    }
-
-    fn json(&self) -> String {
-        let partition = |source: &Source<'_>| json!({ "partition": source.id.index.0, "log_start_offset": source.start, "log_end_offset": source.end(), "bytes": source.bytes() });
-        let plan = json!({
-            "topic": &*self.topic.name, "topic_id": self.topic.id.to_string(), "as": self.to, "replicas": self.replicas, "is_resumed": self.is_resumed,
-            "backup": self.choice.latest.index.to_string(), "backup_time_ms": self.choice.latest.time_ms,
-            "partitions": Vec::from_iter(self.sources.iter().map(partition)), "advice": self.warnings,
-            "left_out": self.lines(|source| source.notes.clone()), "lost": self.lines(|source| source.losses.clone()),
-        });
-        format!("{plan:#}\n")
+fn note_refused(Position { group, places, .. }: &Position, topic: &str, why: &str) {
+    note(format_args!(
+        "WARNING: the position of group {} is not restored: {}. After the restore, stop its consumers, and run:",
+        printable(group),
+        why.trim_end_matches('.')
+    ));
+    let group = printable(&shell_word(group));
+    for (index, place) in places {
+        note(format_args!(
+            "  coreline group reset {group} --topic {topic}:{index} --to-offset {} --execute",
+            place.offset
+        ));
     }
 }

@@ -2,15 +2,24 @@
 
 use crate::restore::REQUESTS_AT_ONCE;
 use bytes::Bytes;
-use coreline_backup::{Archive, Backup, Chain};
+use coreline_backup::{Archive, Backup, Chain, Chunk};
 use coreline_client::in_words::counted;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::log::batch;
 use coreline_tiering::{Bucket, Manifest, Origin, TierError};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::future::{LocalBoxFuture, ready, try_join_all};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 
-/// The batches of one object and the offset after them, or why that object is missing or corrupt.
+/// A run of objects ends at this number or size. With 8 partitions at once, the runs take about 256 MiB of memory.
+const RUN_OBJECTS_MAX: usize = 16;
+const RUN_BYTES: u64 = 4 << 20;
+const RUNS_AT_ONCE: usize = 4;
+
+/// The offset after the batches of one object, and these, or why that object is missing or corrupt.
 pub(super) type Object = (i64, Result<Vec<Bytes>, String>);
+/// The size of an object, and its download, which begins when it is polled.
+type Unread<'a> = (u64, LocalBoxFuture<'a, Result<Object, String>>);
 
 pub(super) struct Source<'a> {
     store: (&'a Bucket, &'a Archive),
@@ -106,15 +115,65 @@ impl<'a> Source<'a> {
         self.chain.bytes() + self.manifest.as_ref().map_or(0, Manifest::bytes)
     }
 
-    /// Downloads the first object that ends after `offset`. It may have batches before that offset, and after its end.
-    pub(super) async fn read(&self, offset: i64) -> Result<Option<Object>, String> {
-        if let Some(manifest) = self.manifest.as_ref().filter(|_| offset < self.chain.start)
-            && let Some((end, parts)) =
-                self.store.0.read_object(self.id, manifest, offset).await.map_err(|e| e.to_string())?
-        {
-            return Ok(Some((end.min(self.chain.start), parts)));
+    /// Returns the first offset whose record is not older than `time_ms`, if timestamps ascend. It downloads few chunks.
+    pub(super) async fn first_since(&self, time_ms: i64) -> Result<i64, String> {
+        if let Some(manifest) = &self.manifest {
+            let first = self.store.0.first_object_since(self.id, manifest, (self.start, time_ms)).await;
+            if let Some(first) = first.map_err(|error| error.to_string())?.filter(|first| *first < self.chain.start) {
+                return Ok(first);
+            }
         }
-        let Some(chunk) = self.chain.chunks.iter().find(|chunk| chunk.end > offset) else { return Ok(None) };
-        Ok(Some((chunk.end, self.store.1.chunk(chunk).await?.map(|bytes| vec![bytes]))))
+        // A binary search that begins with the first chunk, because usually nothing has expired.
+        let (mut left, mut at, mut first) = (&self.chain.chunks[..], 0, self.end());
+        while let Some(chunk) = left.get(at) {
+            let found = self.first_in(chunk, time_ms).await?;
+            first = found.unwrap_or(first);
+            left = if found.is_some() { &left[..at] } else { &left[at + 1..] };
+            at = left.len() / 2;
+        }
+        Ok(first.max(self.start))
+    }
+
+    /// A chunk that is lost does not count as expired.
+    async fn first_in(&self, chunk: &Chunk, time_ms: i64) -> Result<Option<i64>, String> {
+        let Ok(bytes) = self.store.1.chunk(chunk).await? else { return Ok(Some(chunk.base)) };
+        let mut headers = batch::batches(&bytes).map_while(Result::ok).map(|(header, _)| header);
+        // Records without timestamps are as old as their new segment.
+        let young = headers.find(|header| header.record_count > 0 && !(0..time_ms).contains(&header.max_timestamp));
+        Ok(young.map(|header| header.base_offset.0))
+    }
+
+    /// Lists the objects that end after `offset`.
+    fn unread(&self, offset: i64) -> impl Stream<Item = Result<Unread<'_>, String>> {
+        let ((bucket, archive), tiered_end) = (self.store, self.chain.start);
+        let manifest = self.manifest.as_ref().filter(|_| offset < tiered_end);
+        let tiered = stream::iter(manifest).flat_map(move |manifest| bucket.unread_objects(self.id, manifest, offset));
+        let tiered = tiered.try_take_while(move |(offsets, ..)| ready(Ok(offsets.start < tiered_end)));
+        let tiered = tiered.map_err(|error| error.to_string()).map_ok(move |(offsets, size, download)| {
+            let object = async move { Ok((offsets.end.min(tiered_end), download.await.map_err(|e| e.to_string())?)) };
+            (size, object.boxed_local())
+        });
+        let chunks = self.chain.chunks.iter().filter(move |chunk| chunk.end > offset).map(move |chunk| {
+            let object = async move { Ok((chunk.end, archive.chunk(chunk).await?.map(|bytes| vec![bytes]))) };
+            Ok((chunk.bytes, object.boxed_local()))
+        });
+        tiered.chain(stream::iter(chunks))
+    }
+
+    /// Downloads the objects that end after `offset`, many at once, and returns them in runs of consecutive ones. An object may have
+    /// batches before that offset, and after its end.
+    pub(super) fn read(&self, offset: i64) -> impl Stream<Item = Result<Vec<Object>, String>> {
+        let runs = stream::try_unfold(self.unread(offset).boxed_local().fuse(), |mut unread| async move {
+            let (mut run, mut run_bytes) = (Vec::new(), 0);
+            while run.len() < RUN_OBJECTS_MAX
+                && run_bytes < RUN_BYTES
+                && let Some((size, download)) = unread.try_next().await?
+            {
+                run_bytes += size;
+                run.push(download);
+            }
+            Ok::<_, String>((!run.is_empty()).then(|| (try_join_all(run), unread)))
+        });
+        runs.try_buffered(RUNS_AT_ONCE)
     }
 }

@@ -1,6 +1,8 @@
 //! The new topic in the running cluster. All calls block.
 
-use super::Settings;
+use super::positions::Position;
+use super::{Settings, rights};
+use coreline_client::groups::Groups;
 use coreline_client::in_words::{not_hosted, printable};
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::{TOPIC, change_settings};
@@ -8,20 +10,21 @@ use coreline_client::status::registered_brokers;
 use coreline_client::topic_changes::{Mode, check, create_topics};
 use coreline_client::{ClusterAccess, Outage, Trouble, call_coreline, str_bytes};
 use coreline_config::backup::RESTORING_FROM;
-use coreline_config::deletion::PROTECTION;
-use coreline_connection::{Client, retry};
+use coreline_connection::{Client, Commit, commit_errors, commit_request, retry};
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_formats::protocol::retriable_errors::Cause;
 use coreline_tiering::rehearsal::production_of;
-use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::{DescribeConfigsRequest, OffsetCommitResponse};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 /// How long a partition may be without a leader, or without enough replicas.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
 const RETRY: Duration = Duration::from_millis(100);
+/// The offsets of one commit must fit a batch, each with up to 4 KiB of metadata.
+const COMMITS_MAX: usize = 200;
 
 pub(super) struct Target {
     access: ClusterAccess,
@@ -63,6 +66,7 @@ impl Target {
     /// Checks that the cluster can restore topics, and that the user may.
     pub(super) fn connect(access: ClusterAccess, name: &str) -> Result<Self, String> {
         let mut client = Client::connect(&access.servers, &access.options)?;
+        rights::check(&mut client, name)?;
         checked(call_coreline(&mut client, &RestoreRecordsRequest::default())?)?;
         let cluster = client.metadata(Some(&[name]))?;
         let id = cluster.topics.get(name).filter(|topic| topic.error_code == 0).map_or(Uuid::nil(), |topic| topic.id);
@@ -72,7 +76,7 @@ impl Target {
         Ok(Self { access, name: name.to_owned(), id, brokers, is_rehearsal })
     }
 
-    fn client(&self) -> Result<Client, Trouble> {
+    pub(super) fn client(&self) -> Result<Client, Trouble> {
         Ok(Client::connect(&self.access.servers, &self.access.options)?)
     }
 
@@ -126,12 +130,54 @@ impl Target {
         Ok(Sender { leaders, name: self.name.clone(), id: self.id, is_current: false })
     }
 
-    /// Lets clients use the topic, and gives it this value of the deletion protection.
-    pub(super) fn finish(&self, protection: Option<&str>) -> Result<(), String> {
+    /// Sets the positions of groups. Returns those that their coordinators refuse, each with the reason.
+    pub(super) fn set_positions<'a>(&self, all: &'a [Position]) -> Result<Vec<(&'a Position, String)>, String> {
+        let (mut groups, mut refused) = (Groups::connect(&self.access.servers, &self.access.options)?, Vec::new());
+        for position in all {
+            let refusal = patiently(|| match self.set_position(&mut groups, position) {
+                Err(Trouble::Refused(code, why)) if Code::from(code) == Code::UnknownTopicOrPartition => {
+                    Err(Trouble::Passing(why))
+                }
+                Err(Trouble::Refused(_, why)) => Ok(Some(why)),
+                other => other.map(|()| None),
+            })?;
+            refused.extend(refusal.map(|why| (position, why)));
+        }
+        Ok(refused)
+    }
+
+    fn set_position(
+        &self,
+        groups: &mut Groups,
+        Position { group, is_share, places }: &Position,
+    ) -> Result<(), Trouble> {
+        // A coordinator that does not know the topic yet would refuse a group that has members.
+        let known = groups.call_coordinator(group, |client| client.metadata(Some(&[&self.name])), |_| 0)?;
+        if known.topics.get(&self.name).is_none_or(|topic| topic.id != self.id) {
+            return Err(Trouble::Passing(format!("the coordinator of {} does not know the topic", printable(group))));
+        }
+        if *is_share {
+            let offsets = places.iter().map(|(index, place)| ((self.name.clone(), *index), place.offset));
+            return groups.alter_share_offsets(group, &offsets.collect());
+        }
+        for some in Vec::from_iter(places).chunks(COMMITS_MAX) {
+            // Without the leader epoch, which is that of another log.
+            let commits = some.iter().map(|(index, place)| {
+                (self.name.as_str(), **index, Commit { metadata: &place.metadata, ..Commit::at(place.offset) })
+            });
+            let request = commit_request(group, commits);
+            let code = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
+            let response = groups.call_coordinator(group, |client| client.call(&request), code)?;
+            coreline_client::check_code(code(&response), None)?;
+        }
+        Ok(())
+    }
+
+    /// Changes the mark of the topic. Without one, clients can use it.
+    pub(super) fn mark(&self, mark: Option<&str>) -> Result<(), String> {
         // Settings are changed by name, and the topic may have been replaced.
         self.sender()?.end_of(0)?;
-        let protection = protection.map(|value| (PROTECTION, Some(value)));
-        self.alter(&Vec::from_iter([(RESTORING_FROM, None)].into_iter().chain(protection)), Mode::Apply)
+        self.alter(&[(RESTORING_FROM, mark)], Mode::Apply)
     }
 
     /// Changes settings of the topic that an earlier run has created.
