@@ -61,6 +61,8 @@ pub(crate) enum Reach {
     Revoked,
     /// A topic with acknowledged records has come back from the trash.
     Undeleted,
+    /// It has replaced a newer topic in one step.
+    Replaced,
 }
 
 use Reach::*;
@@ -85,7 +87,7 @@ const FEATURES: [Reach; 18] = [
     Restore,
     CoreLimits,
 ];
-const EVENTS: [Reach; 14] = [
+const EVENTS: [Reach; 15] = [
     ColdRead,
     ObjectDeleted,
     BackupReplaced,
@@ -100,6 +102,7 @@ const EVENTS: [Reach; 14] = [
     StartRefused,
     Revoked,
     Undeleted,
+    Replaced,
 ];
 
 /// What one run has reached.

@@ -1,5 +1,5 @@
 //! An operator who deletes a topic by mistake, again and again, and undeletes it. Sometimes another topic takes its name
-//! meanwhile. Every acknowledged record must come back.
+//! meanwhile, and is deleted first or replaced in one step. Every acknowledged record must come back.
 
 use crate::admin::raise_level;
 use crate::client::Connection;
@@ -11,7 +11,7 @@ use crate::small_cluster::{self, lost, scenario, with_cluster_of};
 use crate::world::{World, fail};
 use coreline_cluster::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::manage_trash::{ManageTrashRequest, UNDELETE};
+use coreline_formats::protocol::manage_trash::{ManageTrashRequest, PURGE, REPLACE, UNDELETE};
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use std::collections::BTreeMap;
@@ -36,18 +36,21 @@ async fn delete(world: &World, id: TopicId) -> Result<(), String> {
     Err(format!("deleting: {:?}", connection.call(6, &request, REQUEST_TIMEOUT).await.map_err(lost)?))
 }
 
-/// Succeeds once the metadata show that the topic is back. Until then, it deletes its successor, or sends the request.
-async fn undelete(world: &World, name: &str, id: TopicId) -> Result<(), String> {
+/// Succeeds once the metadata show that the topic is back. Until then, it sends the request. It deletes a successor first, unless it
+/// `replaces` it and the cluster allows that.
+async fn undelete(world: &World, name: &str, id: TopicId, replaces: bool) -> Result<(), String> {
     let image = world.metadata.image();
+    let replaces = replaces && image.features.has_formats_of_0_5();
     match image.topic(name).map(|holder| holder.id) {
         Some(holder) if holder == id => return Ok(()),
+        Some(_) if replaces => {}
         Some(successor) => delete(world, successor).await?,
         None if image.topic_by_id(id).is_none() => fail(format!("{name} has left the trash for good")),
         None => {}
     }
     // Whether records are lost is for the check of the records to say.
     let request = ManageTrashRequest {
-        action: UNDELETE,
+        action: if replaces { REPLACE } else { UNDELETE },
         names: vec![name.into()],
         id: id.0,
         accept_loss: true,
@@ -57,7 +60,18 @@ async fn undelete(world: &World, name: &str, id: TopicId) -> Result<(), String> 
     Err(format!("undeleting: {:?}", connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?))
 }
 
-/// Returns the topic whose records are checked: the only one that goes into the trash.
+/// Succeeds once the trash has no topic that `id` has replaced. Until then, it purges one.
+async fn purge_replaced(world: &World, id: TopicId) -> Result<(), String> {
+    let image = world.metadata.image();
+    let replaced = image.trash().find(|(topic, trashed)| &*trashed.name == TOPIC && topic.id != id);
+    let Some(replaced) = replaced.map(|(topic, _)| topic.id) else { return Ok(()) };
+    world.reach(Reach::Replaced);
+    let request = ManageTrashRequest { action: PURGE, names: vec![TOPIC.into()], id: replaced.0, ..Default::default() };
+    let connection = Connection::open(world, "admin").await.map_err(lost)?;
+    Err(format!("purging: {:?}", connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?))
+}
+
+/// Returns the topic whose records are checked: the only one with a trash time of its own.
 fn checked_topic(world: &World) -> Result<TopicId, String> {
     let image = world.metadata.image();
     let mut topics = image.topics().filter(|topic| &*topic.directory == TOPIC && topic.configs.contains_key(KEPT.0));
@@ -84,7 +98,9 @@ pub(crate) async fn run(world: Rc<World>) -> BTreeMap<i64, u32> {
         for _ in 0..rng.below(8) {
             world.pause(&rng).await;
         }
-        world.retry(TOPIC, async || undelete(&world, TOPIC, id).await).await;
+        let replaces = rng.one_in(2);
+        world.retry(TOPIC, async || undelete(&world, TOPIC, id, replaces).await).await;
+        world.retry(TOPIC, async || purge_replaced(&world, id).await).await;
         if !acknowledged.is_empty() {
             world.reach(Reach::Undeleted);
         }
@@ -99,7 +115,7 @@ pub(crate) async fn put_away(world: &World) -> Result<(), String> {
 
 /// Takes the topic out of the trash. Succeeds once the metadata show that.
 pub(crate) async fn take_out(world: &World) -> Result<(), String> {
-    undelete(world, TOPIC, checked_topic(world)?).await
+    undelete(world, TOPIC, checked_topic(world)?, false).await
 }
 
 /// Undeletes the topic once more, because a deletion that had timed out may have been carried out late.
@@ -114,7 +130,7 @@ fn a_tiered_topic_comes_back_to_brokers_that_have_missed_or_forgotten_each_step(
     let mut scenario = with_object_store(scenario());
     scenario.features.trash = true;
     with_cluster_of(scenario, &[], async |cluster| {
-        for (feature, level) in [(METADATA_VERSION, RELEASE_4_4), (FORMAT_VERSION, 1)] {
+        for (feature, level) in [(METADATA_VERSION, RELEASE_4_4), (FORMAT_VERSION, 2)] {
             cluster.until("raise a level", async |world| raise_level(world, feature, level).await).await;
         }
         let holder = |world: &World| world.metadata.image().topic(TOPIC).expect("it was created").id;
@@ -139,7 +155,10 @@ fn a_tiered_topic_comes_back_to_brokers_that_have_missed_or_forgotten_each_step(
                 cluster.all_in_sync().await;
             }
             cluster.hosts.pass(Duration::from_secs(1)).await;
-            cluster.until("undelete", async |world| undelete(world, TOPIC, id).await).await;
+            let (successor, replaces) = (holder(&cluster.world), down != 1);
+            cluster.until("undelete", async |world| undelete(world, TOPIC, id, replaces).await).await;
+            let is_kept = cluster.world.metadata.image().topic_by_id(successor).is_some_and(|topic| topic.is_trashed());
+            assert!(is_kept || !replaces, "the topic that was replaced is not in the trash");
             if down == 0 {
                 cluster.start(&[down]);
             }
