@@ -2,23 +2,26 @@
 //!
 //! ```text
 //! backup/head                            names the indexes of the last complete backup, a later partial one, and the kept ones
-//! backup/<attempt>-<random>              an index, or a chunk from below level 1 of coreline.format.version; immutable
-//! backup/<attempt>/<attempt>-<random>    a chunk; immutable
+//! backup/<attempt>-<random>              an index from below level 2 of coreline.format.version, or a chunk from below level 1
+//! backup/<attempt>/<attempt>-<random>    an index, a chunk or a pack
 //! ```
+//! Besides the head, only a pack ever changes: a purge overwrites chunks in it with zeros.
 
 use crate::error::BackupError;
-use crate::format::{Backup, Chunk, HEAD, Head, INDEX, Name, seal, unseal};
+use crate::format::{Backup, Chunk, Head, INDEX, Name, PACKS_FROM, seal, unseal};
 use crate::unused_objects::OLDER_SUBFOLDERS_MAX;
 use bytes::Bytes;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 
 const FOLDER: &str = "backup";
 const HEAD_KEY: &str = "backup/head";
 /// S3, GCS and their like return this many names for one request.
 const NAMES_IN_A_LISTING: usize = 1000;
+const LISTINGS_AT_ONCE: usize = 32;
 
 /// The backups in an object store. The outer error of a read is a failed request, the inner one a missing or corrupt object.
 #[derive(Clone)]
@@ -42,6 +45,15 @@ fn corrupt(key: &str, why: &str) -> String {
     format!("{key} in the object store is corrupt: {why}")
 }
 
+/// Returns a chunk from the bytes of its object that begin at the position `from`, if it is intact.
+pub(crate) fn checked<'a>(chunk: &Chunk, bytes: &'a [u8], from: u64) -> Result<&'a [u8], String> {
+    let index = |position: u64| usize::try_from(position.checked_sub(from)?).ok();
+    let found = index(chunk.span().start).zip(index(chunk.span().end)).and_then(|(start, end)| bytes.get(start..end));
+    let is_whole = chunk.name.is_pack() || bytes.len() as u64 == chunk.bytes;
+    let intact = found.filter(|found| is_whole && crc32c::crc32c(found) == chunk.checksum);
+    intact.ok_or_else(|| corrupt(&key(chunk.name), "its checksum does not match"))
+}
+
 impl Archive {
     /// Creates the view, without a request.
     pub fn new(store: Rc<dyn ObjectStore>) -> Self {
@@ -60,7 +72,7 @@ impl Archive {
     /// It cannot be read, or is corrupt.
     pub async fn head(&self) -> Result<Option<(Head, Version)>, BackupError> {
         let Some((bytes, version)) = self.0.get(HEAD_KEY, None).await? else { return Ok(None) };
-        Ok(Some((unseal(HEAD, &bytes).map_err(|why| corrupt(HEAD_KEY, why))?, version)))
+        Ok(Some((Head::decode(&bytes).map_err(|why| corrupt(HEAD_KEY, why))?, version)))
     }
 
     /// Replaces the head that has the version `before`, or creates it. Returns `None` if another writer was faster.
@@ -69,15 +81,26 @@ impl Archive {
     /// The write may or may not have happened.
     pub async fn put_head(&self, head: &Head, before: Option<Version>) -> Result<Option<Version>, BackupError> {
         let condition = before.map_or(Condition::Absent, Condition::Matches);
-        match self.0.put(HEAD_KEY, vec![seal(HEAD, head)], condition).await {
+        match self.0.put(HEAD_KEY, vec![head.encode()], condition).await {
             Err(ObjectError::Conflict) => Ok(None),
             written => Ok(Some(written?)),
         }
     }
 
-    async fn get(&self, name: Name) -> Result<Result<Bytes, String>, BackupError> {
-        let found = self.0.get(&key(name), None).await?;
+    /// Reads an object. Of a pack, it reads only the `span`, if there is one.
+    pub(crate) async fn get(&self, name: Name, span: Option<Range<u64>>) -> Result<Result<Bytes, String>, BackupError> {
+        let found = self.0.get(&key(name), span.filter(|_| name.is_pack())).await?;
         Ok(found.map(|(bytes, _)| bytes).ok_or_else(|| Self::missing(name)))
+    }
+
+    /// Reads an object that is to be [replaced](Self::replace).
+    pub(crate) async fn get_with_version(&self, name: Name) -> Result<Option<(Bytes, Version)>, BackupError> {
+        Ok(self.0.get(&key(name), None).await?)
+    }
+
+    /// Atomically replaces the object that has the version `before`, or creates it.
+    pub(crate) async fn replace(&self, name: Name, bytes: Bytes, before: Option<Version>) -> Result<(), BackupError> {
+        Ok(self.0.put(&key(name), vec![bytes], before.map_or(Condition::Absent, Condition::Matches)).await.map(drop)?)
     }
 
     /// Reads an index.
@@ -85,7 +108,10 @@ impl Archive {
     /// # Errors
     /// See [`Archive`].
     pub async fn backup(&self, index: Name) -> Result<Result<Backup, String>, BackupError> {
-        Ok(self.get(index).await?.and_then(|bytes| unseal(INDEX, &bytes).map_err(|why| corrupt(&key(index), why))))
+        Ok(self
+            .get(index, None)
+            .await?
+            .and_then(|bytes| unseal(INDEX, &bytes).map_err(|why| corrupt(&key(index), why))))
     }
 
     /// Reads a chunk, and checks its checksum.
@@ -93,19 +119,18 @@ impl Archive {
     /// # Errors
     /// See [`Archive`].
     pub async fn chunk(&self, chunk: &Chunk) -> Result<Result<Bytes, String>, BackupError> {
-        Ok(self.get(chunk.name).await?.and_then(|bytes| {
-            let is_intact = bytes.len() as u64 == chunk.bytes && crc32c::crc32c(&bytes) == chunk.checksum;
-            if is_intact { Ok(bytes) } else { Err(corrupt(&key(chunk.name), "its checksum does not match")) }
-        }))
+        let read = self.get(chunk.name, Some(chunk.span())).await?;
+        Ok(read.and_then(|bytes| Ok(bytes.slice_ref(checked(chunk, &bytes, chunk.position)?))))
     }
 
-    /// Returns the names of all indexes and chunks.
+    /// Returns the names of all indexes, chunks and packs.
     ///
     /// # Errors
     /// The store cannot be read.
     pub async fn names(&self) -> Result<BTreeSet<Name>, BackupError> {
         let (mut names, subfolders) = self.list(None).await?;
-        let mut listings = stream::iter(subfolders).map(|subfolder| self.list(Some(subfolder))).buffered(8);
+        let mut listings =
+            stream::iter(subfolders).map(|subfolder| self.list(Some(subfolder))).buffer_unordered(LISTINGS_AT_ONCE);
         while let Some(listing) = listings.next().await {
             names.extend(listing?.0);
         }
@@ -122,6 +147,10 @@ impl Archive {
     /// Estimates the requests with which one backup lists a store that has these objects.
     #[must_use]
     pub fn listings_of_a_backup(names: &BTreeSet<Name>) -> usize {
+        if names.last().is_some_and(|name| name.attempt >= PACKS_FROM) {
+            // The newest subfolder, and at times another folder.
+            return 2;
+        }
         let mut sizes = BTreeMap::<_, usize>::new();
         names.iter().for_each(|name| *sizes.entry(name.subfolder()).or_default() += 1);
         let top = sizes.remove(&None).unwrap_or(1).div_ceil(NAMES_IN_A_LISTING);
@@ -134,6 +163,18 @@ impl Archive {
     /// # Errors
     /// See [`Archive`].
     pub async fn copy_chunk(&self, to: &Self, chunk: &Chunk) -> Result<Result<(), String>, BackupError> {
+        self.copy_chunks(to, std::slice::from_ref(chunk)).await
+    }
+
+    /// Checks chunks of one object, and copies them to another store. The other chunks of a pack are left out.
+    ///
+    /// # Errors
+    /// See [`Archive`].
+    pub async fn copy_chunks(&self, to: &Self, chunks: &[Chunk]) -> Result<Result<(), String>, BackupError> {
+        let Some(chunk) = chunks.first() else { return Ok(Ok(())) };
+        if chunk.name.is_pack() {
+            return self.copy_from_pack(to, chunk.name, chunks).await;
+        }
         match self.chunk(chunk).await? {
             Ok(bytes) => to.put_whole(chunk.name, bytes).await.map(Ok),
             Err(why) => Ok(Err(why)),

@@ -5,8 +5,11 @@
 use crate::consistent_cut::{self, Cut, Mode, Participants};
 use crate::driver::Driver;
 use crate::error::BackupError;
-use crate::format::{Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, SUBFOLDERS_FROM, partitions, seal};
+use crate::format::{
+    Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, PACKS_FROM, SUBFOLDERS_FROM, partitions, seal,
+};
 use crate::kept::{Kept, Point};
+use crate::merge_rules::{Rules, pack_attempts};
 use crate::messages::{Call, Step, Task};
 use crate::shard_steps::COPY_WITHIN;
 use crate::transaction_hold::HOLD_MAX;
@@ -14,14 +17,16 @@ use crate::trash;
 use crate::unused_objects::Listing;
 use coreline_cluster::controller::records::encode_image;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
-use coreline_config::tiering::is_enabled;
+use coreline_config::tiering::{OBJECT_BYTES, is_enabled};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_io::Runtime;
 use futures_util::future::join_all;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-const TASKS_IN_A_CALL: usize = 1024;
+/// Each call ends with a pack on each shard, so calls are large. A partition counts as this many chunks, besides those that it has.
+const CHUNKS_IN_A_CALL: usize = 1 << 18;
+const CHUNKS_OF_A_TASK: usize = 32;
 const CHUNK_MISSING: &str = "a chunk is missing from the object store: it was deleted, or written to another store";
 const REPLACED: &str = "another broker or a restore has changed the backup";
 
@@ -47,7 +52,7 @@ struct Written {
 #[derive(Default)]
 pub(crate) struct Known {
     /// The indexes of the last complete backup and of a later partial one, and the topics of both.
-    complete: Option<Name>,
+    pub(crate) complete: Option<Name>,
     pub(crate) partial: Option<Name>,
     topics: BTreeSet<TopicId>,
     /// The trash of the complete backup, with the times of the deletions.
@@ -114,6 +119,7 @@ impl<R: Runtime> Driver<R> {
         let head = self.claim().await?;
         self.note_progress();
         let attempt = head.attempt;
+        self.findings.borrow_mut().note_purges(&head.additions.kept);
         let Written { latest, backup, shortfall, cut, listing } =
             self.showing_life(attempt, self.write(attempt, mode)).await?;
         let kept = self.publish(head, latest, backup, &cut).await?;
@@ -140,7 +146,7 @@ impl<R: Runtime> Driver<R> {
         let _ = participants.ask(Step::End, HOLD_MAX).await;
         let mut cut = taken?;
         let checked = self.known.borrow().checked;
-        let listing = self.list(checked).await?;
+        let listing = self.list(checked, attempt).await?;
         self.check_objects(attempt, &listing, &mut cut.gaps).await;
         let (backup, shortfall) = self.assemble(&cut);
         if let Some(why) = shortfall.as_ref().filter(|_| mode == Mode::Strict) {
@@ -191,15 +197,21 @@ impl<R: Runtime> Driver<R> {
         head.deleted.retain(|id| image.topic_by_id(*id).is_none());
         let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
         head.additions.trashed = trash::note(self.known.borrow().trashed(&image));
+        let first_attempt = match &image.features {
+            levels if levels.has_formats_of_0_5() => PACKS_FROM,
+            levels if levels.has_recorded_decisions() => SUBFOLDERS_FROM,
+            _ => 0,
+        };
         let head = Head {
-            attempt: head.attempt.max(if image.features.has_recorded_decisions() { SUBFOLDERS_FROM } else { 0 }) + 1,
+            attempt: head.attempt.max(first_attempt) + 1,
             written_ms: self.rt.wall_ms(),
             interval_ms: i64::try_from(self.schedule.interval.as_millis()).unwrap_or(i64::MAX),
             metadata_index: image.index,
             deleted: deleted.into_iter().collect(),
             ..head
         };
-        self.archive.put_head(&head, version).await?.ok_or_else(|| REPLACED.to_owned())?;
+        let claimed = self.archive.put_head(&head, version).await?.ok_or_else(|| REPLACED.to_owned())?;
+        self.claimed_version.set(Some(claimed));
         Ok(head)
     }
 
@@ -225,18 +237,19 @@ impl<R: Runtime> Driver<R> {
     /// Extends all chains to the cut. Returns the partitions for which that has failed.
     async fn copy(&self, attempt: u64, Cut { image, ends, gaps, .. }: &Cut) -> Gaps {
         let mut tasks: BTreeMap<BrokerId, VecDeque<Task>> = BTreeMap::new();
-        let is_kept = self.keeps(image);
+        let has_packs = attempt >= PACKS_FROM && image.features.has_formats_of_0_5();
+        let pack_attempts = has_packs.then(|| pack_attempts(self.schedule.interval));
+        let rules = Rules { attempt, chunk_bytes: OBJECT_BYTES as u64, pack_attempts };
         self.known.borrow_mut().chains.retain(|id, _| image.partition(*id).is_some());
         for (id, cut) in ends {
             self.rt.yield_if_due().await;
             let (Some(topic), Some(partition)) = (image.topic_by_id(id.topic), image.partition(*id)) else { continue };
             let (is_tiered, known) = (is_enabled(&topic.configs), self.known.borrow());
-            let wanted = (if is_tiered { cut.stable } else { cut.start }, cut.end, cut.epoch, is_tiered);
             let chain = known.chains.get(id);
             let is_current = |chain: &Chain| {
-                // Only the leader knows whether tiered records have expired. It needs no request to tell.
-                let may_expire = is_kept && !chain.tiered_offsets().is_empty();
-                (chain.start, chain.end, chain.checked_in, chain.tiered.is_some()) == wanted && !may_expire
+                let has_all = (chain.start, chain.end, chain.checked_in) == (cut.start, cut.end, cut.epoch);
+                // Only the leader knows what tiered storage has uploaded or deleted. It needs no request to tell.
+                has_all && !is_tiered && chain.tiered.is_none() && rules.due(*id, chain).is_none()
             };
             if !chain.is_some_and(is_current) {
                 let task = Task { id: *id, cut: *cut, is_tiered, chain: chain.cloned().unwrap_or_default() };
@@ -250,17 +263,26 @@ impl<R: Runtime> Driver<R> {
             }
         }
         let has_gaps = Cell::new(!gaps.is_empty());
-        let copies = tasks.into_iter().map(|(broker, tasks)| self.copy_on(broker, attempt, tasks, &has_gaps));
+        let copies = tasks.into_iter().map(|(broker, tasks)| self.copy_on(broker, rules, tasks, &has_gaps));
         join_all(copies).await.into_iter().flatten().collect()
     }
 
     /// `has_gaps` is shared by all brokers: once it is set, the attempt cannot complete.
-    async fn copy_on(&self, broker: BrokerId, attempt: u64, mut left: VecDeque<Task>, has_gaps: &Cell<bool>) -> Gaps {
-        let mut gaps = Gaps::new();
+    async fn copy_on(&self, broker: BrokerId, rules: Rules, mut left: VecDeque<Task>, has_gaps: &Cell<bool>) -> Gaps {
+        let (attempt, mut gaps) = (rules.attempt, Gaps::new());
         while !left.is_empty() {
-            let tasks: Vec<Task> = left.drain(..left.len().min(TASKS_IN_A_CALL)).collect();
-            let mut report =
-                self.cluster.call(broker, &Call { attempt, step: Step::Copy(tasks.clone()) }, COPY_WITHIN).await;
+            let (mut tasks, mut size) = (Vec::new(), 0);
+            while size < CHUNKS_IN_A_CALL
+                && let Some(task) = left.pop_front()
+            {
+                size += CHUNKS_OF_A_TASK + task.chain.chunks.len();
+                tasks.push(task);
+            }
+            let step = match rules.pack_attempts {
+                Some(attempts) => Step::Pack(tasks.clone(), attempts),
+                None => Step::Copy(tasks.clone()),
+            };
+            let mut report = self.cluster.call(broker, &Call { attempt, step }, COPY_WITHIN).await;
             let mut tasks: BTreeMap<_, _> = tasks.into_iter().map(|task| (task.id, task)).collect();
             let failure = report.general_failure().cloned();
             for (id, chain, is_complete) in report.chains {
@@ -309,6 +331,7 @@ impl<R: Runtime> Driver<R> {
         let (known, now, image) = (self.known.borrow(), self.cluster.image(), &cut.image);
         let (time_ms, split, defaults) = (cut.time_ms, cut.split.clone(), self.cluster.defaults(image));
         let (mut chains, mut details) = (BTreeMap::new(), Details { time_ms, split, defaults, ..Details::default() });
+        let mut stable = BTreeMap::new();
         for id in partitions(image) {
             let chain = if let Some(why) = cut.gaps.get(&id) {
                 // The head will list a topic that was deleted meanwhile.
@@ -320,13 +343,16 @@ impl<R: Runtime> Driver<R> {
                 if chain.tiered.is_none() && chain.start > ends.start {
                     details.purged.insert(id, chain.start - ends.start);
                 }
+                if chain.tiered.is_some() && chain.start < ends.stable && image.features.has_recorded_decisions() {
+                    stable.insert(id, ends.stable);
+                }
                 chain.clone()
             };
             chains.insert(id, chain);
         }
         let shortfall = details.shortfall(&now);
         let details = image.features.has_recorded_decisions().then_some(details);
-        (Backup { metadata: encode_image(image).into(), chains, details }, shortfall)
+        (Backup { metadata: encode_image(image).into(), chains, details, stable }, shortfall)
     }
 
     /// Returns true if new backups are kept.
@@ -338,10 +364,15 @@ impl<R: Runtime> Driver<R> {
     async fn publish(&self, mut head: Head, latest: Latest, backup: Backup, cut: &Cut) -> Result<Kept, BackupError> {
         let metadata_index = cut.image.index;
         assert_eq!(latest.index.attempt, head.attempt, "only the last attempt may publish a backup");
-        // A refresh has changed the version, perhaps without a response. Any other change ends the attempt.
-        let stored = self.archive.head().await?;
-        let is_as_claimed = |stored: &Head| Head { written_ms: head.written_ms, ..stored.clone() } == head;
-        let (_, version) = stored.filter(|(stored, _)| is_as_claimed(stored)).ok_or_else(|| REPLACED.to_owned())?;
+        let version = match self.claimed_version.take() {
+            Some(version) => version,
+            None => {
+                // A refresh has changed the version, perhaps without a response. Any other change ends the attempt.
+                let is_as_claimed = |stored: &Head| Head { written_ms: head.written_ms, ..stored.clone() } == head;
+                let stored = self.archive.head().await?.filter(|(stored, _)| is_as_claimed(stored));
+                stored.ok_or_else(|| REPLACED.to_owned())?.1
+            }
+        };
         if backup.is_partial() {
             head.additions.partial = Some(latest);
         } else {

@@ -19,7 +19,7 @@ use crate::unused_objects::Findings;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_io::objects::ObjectError;
+use coreline_io::objects::{ObjectError, Version};
 use coreline_jobs::Job;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::LocalBoxFuture;
@@ -75,8 +75,12 @@ pub struct Driver<R: Runtime> {
     pub(crate) known: RefCell<Known>,
     pub(crate) findings: RefCell<Findings>,
     pub(crate) scans: RefCell<Scans>,
-    /// The older subfolder that was listed last.
-    pub(crate) last_listed: Cell<u64>,
+    /// The version of the head after the last claim, unless a refresh may have changed it.
+    pub(crate) claimed_version: Cell<Option<Version>>,
+    /// An operator waits for a backup of this time or later. The flag is true until the driver has seen that.
+    pub(crate) wanted: Cell<(i64, bool)>,
+    /// Why the last attempt has failed, if it has.
+    pub(crate) failure: RefCell<Option<BackupError>>,
     /// The time of the last complete backup, unless it has lost an object.
     pub(crate) latest_ms: Cell<Option<i64>>,
     /// The attempts since the last complete backup.
@@ -95,7 +99,8 @@ impl<R: Runtime> std::fmt::Debug for Driver<R> {
 impl<R: Runtime> Driver<R> {
     /// Creates a driver, without a request.
     pub fn new(rt: R, archive: Archive, cluster: Rc<dyn Cluster>, schedule: Schedule, job: Job) -> Self {
-        let (known, findings, scans, last_listed, latest_ms, failures, long_attempts) = Default::default();
+        let (known, findings, scans, claimed_version, wanted, failure, latest_ms, failures, long_attempts) =
+            Default::default();
         Self {
             rt,
             archive,
@@ -104,7 +109,9 @@ impl<R: Runtime> Driver<R> {
             known,
             findings,
             scans,
-            last_listed,
+            claimed_version,
+            wanted,
+            failure,
             latest_ms,
             failures,
             long_attempts,
@@ -135,6 +142,11 @@ impl<R: Runtime> Driver<R> {
                 continue;
             }
             let (image, began) = (self.cluster.image(), self.rt.now());
+            let (wanted_ms, is_unseen) = self.wanted.replace((self.wanted.get().0, false));
+            if is_unseen && self.latest_ms.get() < Some(wanted_ms) {
+                backoff.reset();
+                due = began;
+            }
             // The head must list a deleted topic soon, so that a restore does not bring it back.
             let is_new = std::mem::replace(&mut seen, image.index) != image.index;
             if began < due && !(is_new && self.known.borrow().has_deletions(&image)) {
@@ -198,11 +210,13 @@ impl<R: Runtime> Driver<R> {
     /// Notes that no backup is overdue here.
     fn rest(&self) {
         self.failures.set(0);
+        self.failure.take();
         self.long_attempts.take();
         self.job.idle();
     }
 
     fn note_failure(&self, why: &BackupError) {
+        self.failure.replace(Some(why.clone()));
         let is_refused = matches!(why, BackupError::Store(ObjectError::Refused(_)));
         let next_step = if is_refused { CHECK_ACCESS } else { REMOVE_CAUSE };
         let is_brief = !is_refused && self.failures.get() < BRIEF_FAILURES;

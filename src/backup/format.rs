@@ -1,6 +1,9 @@
 //! The formats of a backup. A chunk holds Kafka's batches, unchanged. The head and an index are a magic number, the fields in
 //! the encoding of `postcard`, and a CRC-32C of both.
 //!
+//! From level 2 of `coreline.format.version` on, small chunks share [packs](crate::packs). The entry of such a chunk ends with its
+//! position, and the head has another magic number, so that release 0.4.0 refuses the store.
+//!
 //! Fields that release b1b18319 lacks are [appended]. That release ignores them, and they are left out while they are empty.
 
 use crate::kept::Kept;
@@ -11,12 +14,13 @@ use coreline_cluster::controller::records::decode_records;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_formats::sealed::{self, Malformed};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
-use std::collections::BTreeMap;
+use serde::de::{self, DeserializeOwned, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 pub(crate) const HEAD: &[u8; 4] = b"CBH1";
+pub(crate) const HEAD_WITH_PACKS: &[u8; 4] = b"CBH2";
 pub(crate) const INDEX: &[u8; 4] = b"CBI1";
 
 pub(crate) fn seal(magic: &[u8; 4], value: &impl Serialize) -> Bytes {
@@ -38,16 +42,28 @@ const INDEX_MARK: u64 = 0xffff << 48;
 
 /// From level 1 of `coreline.format.version` on, attempts have at least this number, and write their chunks to subfolders.
 pub(crate) const SUBFOLDERS_FROM: u64 = 1_000_000_000;
+/// From level 2 on, attempts have at least this number. They write their indexes to subfolders, too, and may write packs.
+pub(crate) const PACKS_FROM: u64 = 2_000_000_000;
 /// How many attempts share a subfolder. This bounds the size of a listing, however many backups are kept.
-const SUBFOLDER_ATTEMPTS: u64 = 64;
-const _: () = assert!(SUBFOLDERS_FROM.is_multiple_of(SUBFOLDER_ATTEMPTS));
+pub(crate) const SUBFOLDER_ATTEMPTS: u64 = 64;
+const _: () =
+    assert!(SUBFOLDERS_FROM.is_multiple_of(SUBFOLDER_ATTEMPTS) && PACKS_FROM.is_multiple_of(SUBFOLDER_ATTEMPTS));
+
+/// What a pack holds. The value is the first 3 bits of the random number in its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PackKind {
+    /// Records that no earlier backup has.
+    Fresh = 0b100,
+    /// Chunks that were merged from fresh ones.
+    Merged = 0b101,
+}
 
 /// Returns the first attempt of the subfolder that an attempt writes to.
 pub(crate) const fn subfolder_of(attempt: u64) -> u64 {
     attempt - attempt % SUBFOLDER_ATTEMPTS
 }
 
-/// The name of a chunk or an index.
+/// The name of an object: a chunk, a pack or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Name {
     /// The attempt that wrote it. If a backup of this or a later attempt does not name the object, no later one will.
@@ -70,6 +86,22 @@ impl Name {
         Self { attempt, random: random >> 1 }
     }
 
+    pub(crate) const fn of_pack(attempt: u64, kind: PackKind, random: u64) -> Self {
+        assert!(attempt >= PACKS_FROM, "the name would not be taken for that of a pack");
+        Self { attempt, random: ((kind as u64) << 61) | (random >> 3) }
+    }
+
+    pub(crate) fn pack_kind(self) -> Option<PackKind> {
+        let is_marked = |kind: &PackKind| self.attempt >= PACKS_FROM && self.random >> 61 == *kind as u64;
+        [PackKind::Fresh, PackKind::Merged].into_iter().find(is_marked)
+    }
+
+    /// Returns true if the object may hold chunks of several partitions.
+    #[must_use]
+    pub fn is_pack(self) -> bool {
+        self.pack_kind().is_some()
+    }
+
     /// Returns true if the name is marked as that of an index. Release b1b18319 sets the mark only by chance.
     #[must_use]
     pub const fn is_marked_as_index(self) -> bool {
@@ -78,7 +110,8 @@ impl Name {
 
     /// Returns the subfolder of `backup/` that has the object, if it is in one.
     pub(crate) fn subfolder(self) -> Option<u64> {
-        (self.attempt >= SUBFOLDERS_FROM && !self.is_marked_as_index()).then(|| subfolder_of(self.attempt))
+        let from = if self.is_marked_as_index() { PACKS_FROM } else { SUBFOLDERS_FROM };
+        (self.attempt >= from).then(|| subfolder_of(self.attempt))
     }
 
     /// Returns `None` for any name that this program would not have given.
@@ -90,10 +123,10 @@ impl Name {
     }
 }
 
-/// An object with the batches of the offsets `base..end`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The batches of the offsets `base..end`: an object, or a part of a pack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Chunk {
-    /// Its name.
+    /// The name of its object.
     pub name: Name,
     /// Its first offset.
     pub base: i64,
@@ -102,6 +135,50 @@ pub struct Chunk {
     /// Its size.
     pub bytes: u64,
     pub(crate) checksum: u32,
+    /// Where it begins in its object. It is stored only if that is a pack, and is 0 otherwise.
+    pub(crate) position: u64,
+}
+
+impl Chunk {
+    /// Returns its bytes within its object.
+    pub(crate) const fn span(&self) -> std::ops::Range<u64> {
+        self.position..self.position.saturating_add(self.bytes)
+    }
+}
+
+impl Serialize for Chunk {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let fields = (self.name, self.base, self.end, self.bytes, self.checksum);
+        if self.name.is_pack() { (fields, self.position).serialize(out) } else { (fields,).serialize(out) }
+    }
+}
+
+impl<'de> Deserialize<'de> for Chunk {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        struct Fields;
+
+        impl<'de> Visitor<'de> for Fields {
+            type Value = Chunk;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a chunk")
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut input: A) -> Result<Chunk, A::Error> {
+                let short = |len| de::Error::invalid_length(len, &self);
+                let (name, base, end, bytes, checksum): (Name, _, _, _, _) =
+                    input.next_element()?.ok_or_else(|| short(0))?;
+                let position = if name.is_pack() { input.next_element()?.ok_or_else(|| short(1))? } else { 0 };
+                Ok(Chunk { name, base, end, bytes, checksum, position })
+            }
+        }
+
+        input.deserialize_tuple(2, Fields)
+    }
+}
+
+pub(crate) fn bytes_of(chunks: &[Chunk]) -> u64 {
+    chunks.iter().fold(0, |sum, chunk| sum.saturating_add(chunk.bytes))
 }
 
 /// What tiered storage had of a partition when it was backed up.
@@ -124,7 +201,7 @@ pub struct Chain {
     pub(crate) last_epoch: LeaderEpoch,
     /// The leader epoch in which the chain was last compared with the log.
     pub(crate) checked_in: LeaderEpoch,
-    /// The attempt that began to read the log from its start. Only that one may read what compaction has changed.
+    /// The attempt that began to read the log from its start. Only that one may miss expired tombstones.
     pub(crate) begun_in: u64,
     /// Present if the partition is tiered.
     pub tiered: Option<Tiered>,
@@ -142,7 +219,7 @@ impl Chain {
     /// Returns the size of the chunks.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.chunks.iter().fold(0, |sum, chunk| sum.saturating_add(chunk.bytes))
+        bytes_of(&self.chunks)
     }
 
     /// Returns true if the chunks are in order, do not overlap, and end within `start..=end`.
@@ -193,6 +270,10 @@ pub struct Backup {
     /// A backup without them is complete.
     #[serde(deserialize_with = "appended", skip_serializing_if = "Option::is_none")]
     pub details: Option<Details>,
+    /// The last stable offset of each tiered partition that has chunks. It is empty without `details`, and release 0.4.0
+    /// ignores it.
+    #[serde(deserialize_with = "appended", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) stable: BTreeMap<PartitionId, i64>,
 }
 
 impl Backup {
@@ -217,17 +298,21 @@ impl Backup {
         self.details.as_ref().is_some_and(|details| !details.gaps.is_empty() || details.split.is_some())
     }
 
-    /// Returns the least number of writes that have uploaded the records which `earlier` lacks. Tiered records take an object and
-    /// the manifest.
+    /// Returns the least number of writes that have uploaded the records which `earlier` lacks.
     #[must_use]
     pub fn writes_since(&self, earlier: &Self) -> usize {
-        let of_chain = |(id, chain): (&PartitionId, &Chain)| {
-            let before = earlier.chains.get(id);
-            let last = before.and_then(|before| before.chunks.iter().map(|chunk| chunk.name.attempt).max());
-            let has_tiered = chain.tiered.is_some() && chain.start > before.map_or(0, |before| before.start);
-            chain.chunks.iter().filter(|chunk| Some(chunk.name.attempt) > last).count() + 2 * usize::from(has_tiered)
-        };
-        self.chains.iter().map(of_chain).sum()
+        let last = earlier.chunks().map(|(_, chunk)| chunk.name.attempt).max();
+        let names = self.chunks().map(|(_, chunk)| chunk.name);
+        names.filter(|name| Some(name.attempt) > last).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Returns the offsets of a tiered partition that its chunks bring back unchanged, and the leader epoch that it had then.
+    /// Tiered storage may have uploaded them after the backup.
+    #[must_use]
+    pub fn stable_in_chunks(&self, id: PartitionId) -> Option<(std::ops::Range<i64>, LeaderEpoch)> {
+        let chain = self.chains.get(&id)?;
+        let offsets = chain.start..*self.stable.get(&id)?;
+        (!offsets.is_empty()).then_some((offsets, chain.checked_in))
     }
 
     /// Returns all chunks.
@@ -294,6 +379,24 @@ pub struct Additions {
 }
 
 impl Head {
+    pub(crate) fn encode(&self) -> Bytes {
+        seal(if self.attempt >= PACKS_FROM { HEAD_WITH_PACKS } else { HEAD }, self)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        unseal(if bytes.starts_with(HEAD_WITH_PACKS) { HEAD_WITH_PACKS } else { HEAD }, bytes)
+    }
+
+    /// Records that a purge has given up the earliest kept backups, or else a topic. The cluster then also erases those records
+    /// from the packs that it still needs.
+    pub fn note_purge(&mut self, is_of_topic: bool) {
+        let oldest = self.additions.kept.points.first().filter(|_| !is_of_topic);
+        let through = oldest.map_or(self.attempt, |oldest| oldest.index.attempt);
+        if self.attempt >= PACKS_FROM {
+            self.additions.kept.erase_through(through);
+        }
+    }
+
     /// Returns the head of an export of `latest` that leaves these topics out. No cluster writes there, so it counts as dead.
     #[must_use]
     pub fn exported(&self, latest: Option<Latest>, deleted: Vec<TopicId>) -> Self {

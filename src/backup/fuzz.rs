@@ -1,6 +1,9 @@
 //! The fuzz target for what is read from the object store and from other brokers.
 
-use crate::format::{Additions, Backup, Chain, Chunk, Details, HEAD, Head, INDEX, Name, seal, unseal};
+use crate::format::{
+    Additions, Backup, Chain, Chunk, Details, HEAD, Head, INDEX, Name, PACKS_FROM, PackKind, seal, unseal,
+};
+use crate::inquiries::{self, BackupState, Inquiry};
 use crate::messages::{Call, MESSAGE, Report, Step, decode, encode};
 use crate::{Kept, Limits, Plan, Point, Rebuild};
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
@@ -15,8 +18,12 @@ pub fn fuzz(bytes: &[u8]) {
         let body = [magic, bytes].concat();
         [&body[..], &crc32c::crc32c(&body).to_be_bytes()].concat()
     };
-    let _ = (unseal::<Head>(HEAD, bytes), unseal::<Head>(HEAD, &framed(HEAD)).map(|head| head.obstacle(0)));
-    let _ = unseal::<Backup>(INDEX, &framed(INDEX)).map(|backup| backup.image());
+    let _ = (Head::decode(bytes), Head::decode(&framed(HEAD)).map(|head| head.obstacle(0)));
+    let _ = unseal::<Backup>(INDEX, &framed(INDEX)).map(|backup| {
+        backup.chunks().for_each(|(_, chunk)| _ = crate::archive::checked(chunk, bytes, 0));
+        backup.image()
+    });
+    let _ = (Inquiry::decode(&framed(inquiries::INQUIRY)), BackupState::decode(&framed(inquiries::STATE)));
     let _ = (decode::<Call>(&framed(MESSAGE)), decode::<Report>(&framed(MESSAGE)));
     let _ = Name::parse(&String::from_utf8_lossy(bytes));
     let (id, chain) = (PartitionId::default(), Chain { start: 1, end: 1000, ..Chain::default() });
@@ -37,11 +44,13 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let additions = Additions { partial: Some(Default::default()), kept, ..Additions::default() };
     let head = Head { latest: Some(Default::default()), restore: Some(Plan::default()), additions, ..Head::default() };
     let details = Some(Details { gaps: [(PartitionId::default(), "a".to_owned())].into(), ..Details::default() });
-    let chain = Chain { chunks: vec![Chunk::default()], ..Chain::default() };
-    let backup = Backup { metadata: Vec::new(), chains: [(PartitionId::default(), chain)].into(), details };
+    let packed = Chunk { name: Name::of_pack(PACKS_FROM, PackKind::Fresh, 0), position: 3, ..Chunk::default() };
+    let chain = Chain { chunks: vec![Chunk::default(), packed], ..Chain::default() };
+    let backup = Backup { chains: [(PartitionId::default(), chain)].into(), details, ..Backup::default() };
     let call = Call { attempt: 1, step: Step::Copy(Vec::new()) };
     let sealed = [seal(HEAD, &head), seal(INDEX, &backup), encode(&call), encode(&Report::failed("a".to_owned()))];
     let batch = BatchBuilder::default().push(5, Some(&[0, 2, 0, 0]), Some(b"a")).build(Offset(1), LeaderEpoch(0));
-    let bodies = sealed.iter().map(|bytes| bytes[4..bytes.len() - 4].to_vec());
+    let of_operators = [Inquiry::Take { since_ms: 1 }.encode(), BackupState::default().encode()];
+    let bodies = sealed.iter().chain(&of_operators).map(|bytes| bytes[4..bytes.len() - 4].to_vec());
     bodies.chain([batch, Name::default().to_string().into_bytes()]).collect()
 }

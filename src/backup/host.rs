@@ -42,7 +42,12 @@ pub trait Local {
     fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>>;
     /// Reads some batches below the high watermark, from `offset` on.
     fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>>;
-    /// Lets tiered storage upload some of the records before `offset`, and describes what it has.
+    /// Returns the offset before which compaction may have removed tombstones or markers. It covers all finished reads.
+    fn removed_end(&self, _id: PartitionId) -> LocalBoxFuture<'_, Result<i64, String>> {
+        Box::pin(async { Ok(i64::MAX) })
+    }
+    /// Describes what tiered storage has, after it has uploaded some of the records before `offset`. Backups pass 0, and must
+    /// then not wait for any upload that is due.
     fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>>;
     /// Tells tiered storage which deleted records it must hold.
     fn hold_tiered(&self, holds: Holds);

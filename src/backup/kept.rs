@@ -1,7 +1,8 @@
 //! The earlier backups that are kept, each a *point* in time, and which of them are thinned out or expire.
 //!
 //! The gap between two points may grow to 1/16 of their age, so their number grows with the logarithm of the time that they
-//! cover: about 125 for a day of backups at an interval of a minute.
+//! cover: about 125 for a day of backups at an interval of a minute. A backup that is thinned out is no longer
+//! offered, but its objects stay as long as the point before it, because a restore may be reading them.
 
 use crate::format::Name;
 use coreline_cluster::controller::object_store::restore_of;
@@ -14,6 +15,8 @@ const AGE_PER_GAP: i64 = 16;
 const OUTAGE_MIN_MS: i64 = 5 * 60_000;
 /// So many of the points that precede the deletion of a topic are not thinned out, the newest first.
 const BEFORE_DELETIONS_MAX: usize = 16;
+/// In the place of a purged topic, this stands for whatever else was purged. No topic has this id.
+const ANY_RECORDS: TopicId = TopicId(uuid::Uuid::nil());
 
 /// A complete backup that is kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +46,8 @@ impl Point {
 pub struct Kept {
     /// The oldest first.
     pub points: Vec<Point>,
-    /// The deleted topics that were removed from the backups, each with the last attempt to which that applies.
+    /// The deleted topics that were removed from the backups, each with the last attempt to which that applies; and
+    /// [`ANY_RECORDS`].
     pub(crate) purged: BTreeMap<TopicId, u64>,
 }
 
@@ -68,7 +72,7 @@ impl Kept {
 
     /// Returns the topics that were removed from a backup.
     pub fn purged_of(&self, index: Name) -> impl Iterator<Item = TopicId> {
-        self.purged.keys().copied().filter(move |topic| self.is_purged(*topic, index))
+        self.purged.keys().copied().filter(move |topic| *topic != ANY_RECORDS && self.is_purged(*topic, index))
     }
 
     /// Removes a deleted topic from all points.
@@ -76,11 +80,21 @@ impl Kept {
         self.purged.extend(self.points.last().map(|last| (topic, last.index.attempt)));
     }
 
-    /// Returns the only point that must be asked whether an object of this attempt is needed, and the attempt of the one before.
-    pub(crate) fn first_since(&self, attempt: u64) -> Option<(u64, Name)> {
+    /// Records that of the objects up to an attempt, only what the points name may stay.
+    pub(crate) fn erase_through(&mut self, attempt: u64) {
+        let through = self.purged.entry(ANY_RECORDS).or_default();
+        *through = attempt.max(*through);
+    }
+
+    /// Returns the last attempt whose objects a purge concerns; 0 if there is none.
+    pub(crate) fn purged_through(&self) -> u64 {
+        self.purged.values().copied().max().unwrap_or(0)
+    }
+
+    /// Returns the only point that must be asked whether any point needs an object of this attempt.
+    pub(crate) fn first_since(&self, attempt: u64) -> Option<Name> {
         let at = self.points.partition_point(|point| point.index.attempt < attempt);
-        let before = at.checked_sub(1).map_or(0, |before| self.points[before].index.attempt);
-        self.points.get(at).map(|point| (before, point.index))
+        self.points.get(at).map(|point| point.index)
     }
 
     /// Keeps the points for longer if there has been no backup for long before `new`. The cluster may have been stopped to be
@@ -111,7 +125,9 @@ impl Kept {
             let age_ms = now_ms.saturating_sub(until.time_ms.max(point.time_ms));
             let is_pinned = point.precedes_deletion && pinned.is_some_and(|oldest| oldest.index <= point.index);
             let is_surplus = self.points.last().zip(next).is_some_and(|(before, next)| {
-                let is_alike = before.keep_ms == point.keep_ms && before.is_of(point.metadata_index);
+                // The point before must outlast it.
+                let is_covered = before.keep_ms == point.keep_ms && next.keep_ms >= point.keep_ms;
+                let is_alike = is_covered && before.is_of(point.metadata_index);
                 let gap_ms = next.time_ms.saturating_sub(before.time_ms);
                 let age_ms = age_ms.saturating_sub(outages_ms(&all[at + 1..], now_ms));
                 is_alike && next.is_of(point.metadata_index) && (0..=age_ms / AGE_PER_GAP).contains(&gap_ms)
@@ -121,7 +137,7 @@ impl Kept {
             }
         }
         let oldest = self.points.first().map_or(u64::MAX, |point| point.index.attempt);
-        self.purged.retain(|_, through| *through >= oldest);
+        self.purged.retain(|topic, through| *through >= oldest || *topic == ANY_RECORDS);
     }
 }
 
@@ -190,7 +206,7 @@ mod tests {
     fn a_shorter_setting_does_not_shorten_the_time_of_earlier_points() {
         let mut kept = Kept::default();
         (1..=2).for_each(|minute| back_up(&mut kept, minute, DAY_MS, false));
-        kept.purge(TopicId::default());
+        kept.purge(TopicId(uuid::Uuid::from_u128(9)));
         (3..1440).for_each(|minute| back_up(&mut kept, minute, MINUTE_MS, false));
         assert_eq!(Vec::from_iter(kept.points.iter().map(|point| point.index.attempt)), [1, 2, 1437, 1438, 1439]);
         assert_eq!([2, 1439].map(|attempt| kept.purged_of(Name::of_index(attempt, 0)).count()), [1, 0]);

@@ -16,6 +16,9 @@
 //! | `unused_objects` | deletes what no backup needs |
 //! | `defaults` | the settings of the brokers that a restore keeps |
 //! | `shard_steps`, `incremental_upload` | the part of each shard: reports offsets, uploads chunks |
+//! | `packs`, `merge_rules`, `merges` | objects that the small chunks of a shard share; when chunks are merged, and how |
+//! | `parallel_reads` | downloads many chunks with few requests |
+//! | `inquiries` | what operators ask of the driver |
 //! | `transaction_hold` | holds the commits of transactions back during a cut |
 //! | `host` | what a backup needs of a shard |
 //! | `restore_plan` | the nodes and the metadata of a restored cluster |
@@ -32,8 +35,13 @@ mod format;
 mod fuzz;
 mod host;
 mod incremental_upload;
+mod inquiries;
 mod kept;
+mod merge_rules;
+mod merges;
 mod messages;
+mod packs;
+mod parallel_reads;
 mod partition_rebuild;
 mod restore_plan;
 mod shard_steps;
@@ -54,6 +62,7 @@ pub use error::BackupError;
 pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, Name, Tiered};
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{Local, LogFacts};
+pub use inquiries::{BackupState, Inquiry};
 pub use kept::{Kept, Point};
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
 pub use partition_rebuild::{Files, Rebuild};

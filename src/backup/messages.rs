@@ -98,6 +98,8 @@ pub(crate) enum Step {
     End,
     /// Tells what the kept backups need. It is not part of an attempt, and is sent from level 1 of `coreline.format.version` on.
     Keep(Holds),
+    /// Takes the place of `Copy` from level 2 on. Chunks stay in packs for at most this many attempts.
+    Pack(Vec<Task>, u64),
 }
 
 /// A request of the driver.

@@ -1,7 +1,9 @@
 //! The part of one shard in a backup.
 
 use crate::archive::Archive;
+use crate::format::PACKS_FROM;
 use crate::host::Local;
+use crate::merge_rules::Rules;
 use crate::messages::{Call, Ends, Phase, Report, Step};
 use crate::transaction_hold::HOLD_MAX;
 use coreline_cluster::controller::ClusterImage;
@@ -22,7 +24,6 @@ pub(crate) const COPY_WITHIN: Duration = Duration::from_secs(300);
 pub(crate) struct Session {
     pub(crate) attempt: u64,
     last_call: Monotonic,
-    has_checked_store: bool,
     /// The partitions that were measured here, each with the token that pauses its compaction.
     pub(crate) measured: BTreeMap<PartitionId, Option<Rc<()>>>,
 }
@@ -63,6 +64,18 @@ impl<R: Runtime> Worker<R> {
         }
     }
 
+    /// Checks the object store if a call uploads. One shard does this for its broker, before the shards get a call of another one.
+    ///
+    /// # Errors
+    /// Why the broker must not upload.
+    pub async fn check_store_for(&self, call: &Call) -> Result<(), String> {
+        if matches!(call.step, Step::Copy(_) | Step::Pack(..)) { self.local.check_store().await } else { Ok(()) }
+    }
+
+    const fn rules(&self, attempt: u64, pack_attempts: Option<u64>) -> Rules {
+        Rules { attempt, chunk_bytes: self.chunk_bytes, pack_attempts }
+    }
+
     /// Handles a call.
     pub async fn serve(&self, call: &Call) -> Report {
         let mut report = Report::default();
@@ -97,13 +110,9 @@ impl<R: Runtime> Worker<R> {
             Step::Measure(phase) => self.measure(*attempt, *phase, report).await?,
             Step::Confirm => report.coordinators = self.local.coordinators().await?.unwrap_or_default(),
             Step::Release => self.release(),
-            Step::Copy(tasks) => {
-                if !self.session.borrow().has_checked_store {
-                    self.local.check_store().await?;
-                    self.session.borrow_mut().has_checked_store = true;
-                }
-                self.copy_all(*attempt, tasks, report).await;
-            }
+            Step::Copy(tasks) => self.copy_all(self.rules(*attempt, None), tasks, report).await,
+            Step::Pack(_, _) if *attempt < PACKS_FROM => return Err(format!("attempt {attempt} cannot have packs")),
+            Step::Pack(tasks, attempts) => self.copy_all(self.rules(*attempt, Some(*attempts)), tasks, report).await,
             Step::End => {
                 self.session.take();
                 self.release();

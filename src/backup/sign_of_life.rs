@@ -38,6 +38,7 @@ impl<R: Runtime> Driver<R> {
         if head.attempt == attempt && head.metadata_index <= self.cluster.image().index {
             // After the read, as in a claim.
             self.cluster.check_store().await?;
+            self.claimed_version.take();
             self.archive.put_head(&Head { written_ms: self.rt.wall_ms(), ..head }, Some(version)).await?;
         }
         Ok(())

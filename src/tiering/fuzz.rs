@@ -36,6 +36,7 @@ pub(crate) fn decode_all(bytes: &[u8]) -> usize {
     let name = Name { base: 0, sequence: 0, random: 0, is_page: true };
     let entry = Entry { name, level: 1, end: i64::MAX, ..Entry::default() };
     let block = Bytes::copy_from_slice(bytes);
+    let _ = crate::set_aside::parse_restored(bytes);
     let results = [
         Manifest::decode(&sealed).is_ok(),
         Owner::decode(&sealed).is_ok(),

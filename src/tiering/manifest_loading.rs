@@ -3,7 +3,7 @@
 //!
 //! | the manifest | the leader |
 //! | --- | --- |
-//! | is that of another incarnation | returns to the one that its own incarnation last had |
+//! | is that of another incarnation | returns to the one that its own incarnation last had, or begins anew if it had none |
 //! | is that of an earlier generation | begins anew, and sets the records aside while kept backups need them |
 //! | is missing, or older than the local log start | adds the objects that it does not name |
 //! | has more of the same records than the log | continues its log after them |
@@ -80,6 +80,14 @@ impl<R: Runtime> Tiers<R> {
         let stored = match &superseded {
             None => stored,
             Some(other) => Some(match self.bucket.saved_manifest(led.id, me.restore).await? {
+                Some((own, _)) if own == Manifest::default() => Manifest {
+                    leader_epoch: epoch,
+                    generation: led.term.generation,
+                    start: local.start,
+                    end: local.start,
+                    set_aside: other.all_entries().copied().collect(),
+                    ..own
+                },
                 Some((own, _)) => {
                     unnamed_from = own.sequence;
                     self.bucket.resume(led.id, own, other).await?

@@ -10,7 +10,8 @@
 //! given back   0..300, aside 200'..250'                0..300       0..250'
 //! ```
 //! A restore also takes back the manifests of partitions that are not tiered in its backup, to nothing. Otherwise, their records
-//! and their log start would become those of the restored partition once that is tiered.
+//! and their log start would become those of the restored partition once that is tiered. For the same reason, an incarnation that
+//! is the first to tier a partition saves an empty manifest for each of the others.
 
 use crate::TierError;
 use crate::bucket::Bucket;
@@ -221,6 +222,11 @@ impl Bucket {
     /// Saves a manifest for its incarnation, unless a later one is saved.
     pub(crate) async fn save_manifest(&self, id: PartitionId, manifest: &Manifest) -> Result<(), TierError> {
         self.save_as(id, &format!("{SAVED}{}", restore_of(manifest.metadata_index)), manifest).await
+    }
+
+    /// Records that the incarnation with this number of a restore has uploaded nothing.
+    pub(crate) async fn save_absence(&self, id: PartitionId, restore: u32) -> Result<(), TierError> {
+        self.put_if_absent(&self.key(id, &format!("{SAVED}{restore}")), Manifest::default().encode()).await
     }
 
     /// Saves the last manifest of a generation, unless a later one is saved.

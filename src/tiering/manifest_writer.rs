@@ -2,9 +2,6 @@
 //!
 //! After any failure of a manifest write, the leader does not know whether it took effect. It reads the manifest and writes it
 //! again, after which a write that is still under way cannot succeed.
-//!
-//! Stores bill each write. So while backups upload a partition, retention shares their write of the manifest, and the passes leave
-//! the partition alone unless it has at least an object's worth of work.
 
 use crate::TierError;
 use crate::host::Leadership;
@@ -23,9 +20,6 @@ use std::rc::Rc;
 /// The released target of these log messages.
 const LOGGER: &str = "coreline_tiering::writer";
 
-/// For so many intervals after a backup has uploaded records, the next one is expected.
-const BACKUP_WITHIN_INTERVALS: u32 = 10;
-
 impl<R: Runtime> Tiers<R> {
     pub(crate) fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
         self.logs.leadership(led.id).filter(|now| now.term() == led.term).ok_or(TierError::NotLeader)
@@ -37,28 +31,12 @@ impl<R: Runtime> Tiers<R> {
 
     /// Does what is due for a partition. Returns true if it has more to upload.
     pub(crate) async fn work_on(&self, led: &Led) -> Result<bool, TierError> {
-        if self.may_wait_for_backup(led).await? {
-            return Ok(false);
-        }
-        led.sweep_expired();
         let uploaded = self.upload_some(led, 0, || led.job.advanced()).await;
         // Retention must also work if an upload cannot: the bucket may be full, or a local batch corrupt.
         if led.version.borrow().is_some() {
             self.apply_retention(led).await?;
         }
         uploaded
-    }
-
-    /// Returns true if a backup is expected soon, and little is due for upload or for local deletion.
-    async fn may_wait_for_backup(&self, led: &Led) -> Result<bool, TierError> {
-        let within = self.options.interval.saturating_mul(BACKUP_WITHIN_INTERVALS);
-        if led.backed_up.get().is_none_or(|at| self.rt.now().since(at) >= within) {
-            return Ok(false);
-        }
-        let local = self.local(led).await?;
-        let Some(manifest) = self.claimed(led, &local) else { return Ok(false) };
-        let due: u64 = local.segments.iter().filter(|(base, _)| *base < local.due).map(|(_, size)| size).sum();
-        Ok(due.max(lag(&local, manifest.end).1) < self.options.object_bytes as u64)
     }
 
     /// Returns the manifest if this leader has claimed it, and it still fits the local log.
@@ -93,6 +71,13 @@ impl<R: Runtime> Tiers<R> {
                 return Err(Standing::Taken(None).refusal(me, self.bucket.cluster_id()).expect("a refusal"));
             }
             self.bucket.save_manifest(led.id, other).await?;
+        }
+        if version.is_none() && led.summaries.borrow().is_empty() {
+            // The folder is empty, so no other incarnation has tiered the partition.
+            let last_restore = owner.map_or(me.restore, |owner| owner.last_restore);
+            for restore in (0..=last_restore).filter(|restore| *restore != me.restore) {
+                self.bucket.save_absence(led.id, restore).await?;
+            }
         }
         if let Some(old) = &given_up {
             self.bucket.save_generation(led.id, old).await?;

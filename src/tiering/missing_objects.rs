@@ -2,13 +2,32 @@
 
 use crate::TierError;
 use crate::bucket::Bucket;
-use crate::manifest::{Entry, Manifest, Walk};
+use crate::manifest::{Entry, Manifest, Name, Walk};
 use coreline_formats::ids::PartitionId;
 use coreline_io::objects::ObjectError;
-use std::collections::BTreeSet;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+const REQUESTS_AT_ONCE: usize = 16;
+
 impl Bucket {
+    /// Downloads the intact pages among some entries of a manifest, unless they have expired.
+    async fn pages_among(
+        &self,
+        id: PartitionId,
+        manifest: &Manifest,
+        entries: &[Entry],
+    ) -> Result<BTreeMap<Name, Vec<Entry>>, TierError> {
+        let read = async |page: &Entry| match self.entries_of(id, page).await {
+            Err(TierError::Corrupt(_)) => Ok(None),
+            entries => entries.map(|entries| Some((page.name, entries))),
+        };
+        let pages = entries.iter().filter(|entry| entry.name.is_page && entry.end > manifest.held_start());
+        let read: Vec<_> = stream::iter(pages).map(read).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await?;
+        Ok(read.into_iter().flatten().collect())
+    }
+
     /// Returns the objects of the log that exist, and the offsets of the others.
     async fn inventory(
         &self,
@@ -16,18 +35,19 @@ impl Bucket {
         manifest: &Manifest,
     ) -> Result<(Vec<Entry>, Vec<Range<i64>>), TierError> {
         let (mut names, mut present, mut missing) = (BTreeSet::new(), Vec::new(), Vec::<Range<i64>>::new());
-        for subfolder in self.subfolders(id).await? {
-            names.extend(self.names(id, subfolder).await?);
+        let listings = stream::iter(self.subfolders(id).await?).map(|subfolder| self.names(id, subfolder));
+        let mut listings = listings.buffer_unordered(REQUESTS_AT_ONCE);
+        while let Some(listed) = listings.try_next().await? {
+            names.extend(listed);
         }
+        let mut pages = self.pages_among(id, manifest, &manifest.entries).await?;
         let mut walk = Walk::after(&manifest.entries, manifest.held_start());
         while let Some(entry) = walk.next_entry() {
             if entry.name.is_page {
-                match self.entries_of(id, &entry).await {
-                    Err(TierError::Corrupt(_)) => {}
-                    entries => {
-                        walk.descend(entries?);
-                        continue;
-                    }
+                if let Some(entries) = pages.remove(&entry.name) {
+                    pages.extend(self.pages_among(id, manifest, &entries).await?);
+                    walk.descend(entries);
+                    continue;
                 }
             } else if names.contains(&entry.name) {
                 present.push(entry);

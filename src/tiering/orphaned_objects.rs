@@ -19,9 +19,6 @@ const DELETIONS_AT_ONCE: usize = 8;
 /// A search of all subfolders waits one more interval for this many writes of the manifest, up to [`INTERVALS_MAX`].
 const WRITES_PER_INTERVAL: u64 = 16_384;
 const INTERVALS_MAX: u64 = 120;
-/// Small objects that expire with each backup are deleted together, because a sweep makes 4 requests: after [`INTERVALS_MAX`], or
-/// once they are as large as this many full objects.
-const EXPIRED_OBJECTS_MAX: u64 = 8;
 
 /// What a subfolder holds.
 pub(crate) struct Survey {
@@ -126,12 +123,6 @@ impl<R: Runtime> Tiers<R> {
                     return Err(error);
                 }
             }
-        }
-        if let Some((since, bytes)) = led.expired.get()
-            && (now.since(since) >= self.options.interval.saturating_mul(INTERVALS_MAX as u32)
-                || bytes >= EXPIRED_OBJECTS_MAX * self.options.object_bytes as u64)
-        {
-            led.sweep_expired();
         }
         if led.orphans.get() == Orphans::None || led.sweep.borrow().is_some() {
             return Ok(());

@@ -191,7 +191,10 @@ impl<R: Runtime> Tiers<R> {
                 self.test_writes().await?;
                 match standing {
                     Standing::Owned(owner) => {
-                        self.proof.owner.set(owner);
+                        if self.proof.owner.replace(owner).is_some_and(|before| Some(before) != owner) {
+                            // It may be another store now, although no check has seen the old one go.
+                            self.all_led().iter().for_each(|led| drop(led.version.take()));
+                        }
                         self.proof.holds.set(true);
                         return Ok(owner);
                     }

@@ -2,14 +2,24 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
-use crate::manifest::{Entry, Manifest, Walk};
+use crate::manifest::{Entry, Manifest, Name, Walk};
+use crate::manifest_rewind::Origin;
 use crate::object_format::{Batches, decode_index, select};
-use coreline_formats::ids::PartitionId;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_io::objects::{Condition, ObjectError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The name of a request to discard. It has a line for each entry, so it does not apply to what is set aside later.
 pub(crate) const DISCARD_SET_ASIDE: &str = "discard-set-aside";
+/// The name of the list of objects that a restore has set aside, although it brings some of their records back from the backup.
+/// Each line has the name of an object, and the offset after those records. The last line for an object applies.
+pub(crate) const RESTORED: &str = "restored";
+
+pub(crate) fn parse_restored(list: &[u8]) -> BTreeMap<Name, i64> {
+    let parse = |line: &str| line.split_once(' ').and_then(|(name, end)| Name::parse(name).zip(end.parse().ok()));
+    String::from_utf8_lossy(list).lines().filter_map(parse).collect()
+}
 
 fn line_of(entry: &Entry) -> String {
     format!("{} {}\n", entry.name, entry.end)
@@ -59,6 +69,46 @@ impl Bucket {
         }
     }
 
+    /// Notes that a restore gets these `offsets` from the chunks of a backup, in which the partition had the leader `epoch`. If they
+    /// were uploaded after the backup, the [rewind](Self::rewind) to `metadata_index` that follows sets them aside, but they are
+    /// not to be produced again.
+    ///
+    /// # Errors
+    /// The store cannot be read or written.
+    pub async fn note_restored(
+        &self,
+        id: PartitionId,
+        origin: Origin,
+        (offsets, epoch): (Range<i64>, LeaderEpoch),
+        metadata_index: u64,
+    ) -> Result<(), TierError> {
+        let stored = self.manifest(id).await?.filter(|(stored, _)| stored.metadata_index < metadata_index);
+        let Some((stored, _)) = stored else { return Ok(()) };
+        let manifest = self.manifest_of_backup(id, stored, origin).await?;
+        // After an unclean election, a later leader has other records at those offsets.
+        let replaced =
+            manifest.all_epochs().entries().iter().find(|began| began.epoch > epoch).map(|began| began.start.0);
+        let end = replaced.map_or(offsets.end, |replaced| replaced.min(offsets.end));
+        let (mut lines, mut walk) = (String::new(), Walk::after(&manifest.entries, offsets.start));
+        while let Some(entry) = walk.next_entry().filter(|entry| entry.name.base < end) {
+            if !entry.name.is_page {
+                lines += &line_of(&Entry { end: entry.end.min(end), ..entry });
+            } else if let Ok(entries) = self.entries_of(id, &entry).await {
+                walk.descend(entries);
+            }
+        }
+        let key = self.key(id, RESTORED);
+        while !lines.is_empty() {
+            let (before, version) = self.store.get(&key, None).await?.unzip();
+            let parts = before.into_iter().chain([lines.clone().into()]).collect();
+            match self.store.put(&key, parts, version.map_or(Condition::Absent, Condition::Matches)).await {
+                Err(ObjectError::Conflict) => {}
+                written => return Ok(written.map(drop)?),
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the objects that a manifest has set aside, in the order of their uploads.
     ///
     /// # Errors
@@ -91,8 +141,11 @@ impl Bucket {
                 in_log.insert(entry.name, entry.end);
             }
         }
+        let list = if objects.is_empty() { None } else { self.store.get(&self.key(id, RESTORED), None).await? };
+        let restored = list.map(|(list, _)| parse_restored(&list)).unwrap_or_default();
         let describe = |entry: Entry| {
-            let offsets = in_log.get(&entry.name).copied().unwrap_or(entry.name.base)..entry.end;
+            let live_end = in_log.get(&entry.name).max(restored.get(&entry.name));
+            let offsets = live_end.copied().unwrap_or(entry.name.base)..entry.end;
             (!offsets.is_empty()).then_some(SetAside { offsets, newest_ms: entry.newest_ms, entry })
         };
         Ok(objects.into_values().filter_map(describe).collect())

@@ -133,10 +133,6 @@ pub(crate) struct Led {
     /// Those that `sweep` would not delete.
     pub(crate) orphans: Cell<Orphans>,
     pub(crate) sweep: RefCell<Option<Sweep>>,
-    /// When a backup last uploaded records, and applied retention with that.
-    pub(crate) backed_up: Cell<Option<Monotonic>>,
-    /// Since when objects that have expired with backups wait for a sweep, and their size. `orphans` does not count them.
-    pub(crate) expired: Cell<Option<(Monotonic, u64)>>,
     /// The objects that a rebuild of the manifest has downloaded so far.
     pub(crate) summaries: RefCell<BTreeMap<Name, Summary>>,
     /// The last index or page that was used on each level. With them, a reader advances however small the cache is.
@@ -167,13 +163,6 @@ impl Led {
 
     pub(crate) fn may_have(&self, orphans: Orphans) {
         self.orphans.set(self.orphans.get().max(orphans));
-    }
-
-    /// Lets the objects that have expired with backups wait no longer.
-    pub(crate) fn sweep_expired(&self) {
-        if self.expired.take().is_some() {
-            self.may_have(Orphans::Expired);
-        }
     }
 }
 
@@ -209,6 +198,8 @@ pub struct Tiers<R: Runtime> {
     /// Indexes and pages have memory of their own, so that blocks cannot displace them.
     pub(crate) indexes: Rc<Cache<R>>,
     pub(crate) copy_pace: RateLimiter,
+    /// The same quota, but it counts only the uploads of backups.
+    backup_pace: RateLimiter,
     /// Partitions that are not tiered, and of which only a closed manifest is left.
     pub(crate) cleaned: RefCell<BTreeSet<PartitionId>>,
     /// Partitions of which the last cleanup has found records that the cluster knows nothing about.
@@ -257,6 +248,7 @@ impl<R: Runtime> Tiers<R> {
             ),
             indexes: Cache::new(rt.clone(), bucket.clone(), Rc::clone(&logs), for_indexes, u64::MAX),
             copy_pace: RateLimiter::new(options.copy_bytes_per_second),
+            backup_pace: RateLimiter::new(options.copy_bytes_per_second),
             cleaned: RefCell::default(),
             unknown: RefCell::default(),
             holds: RefCell::new(if options.keeps_backups { Holds::ALL } else { Holds::default() }),
@@ -379,8 +371,6 @@ impl<R: Runtime> Tiers<R> {
             version: RefCell::default(),
             orphans: Cell::new(Orphans::None),
             sweep: RefCell::default(),
-            backed_up: Cell::default(),
-            expired: Cell::default(),
             summaries: RefCell::default(),
             last_indexes: RefCell::default(),
             readers: RefCell::default(),
@@ -464,9 +454,11 @@ impl<R: Runtime> Tiers<R> {
         Rc::clone(&self.bucket.store)
     }
 
-    /// Waits until the quota for uploads allows another `bytes`.
+    /// Waits until the quota for uploads allows another `bytes` of a backup. Backups go first: they wait only for each other,
+    /// and tiered storage gets what they leave.
     pub async fn admit_upload(&self, bytes: u64) {
-        admit(&self.copy_pace, &self.rt, bytes).await;
+        let _ = self.copy_pace.book(self.rt.now().since_start(), bytes);
+        admit(&self.backup_pace, &self.rt, bytes).await;
     }
 
     pub(crate) fn forget_deleted_topics(&self) {

@@ -2,7 +2,7 @@
 
 use crate::TierError;
 use crate::host::Leadership;
-use crate::manifest::{Manifest, Name, bytes_of};
+use crate::manifest::{Manifest, Name};
 use crate::object_format::{BLOCKS_MAX, ObjectBuilder};
 use crate::request_timeouts_and_quotas::admit;
 use crate::shard::{Led, Orphans, Tiers};
@@ -76,6 +76,16 @@ impl<R: Runtime> Tiers<R> {
         led.manifest.borrow().clone().ok_or(TierError::NotLeader)
     }
 
+    /// Returns the manifest as this leader has written it, without uploading or waiting for the quota.
+    ///
+    /// # Errors
+    /// This shard does not lead the partition, or the manifest cannot be claimed.
+    pub async fn uploaded(&self, id: PartitionId) -> Result<Rc<Manifest>, TierError> {
+        let led = self.led(id)?;
+        let _lock = led.lock.acquire(1).await;
+        Ok(self.current(&led).await?.0.into())
+    }
+
     /// Uploads one object of what is due or before the offset `wanted`. Returns false if there is nothing to upload.
     pub(crate) async fn upload_next(&self, led: &Led, wanted: i64) -> Result<bool, TierError> {
         let lock = led.lock.acquire(1).await;
@@ -107,24 +117,8 @@ impl<R: Runtime> Tiers<R> {
         next.entries.push(entry);
         next.end = entry.end;
         self.make_pages(led, &mut next).await?;
-        // A failure of retention must not fail the backup. The next pass repeats it, and reports it.
-        let mut retained = None;
-        if wanted > base {
-            retained = self.retain(led, &next).await.ok();
-            led.backed_up.set(retained.as_ref().map(|_| self.rt.now()));
-        }
-        let (mut retained, local_start) = retained.unwrap_or_else(|| (next.clone(), None));
-        self.update(led, &mut retained).await?;
+        self.update(led, &mut next).await?;
         std::mem::forget(unnamed);
-        if retained.set_aside != next.set_aside {
-            led.may_have(Orphans::Anywhere);
-        }
-        if retained.held_start() > next.held_start() {
-            let (since, bytes) = led.expired.get().unwrap_or((self.rt.now(), 0));
-            let dropped = bytes_of(&next.entries).saturating_sub(bytes_of(&retained.entries));
-            led.expired.set(Some((since, bytes + dropped.max(next.bytes().saturating_sub(retained.bytes())))));
-        }
-        self.delete_local(led, local_start).await?;
         drop(lock);
         admit(&self.copy_pace, &self.rt, entry.bytes).await;
         Ok(true)

@@ -3,7 +3,7 @@
 use super::model::{INTERVAL, World, id};
 use crate::attempt::Outcome;
 use crate::consistent_cut::Mode;
-use crate::format::SUBFOLDERS_FROM;
+use crate::format::PACKS_FROM;
 use crate::{Archive, Backup, Head, Latest, Nodes};
 use bytes::Bytes;
 use coreline_cluster::controller::features::FORMAT_VERSION;
@@ -238,7 +238,7 @@ fn a_replaced_backup_stays_whole_for_the_delay() {
         };
         world.produce();
         let first = back_up().await;
-        world.log(id("plain", 0), |log| log.start = log.end);
+        world.log(id("table", 0), |log| log.start = log.end);
         for _ in 0..2 {
             back_up().await;
             world.whole(first).await;
@@ -248,8 +248,8 @@ fn a_replaced_backup_stays_whole_for_the_delay() {
         let names = archive.names().await.expect("no faults");
         let (indexes, chunks): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.is_marked_as_index());
         assert_eq!(
-            (indexes.iter().map(|index| index.attempt - SUBFOLDERS_FROM).collect(), chunks.len()),
-            (vec![2, 3, 4], 2)
+            (indexes.iter().map(|index| index.attempt - PACKS_FROM).collect(), chunks.len()),
+            (vec![2, 3, 4], 1)
         );
     });
 }

@@ -5,7 +5,6 @@ use super::model::{World, id};
 use crate::attempt::Outcome;
 use crate::consistent_cut::Mode;
 use crate::{Driver, Head, Latest, Name, Nodes, trash};
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::trash::{Naming, Trashed};
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::tiering::ENABLE;
@@ -15,17 +14,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-const MINUTE: Duration = Duration::from_secs(60);
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
 
 impl World {
-    async fn back_up_for(&self, driver: &Driver<SimRuntime>, minutes: u32) {
+    pub(super) async fn back_up_for(&self, driver: &Driver<SimRuntime>, minutes: u32) {
         for _ in 0..minutes {
             self.rt.sleep(MINUTE).await;
             assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
         }
     }
 
-    async fn change_head(&self, change: impl FnOnce(&mut Head)) {
+    pub(super) async fn change_head(&self, change: impl FnOnce(&mut Head)) {
         let (mut head, version) = self.archive().head().await.expect("intact").expect("a head");
         change(&mut head);
         self.archive().put_head(&head, Some(version)).await.expect("no faults").expect("no other writer");
@@ -75,14 +74,17 @@ fn points_stay_whole_and_a_backup_makes_few_requests_however_many_are_kept() {
             // Each deletion is of an object that was written once.
             let requests = world.bucket.borrow().requests - before;
             let deletions = names.saturating_sub(world.bucket.borrow().objects.len()) as u64;
-            assert!(minute < 2 || requests - deletions <= 40, "{requests} requests after {minute} minutes");
+            assert!(minute < 2 || requests - deletions <= 20, "{requests} requests after {minute} minutes");
         }
         let points = world.head().await.additions.kept.points;
         let oldest = Duration::from_millis((world.rt.wall_ms() - points[0].time_ms).unsigned_abs());
         assert!((50..90).contains(&points.len()) && (120 * MINUTE..130 * MINUTE).contains(&oldest), "{points:?}");
-        assert!(world.surplus().await < 40, "the objects of dropped points are deleted");
-        world.back_up_for(&driver, 132).await;
-        assert_eq!(world.surplus().await, 0);
+        world.back_up_for(&driver, 200).await;
+        // Only the indexes are left of the backups that were thinned out.
+        let oldest = world.head().await.additions.kept.points[0].index;
+        let names = world.archive().names().await.expect("no faults");
+        assert_eq!(names.iter().find(|name| name.is_marked_as_index()), Some(&oldest));
+        assert!(world.surplus().await < 130);
     });
 }
 
@@ -193,16 +195,14 @@ fn tiered_records_are_held_until_the_last_point_with_them_expires() {
 #[test]
 fn nothing_new_is_written_before_the_upgrade_and_older_chunks_are_kept_after_it() {
     simulate(async |world| {
-        let level =
-            |level| world.apply(&MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level });
         world.keep.set(10 * MINUTE);
-        level(0);
+        world.set_level(0);
         let driver = world.driver(0);
         world.produce();
         world.back_up_for(&driver, 2).await;
         assert_eq!((world.head().await.additions, world.holds.take()), Default::default());
         assert!(world.bucket.borrow().objects.keys().all(|key| key.matches('/').count() == 1));
-        level(1);
+        world.set_level(1);
         world.produce();
         world.back_up_for(&driver, 1).await;
         world.log(id("plain", 0), |log| log.start = log.end);

@@ -53,7 +53,7 @@ pub(super) fn first_image() -> ClusterImage {
         records.push(MetadataRecord::TopicCreated { id: topic, name: name.into() });
         records.push(MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(0), partitions });
     }
-    records.push(MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 1 });
+    records.push(MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 2 });
     ClusterImage::from_records(1, &records)
 }
 
@@ -66,6 +66,11 @@ pub(super) struct Log {
     pub(super) paused: Weak<()>,
     /// The log start moves here just before the next read.
     pub(super) next_start: Option<i64>,
+    pub(super) is_compacted: bool,
+    /// The offset after the last tombstone that has expired.
+    pub(super) removed_end: i64,
+    /// Where tiered storage ends, if the topic is tiered. Without it, tiered storage has each record at once.
+    pub(super) tiered_end: Option<i64>,
 }
 
 pub(super) struct World {
@@ -151,6 +156,21 @@ impl World {
         let image = Arc::make_mut(&mut image);
         image.apply(record);
         image.index += 1;
+    }
+
+    pub(super) fn set_level(&self, level: i16) {
+        self.apply(&MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level });
+    }
+
+    /// Creates a further topic, whose partitions are spread over the brokers.
+    pub(super) fn create(&self, count: i32) -> Vec<PartitionId> {
+        let topic = TopicId(Uuid::from_u128(100));
+        let partition =
+            |leader| PartitionImage { leader, replicas: [leader].into_iter().collect(), ..PartitionImage::default() };
+        let partitions = (0..count).map(|index| partition(BrokerId(index % 3))).collect();
+        self.apply(&MetadataRecord::TopicCreated { id: topic, name: "wide".into() });
+        self.apply(&MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(0), partitions });
+        (0..count).map(|index| PartitionId { topic, index: PartitionIndex(index) }).collect()
     }
 
     pub(super) fn elect(&self, id: PartitionId) {
@@ -240,7 +260,8 @@ impl Local for Broker {
             log.paused = Rc::downgrade(&token);
             token
         };
-        (partition == id("table", 0)).then(|| self.world().log(partition, pause))
+        (partition == id("table", 0) || self.world().log(partition, |log| log.is_compacted))
+            .then(|| self.world().log(partition, pause))
     }
 
     fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
@@ -259,9 +280,16 @@ impl Local for Broker {
         })
     }
 
-    /// Tiered storage has each record at once.
-    fn upload_tiered(&self, id: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
-        self.facts(id, self.world().partition(id).leader_epoch)
+    fn removed_end(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<i64, String>> {
+        self.look((id, self.world().partition(id).leader_epoch), |log| Ok(log.removed_end))
+    }
+
+    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        assert_eq!(offset, 0, "a backup forces an upload");
+        self.look((id, self.world().partition(id).leader_epoch), |log| {
+            let end = log.tiered_end.unwrap_or(log.end);
+            Ok(LogFacts { start: log.start, end, bytes: 0, epochs: log.epochs.clone() })
+        })
     }
 
     fn hold_tiered(&self, holds: Holds) {

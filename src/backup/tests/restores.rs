@@ -1,8 +1,8 @@
 //! The formats, the plan, and the files of a partition.
 
 use super::model::{first_image, id};
-use crate::format::{HEAD, seal, unseal};
-use crate::{Chain, Head, Latest, Limits, Nodes, Plan, Rebuild, fuzz, fuzz_seeds};
+use crate::format::{INDEX, seal, unseal};
+use crate::{Chain, Chunk, Head, Latest, Limits, Name, Nodes, Plan, Rebuild, fuzz, fuzz_seeds};
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::voters::{Voter, parse_directory_id};
 use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
@@ -29,11 +29,25 @@ proptest! {
         let mut head = Head { attempt, ..Head::default() };
         head.begin_restore(&first_image(), nodes(1..4), 5, random);
         head.additions.partial = (random % 2 == 0).then(Latest::default);
-        let mut bytes = seal(HEAD, &head).to_vec();
-        prop_assert_eq!(unseal(HEAD, &bytes), Ok(head));
+        let mut bytes = head.encode().to_vec();
+        prop_assert_eq!(Head::decode(&bytes), Ok(head));
         let at = at % bytes.len();
         bytes[at] ^= flip;
-        prop_assert!(unseal::<Head>(HEAD, &bytes).is_err());
+        prop_assert!(Head::decode(&bytes).is_err());
+    }
+
+    #[test]
+    fn chunks_are_read_again_and_only_those_in_packs_have_a_position(fields: Vec<(u32, u64, i64, u64, u64)>) {
+        let chunk = |(attempt, random, base, bytes, position): (u32, _, _, _, _)| {
+            let name = Name { attempt: attempt.into(), random };
+            Chunk { name, base, end: base, bytes, checksum: attempt, position: if name.is_pack() { position } else { 0 } }
+        };
+        let chunks = Vec::from_iter(fields.into_iter().map(chunk));
+        prop_assert_eq!(unseal(INDEX, &seal(INDEX, &chunks)), Ok(chunks.clone()));
+        for chunk in chunks.iter().filter(|chunk| !chunk.name.is_pack()) {
+            let released = (chunk.name, chunk.base, chunk.end, chunk.bytes, chunk.checksum);
+            prop_assert_eq!(seal(INDEX, chunk), seal(INDEX, &released));
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! the clients did. `CORELINE_SEEDS` sets the number of seeds, and `CORELINE_SEED` replays one.
 
 use super::model::{INTERVAL, World, id};
+use super::packs::problem_of;
 use crate::consistent_cut::Mode;
 use crate::{Archive, Latest, Nodes, Rebuild};
 use coreline_cluster::controller::MetadataRecord;
@@ -97,7 +98,9 @@ async fn update_table(world: &World, truth: &Truth, cleaned: &Cell<i64>) {
             let last: BTreeMap<u8, i64> = history.iter().map(|(offset, key, _)| (*key, *offset)).collect();
             log.batches.retain(|(header, _)| {
                 let (offset, key, value) = history[header.base_offset.0 as usize];
-                last[&key] == offset && (value.is_some() || offset >= cleaned.get())
+                let has_expired = last[&key] == offset && value.is_none() && offset < cleaned.get();
+                log.removed_end = log.removed_end.max(if has_expired { offset + 1 } else { 0 });
+                last[&key] == offset && !has_expired
             });
             cleaned.set(log.end);
         }
@@ -129,6 +132,15 @@ async fn disturb(world: &Rc<World>) {
             });
         }
         5 => world.log(lossy, |log| log.start = log.start.max(log.end - 30)),
+        // A purge also fails the attempt that is under way.
+        6 if world.below(3) == 0 => {
+            if let Ok(Some((mut head, version))) = world.archive().head().await {
+                let points = &mut head.additions.kept.points;
+                points.drain(..(broker as usize).min(points.len().saturating_sub(1)));
+                head.note_purge(broker == 0);
+                let _ = world.archive().put_head(&head, Some(version)).await;
+            }
+        }
         _ => {}
     }
 }
@@ -168,19 +180,14 @@ async fn restore(world: &World, truth: &Truth, point: Option<u64>) -> Option<(i6
     copy.objects.clone_from(&world.bucket.borrow().objects);
     let archive = Archive::new(Rc::new(SimObjects::new(world.rt.clone(), &Rc::new(RefCell::new(copy)))));
     let (mut head, _) = archive.head().await.expect("intact")?;
-    let (points, names) = (&head.additions.kept.points, archive.names().await.expect("no faults"));
-    for point in points {
-        let backup = archive.backup(point.index).await.expect("no faults").expect("the index of a point exists");
-        assert!(backup.chunks().all(|(_, chunk)| names.contains(&chunk.name)), "{point:?} lacks a chunk");
+    let points = &head.additions.kept.points;
+    for index in points.iter().map(|point| point.index).chain(head.additions.partial.map(|partial| partial.index)) {
+        assert_eq!(problem_of(&archive, index).await, None, "backup {index} is not whole");
     }
     let point = point.and_then(|number| points.get(number.checked_rem(points.len() as u64)? as usize));
     let latest = point.map(|point| Latest { index: point.index, time_ms: point.time_ms }).or(head.latest)?;
     let backup = archive.backup(latest.index).await.expect("no faults").expect("the index exists");
     assert!(!backup.is_partial(), "a partial backup counts as complete");
-    if let Some(partial) = head.additions.partial {
-        let partial = archive.backup(partial.index).await.expect("no faults").expect("the index exists");
-        assert!(partial.chunks().all(|(_, chunk)| names.contains(&chunk.name)), "the partial backup lacks a chunk");
-    }
     let (old, nodes) =
         (backup.image().expect("valid"), Nodes { brokers: [(BrokerId(7), None)].into(), ..Nodes::default() });
     let plan = head.begin_restore(&old, nodes, 0, 0);
@@ -264,7 +271,11 @@ fn simulate(seed: u64) -> usize {
             drop(rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
         }
         let mut restored = BTreeSet::new();
-        for _ in 0..20 {
+        for round in 0..20 {
+            // A quarter of the seeds has no packs, and another quarter gets them midway.
+            if round % 10 == 0 {
+                world.set_level(if seed % 4 > 1 - round / 10 { 2 } else { 1 });
+            }
             world.pause(2000).await;
             restored.extend(restore(&world, &truth, Some(world.below(64)).filter(|point| *point < 32)).await);
         }
@@ -295,7 +306,7 @@ fn simulate(seed: u64) -> usize {
             driver.back_up(Mode::Strict).await?;
             let index = archive.head().await?.and_then(|(head, _)| head.latest).expect("a backup").index;
             let chunks: BTreeSet<_> = archive.backup(index).await??.chunks().map(|(_, chunk)| chunk.name).collect();
-            assert_eq!(archive.names().await?, chunks.iter().copied().chain([index]).collect());
+            assert_eq!(&archive.names().await? ^ &chunks, [index].into());
             Ok::<_, String>(chunks)
         };
         let chunks = back_up().await.expect("no faults");

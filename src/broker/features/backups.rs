@@ -12,8 +12,8 @@ use crate::net::request_memory::RequestMemory;
 use crate::shard::Shard;
 use bytes::Bytes;
 use coreline_backup::{
-    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Watcher, Worker, decode, defaults,
-    encode,
+    Archive, BackupState, Call, Cluster, Driver, Ends, Inquiry, Local, LogFacts, Quiet, Report, Schedule, Watcher,
+    Worker, decode, defaults, encode,
 };
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
@@ -74,6 +74,17 @@ impl ShardCall for Step {
     }
 }
 
+/// An inquiry of an operator, for the shard that has the driver.
+struct Ask(Inquiry);
+
+impl ShardCall for Ask {
+    type Reply = BackupState;
+
+    fn is_long(&self) -> bool {
+        false
+    }
+}
+
 pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactions<R>>) -> Rc<dyn Feature<R>> {
     let shard = Rc::clone(&host.shard);
     let brokers = shard.store.tiers().filter(|tiers| !tiers.is_rehearsal()).map(|tiers| {
@@ -101,6 +112,17 @@ impl<R: Runtime> Backups<R> {
     /// Returns the brokers while this shard takes part in backups.
     fn enabled(&self) -> Option<&Rc<Brokers<R>>> {
         self.brokers.as_ref().filter(|_| self.tasks.borrow().is_some())
+    }
+
+    fn state(&self, inquiry: Inquiry) -> BackupState {
+        self.tasks.borrow().as_ref().map(|tasks| tasks.driver.inquire(inquiry)).unwrap_or_default()
+    }
+
+    async fn inquire(&self, inquiry: Inquiry) -> BackupState {
+        if is_last(&self.shard) {
+            return self.state(inquiry);
+        }
+        self.shard.call_feature(ShardId(self.shard.shards as u16 - 1), Ask(inquiry)).await.unwrap_or_default()
     }
 
     /// Begins anew whenever the schedule changes. To a backup that is under way, that is like a restart of its driver.
@@ -172,11 +194,25 @@ impl<R: Runtime> Feature<R> for Backups<R> {
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let BackupCallRequest { payload } = codec.decode().await?;
-            if let Err(code) = context.rights.check(Operation::ClusterAction, Resource::Cluster) {
+            let inquiry = Inquiry::decode(&payload);
+            let operation = match inquiry {
+                Some(Inquiry::Describe) => Operation::Describe,
+                Some(_) => Operation::Alter,
+                None => Operation::ClusterAction,
+            };
+            if let Err(code) = context.rights.check(operation, Resource::Cluster) {
                 return codec.respond(BackupCallResponse { error_code: code.code(), payload: Bytes::new() });
             }
+            if let Some(inquiry) = inquiry {
+                let payload = self.inquire(inquiry).await.encode();
+                return codec.respond(BackupCallResponse { error_code: 0, payload });
+            }
             let report = match (self.enabled(), decode(&payload)) {
-                (Some(brokers), Ok(call)) => brokers.call_shards(call).await,
+                // The driver has checked the store of its own broker.
+                (Some(brokers), Ok(call)) => match brokers.worker.check_store_for(&call).await {
+                    Ok(()) => brokers.call_shards(call).await,
+                    Err(why) => Report::failed(why),
+                },
                 (None, _) => disabled(),
                 (_, Err(why)) => Report::failed(why),
             };
@@ -185,10 +221,13 @@ impl<R: Runtime> Feature<R> for Backups<R> {
     }
 
     fn takes(&self, message: &FeatureMessage) -> bool {
-        message.is::<Step>()
+        message.is::<Step>() || message.is::<Ask>()
     }
 
     fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
+        if call.is::<Ask>() {
+            return call.answer(async move |Ask(inquiry): Ask| self.state(inquiry));
+        }
         call.answer(async move |Step(call): Step| match self.enabled() {
             Some(brokers) => Box::pin(brokers.worker.serve(&call)).await,
             None => disabled(),
@@ -374,9 +413,13 @@ impl<R: Runtime> Local for Logs<R> {
         })
     }
 
-    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+    fn removed_end(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<i64, String>> {
+        Box::pin(async move { Ok(self.shard.store.log(id).removed_end().await.map_err(|error| error.message)?.0) })
+    }
+
+    fn upload_tiered(&self, id: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
         Box::pin(async move {
-            let manifest = self.tiers.upload_to(id, offset).await.map_err(|error| error.to_string())?;
+            let manifest = self.tiers.uploaded(id).await.map_err(|error| error.to_string())?;
             Ok(LogFacts {
                 start: manifest.start,
                 end: manifest.end,

@@ -6,14 +6,14 @@
 //! 3. manifests   reduced to the offsets of the backup
 //! 4. index, head make the copy the backup of the target
 //! ```
-//! Objects are immutable, so a running cluster cannot change the copy. It can only delete a backup that has expired meanwhile.
+//! A running cluster cannot change the copy. It can only delete a backup that has expired or was purged meanwhile.
 
 use super::{backups_in, manifest_for, open_patiently};
 use crate::dry_run::DryRun;
 use crate::restore::{Choice, NO_BACKUP, Patient, Selection, when};
 use crate::terminal::note;
 use crate::tier::StoreSettings;
-use coreline_backup::{Archive, Backup, Chain, Chunk, Head, incarnation_index};
+use coreline_backup::{Archive, Backup, Chain, Chunk, Head, Name, incarnation_index};
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_config::tiering::URL;
 use coreline_config::{Override, parse_override};
@@ -22,6 +22,7 @@ use coreline_io::objects::Version;
 use coreline_tiering::{Bucket, Manifest, Object, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -53,16 +54,16 @@ pub(super) struct ExportArgs {
 }
 
 /// An object that the target lacks.
-#[derive(Clone, Copy)]
 enum Lacking {
-    Chunk(Chunk),
+    /// One chunk, or those of a pack that the backup needs.
+    Chunks(Vec<Chunk>),
     Tiered(Object),
 }
 
 impl Lacking {
     fn bytes(&self) -> u64 {
         match self {
-            Self::Chunk(chunk) => chunk.bytes,
+            Self::Chunks(chunks) => chunks.iter().map(|chunk| chunk.bytes).fold(0, u64::saturating_add),
             Self::Tiered(object) => object.bytes(),
         }
     }
@@ -122,10 +123,23 @@ impl Export {
         Ok(Some((manifest, lacking)))
     }
 
+    async fn lacking_chunks(&self, chunks: impl Iterator<Item = &Chunk>) -> Result<Vec<Lacking>, String> {
+        let present = self.to.archive.names().await?;
+        let (mut there, mut lacking): (Vec<Chunk>, Vec<Chunk>) =
+            chunks.partition(|chunk| present.contains(&chunk.name));
+        // An earlier export has copied only those chunks of a pack that it needed.
+        there.retain(|chunk| chunk.name.is_pack());
+        let problems = self.to.archive.problems_of(&there).await?;
+        lacking.extend(there.into_iter().zip(problems).filter_map(|(chunk, problem)| problem.and(Some(chunk))));
+        let mut objects = BTreeMap::<Name, Vec<Chunk>>::new();
+        lacking.into_iter().for_each(|chunk| objects.entry(chunk.name).or_default().push(chunk));
+        Ok(objects.into_values().map(Lacking::Chunks).collect())
+    }
+
     async fn copy(&self, lacking: &[Lacking], size: u64) -> Result<(), String> {
         let copy = async |object: &Lacking| {
             match object {
-                Lacking::Chunk(chunk) => self.from.archive.copy_chunk(&self.to.archive, chunk).await??,
+                Lacking::Chunks(chunks) => self.from.archive.copy_chunks(&self.to.archive, chunks).await??,
                 Lacking::Tiered(tiered) => {
                     self.from.bucket.copy_to(&self.to.bucket, *tiered).await.map_err(|error| error.to_string())?;
                 }
@@ -153,9 +167,8 @@ impl Export {
         let (image, index) = (backup.image()?, choice.latest.index);
         let (incarnation, is_kept) = (incarnation_index(&image), head.additions.kept.contains(index));
         let chains = backup.chains.iter().filter(|(id, _)| !choice.deleted.contains(&id.topic));
-        let present = self.to.archive.names().await?;
-        let chunks = chains.clone().flat_map(|(_, chain)| &chain.chunks).filter(|chunk| !present.contains(&chunk.name));
-        let (mut lacking, mut manifests) = (Vec::from_iter(chunks.copied().map(Lacking::Chunk)), Vec::new());
+        let mut lacking = self.lacking_chunks(chains.clone().flat_map(|(_, chain)| &chain.chunks)).await?;
+        let mut manifests = Vec::new();
         let survey = async |(id, chain): (&PartitionId, &Chain)| {
             let found = self.survey((*id, Origin::new(incarnation, &image, id.topic)), chain, is_kept).await;
             found.map(|found| (*id, found)).map_err(|why| format!("{}: {why}", image.partition_name(*id)))

@@ -63,8 +63,9 @@ impl Listing {
         let (kept, current) = (&head.additions.kept, super::backups_in(&head));
         // The attempt that has written a later index has failed, or has not ended.
         let is_replaced = |name: &Name| name.is_marked_as_index() && current.iter().any(|newer| *name < newer.index);
-        let indexes: BTreeSet<Name> =
-            names.iter().copied().filter(is_replaced).chain(current.iter().map(|each| each.index)).collect();
+        // Backups that are thinned out stay in the store for the restores that have begun, but they are too many to list.
+        let recent = names.iter().rev().copied().filter(is_replaced).take(RECENT);
+        let indexes: BTreeSet<Name> = recent.chain(current.iter().map(|each| each.index)).collect();
         let interval_ms = head.interval_ms.unsigned_abs();
         let (mut listing, mut earlier) =
             (Self { interval_ms, listings: Archive::listings_of_a_backup(&names), ..Self::default() }, None::<Backup>);

@@ -132,7 +132,11 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
         }
         topics.iter().for_each(|topic| kept.purge(*topic));
         let counts = (before.points.len() - kept.points.len(), kept.points.len());
-        if args.dry_run.is_on || *kept == before || archive.put_head(&head, Some(version)).await?.is_some() {
+        head.note_purge(args.topic.is_some());
+        if args.dry_run.is_on
+            || head.additions.kept == before
+            || archive.put_head(&head, Some(version)).await?.is_some()
+        {
             break counts;
         }
     };

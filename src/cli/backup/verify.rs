@@ -4,7 +4,7 @@ use super::{backups_in, manifest_for, open_patiently};
 use crate::restore::{Choice, NO_BACKUP, Selection, when};
 use crate::table::table;
 use crate::tier::StoreSettings;
-use coreline_backup::{Archive, Backup, Chain, Head, Latest, Name, incarnation_index};
+use coreline_backup::{Archive, Chain, Chunk, Head, Latest, Name, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, Origin, TierError, verify};
@@ -28,13 +28,15 @@ pub(super) struct VerifyArgs {
 
 /// The manifest of a partition, and the problems of its objects.
 type Tiered = (Option<Manifest>, Vec<String>);
+/// What is wrong with each chunk of an object.
+type Problems = BTreeMap<(PartitionId, i64), Option<String>>;
 
 struct Verifier {
     bucket: Bucket,
     archive: Archive,
     head: Head,
-    /// The chunks that were read, each with its problem.
-    chunks: RefCell<BTreeMap<Name, Option<String>>>,
+    /// The chunks that were read, each with its problem, by object, partition and offset.
+    chunks: RefCell<BTreeMap<Name, Problems>>,
     /// By partition and origin.
     tiered: RefCell<BTreeMap<(PartitionId, Origin), Tiered>>,
     /// The number and the size of the intact objects.
@@ -61,6 +63,24 @@ impl Verifier {
         Ok((Some(manifest), verified.problems))
     }
 
+    /// Reads those of the chunks that no earlier backup has.
+    async fn read_chunks(&self, all: impl Iterator<Item = (PartitionId, &Chunk)>) -> Result<(), String> {
+        let is_new = |(id, chunk): &(PartitionId, &Chunk)| {
+            !self.chunks.borrow().get(&chunk.name).is_some_and(|read| read.contains_key(&(*id, chunk.base)))
+        };
+        let (ids, chunks): (Vec<_>, Vec<_>) = all.filter(is_new).map(|(id, chunk)| (id, *chunk)).unzip();
+        let problems = self.archive.problems_of(&chunks).await?;
+        let mut known = self.chunks.borrow_mut();
+        for ((id, chunk), problem) in ids.into_iter().zip(chunks).zip(problems) {
+            let of_object = known.entry(chunk.name).or_default();
+            if problem.is_none() {
+                self.count(of_object.is_empty().into(), chunk.bytes);
+            }
+            of_object.insert((id, chunk.base), problem);
+        }
+        Ok(())
+    }
+
     async fn check_chain(
         &self,
         key: (PartitionId, Origin),
@@ -69,12 +89,7 @@ impl Verifier {
     ) -> Result<Vec<String>, String> {
         let (mut problems, mut offsets) = (Vec::new(), chain.tiered_offsets());
         for chunk in &chain.chunks {
-            if !self.chunks.borrow().contains_key(&chunk.name) {
-                let problem = self.archive.chunk(chunk).await?.err();
-                problem.is_none().then(|| self.count(1, chunk.bytes));
-                self.chunks.borrow_mut().insert(chunk.name, problem);
-            }
-            problems.extend(self.chunks.borrow()[&chunk.name].clone());
+            problems.extend(self.chunks.borrow()[&chunk.name][&(key.0, chunk.base)].clone());
         }
         let Some(tiered) = chain.tiered.filter(|_| !offsets.is_empty()) else { return Ok(problems) };
         if !self.tiered.borrow().contains_key(&key) {
@@ -95,7 +110,7 @@ impl Verifier {
 
     async fn check(&self, index: Name) -> Result<Vec<String>, String> {
         let read = self.archive.backup(index).await?;
-        let (image, Backup { chains, .. }) = match read.and_then(|backup| Ok((backup.image()?, backup))) {
+        let (image, backup) = match read.and_then(|backup| Ok((backup.image()?, backup))) {
             Ok(found) => found,
             Err(why) => return Ok(vec![why]),
         };
@@ -106,7 +121,8 @@ impl Verifier {
             let problems = self.check_chain((*id, Origin::new(incarnation, &image, id.topic)), chain, is_kept).await?;
             Ok(Vec::from_iter(problems.iter().map(|why| format!("{}: {why}", image.partition_name(*id)))))
         };
-        let needed = chains.iter().filter(|(id, _)| !is_left_out(id.topic));
+        self.read_chunks(backup.chunks().filter(|(id, _)| !is_left_out(id.topic))).await?;
+        let needed = backup.chains.iter().filter(|(id, _)| !is_left_out(id.topic));
         stream::iter(needed).map(check).buffered(PARTITIONS_AT_ONCE).try_concat().await
     }
 }

@@ -1,34 +1,48 @@
 //! Writes the replicas of a node. `partition.metadata` comes last in each, so a repeated run knows which are complete.
+//!
+//! The chunks of all replicas are downloaded ahead, in parallel, while one replica after the other is written.
 
 use super::Restore;
 use crate::log::data_dir::{names, sync_dir, write_file};
-use coreline_backup::{Archive, Chain, Files, Limits, Rebuild};
+use bytes::Bytes;
+use coreline_backup::{Archive, BackupError, Chain, Files, Limits, Rebuild};
 use coreline_client::in_words::bytes;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_metadata;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::cell::{Cell, RefCell};
+use futures_util::{Stream, TryStreamExt};
+use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 const TOPIC_FILE: &str = "partition.metadata";
-/// With chunks of 8 MiB, these take 256 MiB of memory.
-const PARTITIONS_AT_ONCE: usize = 8;
-const CHUNKS_AT_ONCE: usize = 4;
+const SYNCS_AT_ONCE: usize = 16;
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+
+struct Replica<'a> {
+    id: PartitionId,
+    chain: &'a Chain,
+    directory: PathBuf,
+}
 
 struct Download<'a> {
     restore: &'a Restore,
-    archive: &'a Archive,
     accepts_loss: bool,
     limits: Limits,
-    lost: RefCell<Vec<String>>,
-    /// Partitions and bytes.
+    lost: Vec<String>,
+    progress: Progress,
+}
+
+/// Each pair is a number of partitions and of bytes.
+struct Progress {
     total: (usize, u64),
-    done: Cell<(usize, u64)>,
-    shown: Cell<Instant>,
+    /// What an earlier run has restored.
+    skipped: (usize, u64),
+    done: (usize, u64),
+    began: Instant,
+    shown: Instant,
 }
 
 /// Restores the replicas of this node, spread over its log directories. Returns the losses that the user has accepted.
@@ -39,22 +53,45 @@ pub(super) async fn replicas(
     accepts_loss: bool,
 ) -> Result<Vec<String>, String> {
     let is_here = |id| restore.new.partition(id).is_some_and(|partition| partition.is_on(restore.node));
-    let chains: Vec<_> = restore.backup.chains.iter().filter(|(id, chain)| is_here(**id) && chain.end > 0).collect();
-    let total = (chains.len(), chains.iter().map(|(_, chain)| chain.bytes()).sum());
-    let (lost, done, shown) = (RefCell::default(), Cell::default(), Cell::new(Instant::now()));
-    let limits = Limits::of(&restore.backup, &restore.new);
-    let download = Download { restore, archive, accepts_loss, limits, lost, total, done, shown };
-    let mut sizes = vec![(0, 0); log_dirs.len()];
-    let replicas = stream::iter(chains).map(|(id, chain)| {
+    let (mut sizes, mut replicas, mut total, mut skipped) = (vec![(0, 0); log_dirs.len()], Vec::new(), (0, 0), (0, 0));
+    for (id, chain) in restore.backup.chains.iter().filter(|(id, chain)| is_here(**id) && chain.end > 0) {
         let disk = (0..sizes.len()).min_by_key(|disk| sizes[*disk]).unwrap_or(0);
         sizes[disk] = (sizes[disk].0 + chain.bytes(), sizes[disk].1 + 1);
-        download.replica(*id, chain, log_dirs[disk].join(restore.new.partition_name(*id)))
-    });
+        total = (total.0 + 1, total.1 + chain.bytes());
+        let directory = log_dirs[disk].join(restore.new.partition_name(*id));
+        if directory.join(TOPIC_FILE).try_exists().map_err(|error| format!("{}: {error}", directory.display()))? {
+            skipped = (skipped.0 + 1, skipped.1 + chain.bytes());
+        } else {
+            replicas.push(Replica { id: *id, chain, directory });
+        }
+    }
+    let progress = Progress { total, skipped, done: skipped, began: Instant::now(), shown: Instant::now() };
+    let limits = Limits::of(&restore.backup, &restore.new);
+    let mut download = Download { restore, accepts_loss, limits, lost: Vec::new(), progress };
     crate::terminal::note("");
-    download.show();
-    replicas.buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
-    download.show();
-    Ok(download.lost.into_inner())
+    download.progress.show();
+    let chunks = Vec::from_iter(replicas.iter().flat_map(|replica| &replica.chain.chunks).copied());
+    let (mut reads, mut syncs) = (pin!(archive.chunks(&chunks)), VecDeque::new());
+    for (number, replica) in replicas.iter().enumerate() {
+        download.write(replica, &mut reads).await?;
+        let (id, path) = (replica.id, replica.directory.clone());
+        let sync = move || complete(id, &path).map_err(|error| format!("{}: {error}", path.display()));
+        syncs.push_back(tokio::task::spawn_blocking(sync));
+        while syncs.len() > SYNCS_AT_ONCE.min(replicas.len() - number - 1)
+            && let Some(sync) = syncs.pop_front()
+        {
+            sync.await.map_err(|error| error.to_string())??;
+            download.progress.advance(1, 0);
+        }
+    }
+    download.progress.show();
+    Ok(download.lost)
+}
+
+fn complete(id: PartitionId, directory: &Path) -> io::Result<()> {
+    names(directory)?.iter().try_for_each(|name| File::open(directory.join(name))?.sync_all())?;
+    sync_dir(directory)?;
+    write_file(&directory.join(TOPIC_FILE), partition_metadata::encode(id.topic).as_bytes())
 }
 
 fn append(directory: &Path, files: Files) -> io::Result<()> {
@@ -64,62 +101,86 @@ fn append(directory: &Path, files: Files) -> io::Result<()> {
     files.into_iter().try_for_each(append)
 }
 
-impl Download<'_> {
-    fn show(&self) {
-        let ((partitions, size), (all_partitions, all_size)) = (self.done.get(), self.total);
-        crate::terminal::note(format_args!(
-            "Restored {partitions} of {all_partitions} partitions, {} of {}",
-            bytes(size),
-            bytes(all_size)
-        ));
-        self.shown.set(Instant::now());
+impl Progress {
+    /// The time left is that of the bytes, at the rate of this run. Without bytes left, it is that of the partitions.
+    fn line(&self, elapsed: Duration) -> String {
+        let Self { total, skipped, done, .. } = *self;
+        let mut line =
+            format!("Restored {} of {} partitions, {} of {}", done.0, total.0, bytes(done.1), bytes(total.1));
+        let (past, left) = match total.1 - done.1 {
+            0 => ((done.0 - skipped.0) as f64, (total.0 - done.0) as f64),
+            left => ((done.1 - skipped.1) as f64, left as f64),
+        };
+        if past > 0.0 && left > 0.0 {
+            line += &match (elapsed.as_secs_f64() * left / past).ceil() as u64 {
+                seconds @ ..120 => format!(", about {seconds} s left"),
+                seconds @ ..7200 => format!(", about {} min left", seconds.div_ceil(60)),
+                seconds => format!(", about {:.1} h left", seconds as f64 / 3600.0),
+            };
+        }
+        line
     }
 
-    fn advance(&self, partitions: usize, size: u64) {
-        self.done.set((self.done.get().0 + partitions, self.done.get().1 + size));
-        if self.shown.get().elapsed() >= PROGRESS_EVERY {
+    fn show(&mut self) {
+        crate::terminal::note(self.line(self.began.elapsed()));
+        self.shown = Instant::now();
+    }
+
+    fn advance(&mut self, partitions: usize, size: u64) {
+        self.done = (self.done.0 + partitions, self.done.1 + size);
+        if self.shown.elapsed() >= PROGRESS_EVERY {
             self.show();
         }
     }
+}
 
-    async fn replica(&self, id: PartitionId, chain: &Chain, directory: PathBuf) -> Result<(), String> {
+impl Download<'_> {
+    /// Writes the files of a replica, whose chunks are the next of `reads`.
+    async fn write(
+        &mut self,
+        Replica { id, chain, directory }: &Replica<'_>,
+        reads: &mut (impl Stream<Item = Result<Result<Bytes, String>, BackupError>> + Unpin),
+    ) -> Result<(), String> {
         let failed = |error: io::Error| format!("{}: {error}", directory.display());
-        if directory.join(TOPIC_FILE).try_exists().map_err(failed)? {
-            self.advance(1, chain.bytes());
-            return Ok(());
-        }
         if directory.try_exists().map_err(failed)? {
-            fs::remove_dir_all(&directory).map_err(failed)?;
+            fs::remove_dir_all(directory).map_err(failed)?;
         }
-        fs::create_dir(&directory).map_err(failed)?;
-        let (image, archive) = (&self.restore.new, self.archive);
-        let mut rebuild = Rebuild::new(&self.restore.plan, image, id, chain).with_limits(self.limits.clone());
-        let read = async |chunk| (chunk, archive.chunk(chunk).await);
-        let mut chunks = stream::iter(&chain.chunks).map(read).buffered(CHUNKS_AT_ONCE);
-        while let Some((chunk, read)) = chunks.next().await {
-            let offsets = || format!("{}: offsets {} to {}", image.partition_name(id), chunk.base, chunk.end - 1);
-            match read? {
-                Ok(bytes) => {
-                    let files = rebuild.add(&bytes).map_err(|why| format!("{}: {why}", offsets()))?;
-                    append(&directory, files).map_err(failed)?;
-                }
+        fs::create_dir(directory).map_err(failed)?;
+        let image = &self.restore.new;
+        let mut rebuild = Rebuild::new(&self.restore.plan, image, *id, chain).with_limits(self.limits.clone());
+        for chunk in &chain.chunks {
+            let offsets = || format!("{}: offsets {} to {}", image.partition_name(*id), chunk.base, chunk.end - 1);
+            let files = match reads.try_next().await?.expect("each chunk is read") {
+                Ok(bytes) => rebuild.add(&bytes).map_err(|why| format!("{}: {why}", offsets()))?,
                 Err(why) if self.accepts_loss => {
-                    self.lost.borrow_mut().push(format!("{}: {why}", offsets()));
-                    append(&directory, rebuild.skip_to(chunk.end)).map_err(failed)?;
+                    self.lost.push(format!("{}: {why}", offsets()));
+                    rebuild.skip_to(chunk.end)
                 }
                 Err(why) => return Err(format!("{}: {why}. To continue without them, add --accept-loss", offsets())),
-            }
-            self.advance(0, chunk.bytes);
+            };
+            append(directory, files).map_err(failed)?;
+            self.progress.advance(0, chunk.bytes);
         }
-        append(&directory, rebuild.finish()).map_err(failed)?;
-        let path = directory.clone();
-        let complete = move || {
-            names(&path)?.iter().try_for_each(|name| File::open(path.join(name))?.sync_all())?;
-            sync_dir(&path)?;
-            write_file(&path.join(TOPIC_FILE), partition_metadata::encode(id.topic).as_bytes())
+        append(directory, rebuild.finish()).map_err(failed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_does_not_count_what_an_earlier_run_has_restored() {
+        let now = Instant::now();
+        let line = |done, seconds| {
+            let progress = Progress { total: (9, 900), skipped: (5, 500), done, began: now, shown: now };
+            progress.line(Duration::from_secs(seconds))
         };
-        tokio::task::spawn_blocking(complete).await.map_err(|error| error.to_string())?.map_err(failed)?;
-        self.advance(1, 0);
-        Ok(())
+        assert_eq!(line((5, 500), 0), "Restored 5 of 9 partitions, 500 B of 900 B");
+        assert_eq!(line((6, 600), 10), "Restored 6 of 9 partitions, 600 B of 900 B, about 30 s left");
+        assert!(
+            line((6, 600), 100).ends_with("about 5 min left") && line((6, 600), 3000).ends_with("about 2.5 h left")
+        );
+        assert_eq!(line((9, 900), 10), "Restored 9 of 9 partitions, 900 B of 900 B");
     }
 }

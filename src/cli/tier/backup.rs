@@ -72,22 +72,16 @@ impl BackupReport {
         }
         let backup_index = incarnation_index(&image);
         let origin = |id: PartitionId| Origin::new(backup_index, &image, id.topic);
+        let (ids, chunks): (Vec<_>, Vec<_>) =
+            backup.chunks().filter(|(id, _)| is_wanted(id.topic)).map(|(id, chunk)| (id, *chunk)).unzip();
+        let described = |id, problem: String| format!("the backup of {}: {problem}", image.partition_name(id));
+        let of_chunks = ids.into_iter().zip(archive.problems_of(&chunks).await?);
+        let mut problems = Vec::from_iter(of_chunks.filter_map(|(id, problem)| Some(described(id, problem?))));
         let mut checks = stream::iter(chains)
-            .map(async |(id, chain)| {
-                let mut problems = Vec::from_iter(
-                    check_tiered(bucket, *id, (origin(*id), chain)).await.map_err(|e| e.to_string())?.err(),
-                );
-                for chunk in &chain.chunks {
-                    problems.extend(archive.chunk(chunk).await?.err());
-                }
-                Ok::<_, String>((*id, problems))
-            })
+            .map(async |(id, chain)| (*id, check_tiered(bucket, *id, (origin(*id), chain)).await))
             .buffered(PARTITIONS_AT_ONCE);
-        let mut problems = Vec::new();
-        while let Some(checked) = checks.next().await {
-            let (id, found) = checked?;
-            problems
-                .extend(found.iter().map(|problem| format!("the backup of {}: {problem}", image.partition_name(id))));
+        while let Some((id, checked)) = checks.next().await {
+            problems.extend(checked.map_err(|error| error.to_string())?.err().map(|problem| described(id, problem)));
         }
         let mut names = archive.names().await?;
         for (_, chunk) in backup.chunks() {

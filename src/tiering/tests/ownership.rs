@@ -181,6 +181,33 @@ fn a_cluster_reads_all_its_records_after_a_rehearsal_and_one_command_gives_the_s
     }
 }
 
+#[test]
+fn records_that_a_restore_brings_back_from_chunks_are_not_listed_as_set_aside() {
+    // The chunks have the offsets 16 to 21. With an earlier epoch, an unclean election has replaced them since.
+    for (epoch, first) in [(100, 22), (-1, 16)] {
+        let single = Single::new(1, 0..16, small_options());
+        let (bucket, id) = (&single.tiers.bucket, partition(0));
+        let noting = bucket.note_restored(id, Origin::default(), (16..22, LeaderEpoch(epoch)), RESTORED);
+        single.world.block_on(noting).expect("written");
+        restore(&single);
+        let listed = single.world.block_on(async {
+            let (manifest, _) = bucket.manifest(id).await.expect("readable").expect("a manifest");
+            bucket.set_aside(id, &manifest).await.expect("readable")
+        });
+        assert_eq!(Vec::from_iter(listed.into_iter().flat_map(|object| object.offsets)), Vec::from_iter(first..32));
+    }
+}
+
+#[test]
+fn an_idle_partition_claims_its_manifest_in_another_store_although_no_check_has_failed() {
+    let single = Single::new(1, 0..16, small_options());
+    single.bucket.borrow_mut().objects.retain(|key, _| !key.contains('/') && key != "owner");
+    take_over(&single);
+    single.world.block_on(single.tiers.check()).expect("it is the cluster's store now");
+    single.world.block_on(single.tiers.pass());
+    assert!(single.keys().iter().any(|key| key.ends_with("/manifest")), "{:?}", single.keys());
+}
+
 /// That release neither writes an owner, nor saves the manifest.
 #[test]
 fn a_restore_by_the_last_release_fences_the_old_cluster_until_it_takes_the_store_back() {

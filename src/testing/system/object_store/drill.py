@@ -137,7 +137,7 @@ def advance(applications: list[Application], steps: int) -> None:
 def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
     """A corrupt chunk interrupts the restore, and a missing one is in the plan."""
     # The store also has chunks that only other backups need.
-    for file in sorted((file for file in (store.path / "backup").glob("*/1*") if b"event0" in file.read_bytes()), reverse=True):
+    for file in sorted((file for file in (store.path / "backup").glob("*/*") if b"event0" in file.read_bytes()), reverse=True):
         intact = file.read_bytes()
         file.unlink()
         if file.name in str(json.loads(cluster.restore(1, "--json").stdout)["lost"]):
@@ -149,7 +149,8 @@ def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
     head = (store.path / "backup/head").rename(store.path / "head")
     refused(attempt(BINARY, "backup", "list", cluster[1].config), "backup/head is missing")
     head.rename(store.path / "backup/head")
-    file.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
+    # A pack may also have chunks that this backup or this node does not need.
+    file.write_bytes(bytes(byte ^ 1 for byte in intact))
     refused(attempt(BINARY, "tier", "verify", cluster[1].config), file.name)
     refused(cluster.restore(1, "--execute", "--force"), f"{file.name} in the object store is corrupt")
     refused(attempt(BINARY, "start", "--config", cluster[1].config), "coreline restore")

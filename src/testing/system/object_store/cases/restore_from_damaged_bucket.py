@@ -14,6 +14,7 @@ import shutil
 import time
 from harness.nodes import BINARY, run, wait_for
 from harness.cases.three_nodes import CONTROL, ONE, Cluster, finish
+from harness.cases.with_backups import write
 from harness.cases.with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=500", count=1) as cluster:
@@ -21,21 +22,27 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     copy = store.with_name("copy")
     cluster.begin()
     cluster.create("orders", [[1]])
-    cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
+    cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=100, retention_ms=-1)
+
+    def tiered_ends():
+        return [each["tiered_end_offset"] for each in json.loads(run(BINARY, "tier", "status", file, "--json"))["partitions"]]
 
     def wait_for_backup():
         now_ms = time.time() * 1000
         assert wait_for(lambda: ((json.loads(run(BINARY, "tier", "status", file, "--json"))["backup"] or {}).get("time_ms") or 0) > now_ms, 60)
 
-    for _ in range(4):
-        assert cluster.produce("orders", [0], 100) + cluster.produce("history", [0], 100) == 2
+    for count in range(1, 5):
+        write(cluster, "orders", ["order"])
+        assert cluster.produce("history", [0], 100) == 1
+        assert wait_for(lambda count=count: tiered_ends() == [count], 60)
         wait_for_backup()
     shutil.copytree(store, copy, ignore=shutil.ignore_patterns(".*"))
     wait_for_backup()
     cluster.kill(1)
     shutil.copy(store / "backup/head", copy / "backup/head")
     shutil.rmtree(store), shutil.rmtree(cluster[1].data), copy.rename(store)
-    chunks = sorted(store.glob("backup/*/1*"))
+    # Indexes have ffff in their names.
+    chunks = sorted(path for path in store.glob("backup/*/*") if "-ffff" not in path.name and b"order" in path.read_bytes())
     for path in [] if CONTROL else [chunks[1], *sorted(store.rglob("*.data"))[1::2]]:
         path.unlink()
     plan = run(BINARY, "restore", file, "--execute", "--force", "--accept-loss")

@@ -1,0 +1,90 @@
+//! What `coreline status` and `coreline backup create` ask of a broker. These messages share the API of the driver's calls, but
+//! have magic numbers of their own. Release 0.4.0 responds with a report that it cannot read them.
+
+use crate::driver::Driver;
+use crate::format::{Latest, seal, unseal};
+use bytes::Bytes;
+use coreline_io::Runtime;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const INQUIRY: &[u8; 4] = b"CBQ1";
+pub(crate) const STATE: &[u8; 4] = b"CBS1";
+/// An inquiry is decoded before its sender is authorized.
+const INQUIRY_BYTES_MAX: usize = 64;
+
+/// A request of an operator. The response is a [`BackupState`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Inquiry {
+    /// Changes nothing.
+    Describe,
+    /// Lets the driver begin a backup, unless it has one of this time or later. Repeating it begins no further one.
+    Take {
+        /// A time by the clock of the driver.
+        since_ms: i64,
+    },
+}
+
+impl Inquiry {
+    /// Encodes it.
+    #[must_use]
+    pub fn encode(self) -> Bytes {
+        seal(INQUIRY, &self)
+    }
+
+    /// Returns `None` for any other message.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        if bytes.len() <= INQUIRY_BYTES_MAX { unseal(INQUIRY, bytes).ok() } else { None }
+    }
+}
+
+/// What a broker knows of the backups. The default is that of a broker without them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupState {
+    /// True if backups are enabled on this broker.
+    pub is_enabled: bool,
+    /// True if it takes them. Only then do the other fields tell anything.
+    pub drives: bool,
+    /// The time by its clock.
+    pub now_ms: i64,
+    /// The last complete backup, unless it has lost an object.
+    pub latest: Option<Latest>,
+    /// Why the last attempt has failed, if it has.
+    pub failure: Option<String>,
+}
+
+impl BackupState {
+    /// Encodes it.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        seal(STATE, self)
+    }
+
+    /// Returns `None` for any other message.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        unseal(STATE, bytes).ok()
+    }
+}
+
+impl<R: Runtime> Driver<R> {
+    /// Responds to an operator.
+    pub fn inquire(&self, inquiry: Inquiry) -> BackupState {
+        let now_ms = self.rt.wall_ms();
+        if let Inquiry::Take { since_ms } = inquiry
+            && since_ms.min(now_ms) > self.wanted.get().0
+        {
+            self.wanted.set((since_ms.min(now_ms), true));
+        }
+        let latest = self.known.borrow().complete.zip(self.latest_ms.get());
+        BackupState {
+            is_enabled: true,
+            drives: self.cluster.drives(),
+            now_ms,
+            latest: latest.map(|(index, time_ms)| Latest { index, time_ms }),
+            failure: self.failure.borrow().as_ref().map(ToString::to_string),
+        }
+    }
+}
