@@ -424,7 +424,13 @@ async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool
     let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
     let rewinds = stream::iter(tiered).map(async |(id, chain)| {
         let (start, origin) = (restore.choice.revived_start(chain), Origin::new(backup_index, &restore.old, id.topic));
-        match bucket.rewind_and_revive(*id, (origin, chain.start), start, epoch, metadata_index).await {
+        let rewind = async {
+            if let Some(restored) = restore.backup.stable_in_chunks(*id) {
+                bucket.note_restored(*id, origin, restored, metadata_index).await?;
+            }
+            bucket.rewind_and_revive(*id, (origin, chain.start), start, epoch, metadata_index).await
+        };
+        match rewind.await {
             Err(TierError::Corrupt(_)) if accepts_loss => Ok(()),
             result => result,
         }
