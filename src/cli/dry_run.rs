@@ -17,6 +17,7 @@ const NOT_CHECKED: &[(&str, &str)] = &[
     ("acl add", "the Alter permission on the cluster, and whether the broker accepts the names and hosts"),
     ("acl remove", "the Alter permission on the cluster"),
     ("apply", "the permissions to delete topics and to reassign partitions, and changes that depend on other changes"),
+    ("backup create", "the Alter permission on the cluster, and whether a backup can complete"),
     ("backup", "the checksums of records, and whether the object store can be written"),
     ("bench", "whether the cluster accepts the load"),
     ("cluster init", "whether the directory can be written"),

@@ -168,7 +168,7 @@ enum Command {
     Partition(partition::PartitionArgs),
     /// Show and verify what tiered storage and the backup have in the object store.
     Tier(tier::TierArgs),
-    /// List, verify, export and purge the backups in the object store.
+    /// Take, list, verify, export and purge the backups in the object store.
     Backup(backup::BackupArgs),
     /// List, describe and delete consumer groups, reset their offsets, and redrive dead letters.
     Group(group::GroupArgs),

@@ -2,6 +2,7 @@
 //! answer, are all partitions available and their replicas in sync, which groups lag, and how full are the disks.
 
 use super::CommonArgs;
+use super::backup::last_backup::LastBackup;
 use super::balance::output;
 use super::rack::report::RackReport;
 use super::terminal::{Colour, Progress, has_colours, paint};
@@ -29,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 10;
 
 /// Print cluster health: controllers, brokers, offline and under-replicated partitions, stuck jobs, consumer lag,
-/// disk usage, what the loss of each rack would mean, and topics that violate a policy or should use more or fewer cores.
+/// disk usage, the age of the last backup, what the loss of each rack would mean, and topics that violate a policy or should use more or fewer cores.
 ///
 /// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, a partition is offline or
 /// under-replicated, a background job is stuck, a broker lacks the rack that others have, brokers differ in their settings
@@ -74,9 +75,11 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 options.as_ref().map(|options| CoreAdvice::gather(&status.brokers, options)).unwrap_or_default();
             let policies = options.as_ref().map(|options| PolicyViolations::gather(&status.brokers, options));
             let policies = policies.unwrap_or_default();
+            let backup = options.as_ref().ok().and_then(|options| LastBackup::gather(&status.brokers, options));
             let defaults = &status.settings;
             let text = if args.common.json {
                 let mut all = to_json(&status);
+                all["backup"] = backup.as_ref().map(LastBackup::to_json).into();
                 all["balance"] = balance.as_ref().map(output::to_json).into();
                 all["core_advice"] = advice.to_json();
                 all["healthy"] = is_healthy.into();
@@ -94,6 +97,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
                 let racks = labelled("racks", racks.into_iter().flatten());
                 let policies = labelled("policies", policies.lines().into_iter());
                 to_text(&status, colours)
+                    + &labelled("backup", backup.iter().map(LastBackup::line))
                     + &racks
                     + &policies
                     + &labelled("settings", defaults.lines().into_iter())

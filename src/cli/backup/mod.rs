@@ -1,7 +1,9 @@
-//! `coreline backup`: lists, verifies, exports and purges the backups in the object store. It uses the store directly, as
-//! `coreline tier` does, so it also works while the cluster is down.
+//! `coreline backup`: takes, lists, verifies, exports and purges the backups in the object store. Except to take one, it uses the
+//! store directly, as `coreline tier` does, so it also works while the cluster is down.
 
+mod create;
 mod export;
+pub(crate) mod last_backup;
 mod list;
 mod purge;
 mod verify;
@@ -22,6 +24,8 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
+    /// Take a backup now, and wait until it is complete. Backups must be enabled.
+    Create(create::CreateArgs),
     /// List the backups that `coreline restore` can use, and estimate the requests of a month.
     List(list::ListArgs),
     /// Download and check all that the kept backups need. The exit code is 1 if anything is missing or corrupt.
@@ -37,6 +41,7 @@ enum Action {
 
 pub(crate) fn run(args: &BackupArgs) -> ExitCode {
     let done = match &args.action {
+        Action::Create(args) => create::run(args),
         Action::List(args) => return list::run(args),
         Action::Verify(args) => return crate::finish_with_problems(block_on(verify::run(args))),
         Action::Export(args) => block_on(export::run(args)),
