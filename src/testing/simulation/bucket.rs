@@ -6,7 +6,7 @@ use crate::scenario::pick;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::Bytes;
-use coreline_backup::{Archive, Backup};
+use coreline_backup::{Archive, Backup, Name};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Clock;
 use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SharedObjectStore, SimObjects, Version};
@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) const FAULTS: &str = "faults of the object store";
+/// Each purge fails the attempt that is under way.
+const PURGES_ONE_IN: u64 = 16;
 
 const HEALTHY: ObjectFaults =
     ObjectFaults { refused: 0, lost_responses: 0, hung: 0, late_writes: 0, delay: Duration::ZERO, jitter: ms(2) };
@@ -104,7 +106,8 @@ pub(crate) async fn fails(world: Rc<World>) {
     }
 }
 
-/// Checks until the last fault that the store has all objects of the backups that its head names, also of the kept ones.
+/// Checks until the last fault that the store has all objects of the backups that its head names, also of the kept ones, and
+/// that no chunk of theirs was erased from a pack. Now and then it purges, which lets the cluster erase.
 pub(crate) async fn watch_backups(world: Rc<World>) {
     let (rng, archive) = (world.rng(), Archive::new(of_operator(&world)));
     let named = async || {
@@ -114,12 +117,19 @@ pub(crate) async fn watch_backups(world: Rc<World>) {
     };
     while !world.finishing.get() {
         world.pause(&rng).await;
+        if rng.one_in(PURGES_ONE_IN) {
+            purge_oldest(&archive).await;
+        }
         let (indexes, _) = named().await;
         let names = archive.names().await.expect("this client has no faults");
         for index in indexes {
             let backup = archive.backup(index).await.expect("this client has no faults");
             let tiered_losses = match &backup {
                 Ok(backup) => tiered_losses(&world, backup).await,
+                Err(_) => Vec::new(),
+            };
+            let erased = match &backup {
+                Ok(backup) => erased_chunks(&archive, backup).await,
                 Err(_) => Vec::new(),
             };
             let (still_named, head) = named().await;
@@ -133,11 +143,32 @@ pub(crate) async fn watch_backups(world: Rc<World>) {
             if let Some((id, chunk)) = needed.find(|(_, chunk)| !names.contains(&chunk.name)) {
                 fail(format!("backup {index} needs {} for {id}, which is not in the store", chunk.name));
             }
+            if let Some((id, name, why)) = erased.iter().find(|(id, ..)| is_needed(id.topic)) {
+                fail(format!("backup {index} needs a chunk of the pack {name} for {id}: {why}"));
+            }
             if let Some((id, why)) = tiered_losses.iter().find(|(id, _)| is_kept && is_needed(id.topic)) {
                 fail(format!("the kept backup {index} has lost tiered records of {id}: {why}"));
             }
         }
     }
+}
+
+/// Gives up the oldest kept backup, as `coreline backup purge --before` does, unless the cluster is faster.
+async fn purge_oldest(archive: &Archive) {
+    let Some((mut head, version)) = archive.head().await.expect("the head is intact") else { return };
+    if head.additions.kept.points.len() > 1 {
+        head.additions.kept.points.remove(0);
+        head.note_purge(false);
+        archive.put_head(&head, Some(version)).await.expect("this client has no faults");
+    }
+}
+
+/// Returns the chunks of a backup that their packs do not have.
+async fn erased_chunks(archive: &Archive, backup: &Backup) -> Vec<(PartitionId, Name, String)> {
+    let packed = backup.chunks().filter(|(_, chunk)| chunk.name.is_pack());
+    let (ids, chunks): (Vec<_>, Vec<_>) = packed.map(|(id, chunk)| (id, *chunk)).unzip();
+    let problems = archive.problems_of(&chunks).await.expect("this client has no faults");
+    ids.into_iter().zip(chunks).zip(problems).filter_map(|((id, chunk), why)| Some((id, chunk.name, why?))).collect()
 }
 
 /// Returns the partitions of a backup whose tiered records were deleted. Records that are set aside are not deleted.

@@ -13,6 +13,7 @@ const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
 const OWN_OF_GOVERNANCE: u64 = 0x7275_6c65;
 const OWN_OF_AUDIT: u64 = 0x0061_7564_6974;
 const OWN_OF_CORES: u64 = 0x0063_6f72_6573;
+const OWN_OF_FORMAT: u64 = 0x666f_726d_6174;
 const OWN_OF_SCRUB: u64 = 0x0073_6372_7562;
 
 /// The features that are on.
@@ -42,6 +43,8 @@ pub(crate) struct Features {
     pub(crate) archive: bool,
     /// A cluster that has begun below `coreline.format.version` 1 is raised to it.
     pub(crate) upgrades_format: bool,
+    /// It reaches level 2 only in the middle of the run, so that it has both formats.
+    pub(crate) upgrades_format_late: bool,
     /// An operator deletes a topic into the trash, and undeletes it.
     pub(crate) trash: bool,
     /// The cluster has a policy, and encrypts its credentials.
@@ -147,6 +150,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
         deleted_keys: rng.one_in(if is_replicated { 2 } else { 8 }),
         archive: rng.one_in(if is_replicated { 3 } else { 8 }),
         upgrades_format: !rng.one_in(3),
+        upgrades_format_late: SimRng::new(seed ^ OWN_OF_FORMAT).one_in(2) && is_cluster,
         scrubs: SimRng::new(seed ^ OWN_OF_SCRUB).one_in(3),
         ..Features::default()
     };
