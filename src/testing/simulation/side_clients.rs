@@ -43,8 +43,7 @@ impl SideClients {
     pub(crate) fn start(&self) {
         let (world, features) = (&self.world, self.world.scenario.features);
         if features.upgrades_format && world.is_cluster() {
-            let own = Rc::clone(world);
-            world.start("upgrade", async move { own.retry("upgrade", async || admin::raise_levels(&own).await).await });
+            world.start("upgrade", admin::upgrade(Rc::clone(world)));
         }
         if features.backups {
             world.start("watch of backups", bucket::watch_backups(Rc::clone(world)));
