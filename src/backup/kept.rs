@@ -83,7 +83,8 @@ impl Kept {
     /// Records that of the objects up to an attempt, only what the points name may stay.
     pub(crate) fn erase_through(&mut self, attempt: u64) {
         let through = self.purged.entry(ANY_RECORDS).or_default();
-        *through = attempt.max(*through);
+        // The driver notices a purge by the change of this number.
+        *through = attempt.max(through.saturating_add(1));
     }
 
     /// Returns the last attempt whose objects a purge concerns; 0 if there is none.
