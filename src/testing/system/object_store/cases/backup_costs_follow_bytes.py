@@ -7,7 +7,7 @@ Expected: a backup makes at most 30 requests, and uploads at most 3 times the ne
 page, and all records come back.
 """
 
-# tests: rotating; long=30 alone seaweedfs PARTITIONS=200 BACKUPS=72
+# tests: rotating; long=30 root alone seaweedfs PARTITIONS=200 BACKUPS=72
 
 import os
 import shutil
