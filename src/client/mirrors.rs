@@ -7,6 +7,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{
     AlterMirrorRequest, AlterMirrorResponse, DescribeMirrorRequest, MirrorRow, TopicRow,
 };
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
 /// Returns the mirror with this name, or all if it is empty.
@@ -16,9 +17,17 @@ pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, Troub
 
 /// As [`describe`], each with its filters and the applications that have moved. Older brokers have neither.
 pub fn describe_with_details(client: &mut Client, name: &str) -> Result<Vec<(MirrorRow, LinkDetails)>, Trouble> {
+    describe_as(client, name)
+}
+
+/// As [`describe_with_details`], for a type that reads more of the details.
+pub fn describe_as<D: DeserializeOwned + Default>(
+    client: &mut Client,
+    name: &str,
+) -> Result<Vec<(MirrorRow, D)>, Trouble> {
     let response = call_coreline(client, &DescribeMirrorRequest { name: name.to_owned(), ..Default::default() })?;
     check_coreline(response.error_code, response.error_message.as_deref())?;
-    let mut details: BTreeMap<String, LinkDetails> = match &response.details_json.0[..] {
+    let mut details: BTreeMap<String, D> = match &response.details_json.0[..] {
         [] => BTreeMap::new(),
         json => {
             serde_json::from_slice(json).map_err(|error| format!("cannot read the description of mirrors: {error}"))?

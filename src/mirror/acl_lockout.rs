@@ -7,7 +7,7 @@ use coreline_cluster::controller::mirrors::Copied;
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_config::BrokerConfig;
-use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::{Acls, Verdict, address};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::settings::ClientSecurity;
@@ -31,6 +31,29 @@ pub struct Guard {
 /// Stands for a client that no ACL names.
 fn unnamed() -> Principal {
     Principal::user("")
+}
+
+/// Returns an ACL that only ends the effect of `allow.everyone.if.no.acl.found` on a resource.
+fn placeholder(resource: ResourceKind, pattern: PatternKind, name: &str) -> Acl {
+    let (principal, host) = (Principal::user("coreline-mirror-placeholder"), "*".to_owned());
+    Acl {
+        resource,
+        pattern,
+        name: name.to_owned(),
+        principal,
+        host,
+        operation: Operation::All,
+        permission: Permission::Deny,
+    }
+}
+
+/// Returns an ACL that closes the groups or transactional ids of one that a filter has `left_out`, if the ACLs `after` leave them
+/// open. A wildcard would also close those of this cluster.
+pub(crate) fn closing_acl(left_out: &Acl, after: &Acls) -> Option<Acl> {
+    let Acl { resource, pattern, name, .. } = left_out;
+    let is_open = after.decide((&unnamed(), None), Operation::Describe, (*resource, name.as_str())) == Verdict::NoAcl;
+    (is_open && matches!(resource, ResourceKind::Group | ResourceKind::TransactionalId) && name != WILDCARD)
+        .then(|| placeholder(*resource, *pattern, name))
 }
 
 impl Guard {
@@ -99,16 +122,7 @@ impl Guard {
     #[must_use]
     pub fn closing_acls(&self, there: &Acls, after: &Acls, topics: &BTreeSet<&str>) -> Vec<Acl> {
         let exposed = topics.iter().filter(|topic| self.is_open(after, topic) && !self.is_open(there, topic));
-        let closing = |topic: &&str| Acl {
-            resource: ResourceKind::Topic,
-            pattern: PatternKind::Literal,
-            name: (*topic).to_owned(),
-            principal: Principal::user("coreline-mirror-placeholder"),
-            host: "*".to_owned(),
-            operation: Operation::All,
-            permission: Permission::Deny,
-        };
-        exposed.map(closing).collect()
+        exposed.map(|topic| placeholder(ResourceKind::Topic, PatternKind::Literal, topic)).collect()
     }
 
     /// Returns true if every client may use a topic, because no ACL is about it.

@@ -1,8 +1,8 @@
 //! Decides what moves with the topics and groups that an operator names.
 //!
 //! Kafka does not tell which application writes a topic, and a producer may be silent for a day. A promotion cannot be undone, so
-//! a topic moves only if it is named, or is an internal topic of a named Streams application. The other topics that a group
-//! reads stay mirrored. Users are found by their ACLs.
+//! a topic moves only if it is named, is an internal topic of a named Streams application, or takes the dead letters of only
+//! named groups. The other topics that a group reads stay mirrored. Users are found by their ACLs.
 
 use crate::first_few;
 use crate::topic_selection::{Selection, is_purged_by_streams};
@@ -152,10 +152,48 @@ impl Move {
             .then(|| Self { named: Application { topics, ..Application::default() }, ..Self::default() })
     }
 
-    /// Adds the internal topics that a link mirrors.
+    /// Adds the internal topics and the dead-letter topics that a link mirrors.
     pub fn add_internal_topics(&mut self, image: &ClusterImage, link: &str, around: &Surroundings) {
         let internal = around.internal_topics(&self.waiting).into_iter();
         self.named.topics.extend(internal.filter(|topic| state(image, link, topic).is_some()));
+        let letters = self.waiting.iter().filter_map(|group| dead_letter_topic(image, group));
+        let is_own = |topic: &&String| {
+            state(image, link, topic).is_some_and(|state| *state != TopicState::Promoted)
+                && self.other_writer(image, link, around, topic).is_none()
+        };
+        let own: Vec<String> = letters.filter(is_own).cloned().collect();
+        self.named.topics.extend(own);
+    }
+
+    /// Returns a group that stays at the source, and has this dead-letter topic.
+    fn other_writer<'a>(
+        &self,
+        image: &ClusterImage,
+        link: &str,
+        around: &'a Surroundings,
+        topic: &String,
+    ) -> Option<&'a String> {
+        let moved = image.mirrors.moved(&image.mirrors.links.get(link)?.source_cluster_id);
+        let mut others = around.groups.keys().filter(|id| !self.named.groups.contains(*id));
+        others.find(|id| dead_letter_topic(image, id) == Some(topic) && !moved.has(ResourceKind::Group, id))
+    }
+
+    /// Says why a group could not write its dead letters here after the move.
+    fn stuck_letters(&self, image: &ClusterImage, link: &str, around: &Surroundings) -> Option<String> {
+        self.waiting.iter().find_map(|group| {
+            let topic = dead_letter_topic(image, group).filter(|topic| !self.named.topics.contains(*topic))?;
+            let why = match of_same_source(image, link, topic) {
+                None if image.topic(topic).is_none() && around.topics.contains(topic) => "is in no mirror".to_owned(),
+                Some((copy, _)) if copy.state == TopicState::Promoted => return None,
+                Some((copy, _)) if copy.link != link => format!("must first be promoted in mirror {}", copy.link),
+                Some(_) => {
+                    let other = self.other_writer(image, link, around, topic)?;
+                    format!("also takes those of group {other}; add that with --group, or the topic with --topic")
+                }
+                None => return None,
+            };
+            Some(format!("The dead letters of group {group} need topic {topic}, which {why}"))
+        })
     }
 
     /// Returns the topics whose records or offsets the groups need here.
@@ -183,6 +221,9 @@ impl Move {
             |id: &str| image.security.acls.iter().any(|acl| acl.resource == ResourceKind::Group && acl.name == id);
         if let Some(group) = self.waiting.iter().find(|id| !around.groups.contains_key(*id) && !has_acl(id)) {
             return Err(format!("The source has no group '{group}'."));
+        }
+        if let Some(why) = self.stuck_letters(image, link, around).filter(|_| is_strict) {
+            return Err(format!("{why}. Correct that, or use --ignore-warnings to move without it."));
         }
         let internal = around.internal_topics(&self.waiting);
         for topic in self.needs(around).difference(&self.own_topics).filter(|_| is_strict) {
@@ -256,7 +297,7 @@ impl Move {
 
     /// Returns the groups that read the topics without being named: those that are taken along, and those that are left behind.
     /// A consumer that assigns its partitions is no member, so only one that has nothing left to read counts as idle. A Streams
-    /// application stays with its internal topics.
+    /// application stays with its internal topics, and a share group with its dead-letter topic.
     #[must_use]
     pub fn other_readers(
         &self,
@@ -271,7 +312,8 @@ impl Move {
             ends.is_some_and(|ends| (0..).zip(ends).all(|(index, end)| offsets.get(&index).unwrap_or(&0) >= end))
         };
         let has_state_there = |id: &String| {
-            let internal = around.internal_topics(&BTreeSet::from([id.clone()]));
+            let mut internal = around.internal_topics(&BTreeSet::from([id.clone()]));
+            internal.extend(dead_letter_topic(image, id).filter(|topic| around.topics.contains(*topic)).cloned());
             internal.difference(&self.named.topics).any(|topic| !moved.has(ResourceKind::Topic, topic))
         };
         let (mut along, mut left_behind) = (Vec::new(), Vec::new());
@@ -329,6 +371,7 @@ impl Move {
         let sides = Sides::new(&application, &moved, around);
         application.prefixes = acls.iter().filter_map(|acl| sides.own_prefix(acl, &application, around)).collect();
         let mut advice = sides.add_users(&acls, &moved, &mut application);
+        advice.extend(self.stuck_letters(image, name, around));
         for id in along {
             let users = self.users_only_of(&id, &acls, &application);
             application.taken_along.insert(id, users);
@@ -371,6 +414,11 @@ impl Move {
 #[must_use]
 pub fn principal(user: &str) -> String {
     if user.starts_with("User:") { user.to_owned() } else { Principal::user(user).to_string() }
+}
+
+/// The settings of a group that follows its source are copies of those there.
+fn dead_letter_topic<'a>(image: &'a ClusterImage, group: &str) -> Option<&'a String> {
+    image.group_configs.get(group)?.get("errors.deadletterqueue.topic.name")
 }
 
 fn state<'a>(image: &'a ClusterImage, link: &str, topic: &str) -> Option<&'a TopicState> {

@@ -12,7 +12,7 @@ use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::applications::first_name;
 use coreline_cluster::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
 use coreline_security::Acl;
-use coreline_security::acl_binding::{Permission, ResourceKind};
+use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -85,8 +85,19 @@ pub fn keep_for_topics_that_stayed(security: &mut SourceSecurity, here: &BTreeSe
 }
 
 fn is_about_any(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
-    // Names with the same beginning are neighbours.
-    topics.range(first_name(acl)..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
+    covered_by(acl, topics).next().is_some()
+}
+
+/// Returns those of some topics that an ACL is about. Names with the same beginning are neighbours.
+pub(crate) fn covered_by<'a>(acl: &'a Acl, topics: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+    topics.range(first_name(acl)..).copied().take_while(|topic| acl.is_about(ResourceKind::Topic, topic))
+}
+
+/// Describes an ACL without its permission, such as `User:shop READ on topic orders`.
+pub(crate) fn in_words(acl: &Acl) -> String {
+    let (resource, more) =
+        (acl.resource.name().to_lowercase(), if acl.pattern == PatternKind::Prefixed { "*" } else { "" });
+    format!("{} {} on {resource} {}{more}", acl.principal, acl.operation.name(), acl.name)
 }
 
 /// Names the ACLs with a permission that the source has added for applications that have moved here, which a mirror does not copy.
@@ -100,12 +111,8 @@ pub fn withheld(
     let moved = image.mirrors.moved(cluster_id);
     let is_new =
         |acl: &&Acl| !image.security.acls.contains(acl) && !image.mirrors.is_copy(&Copied::Acl((*acl).clone()));
-    let acls: Vec<&Acl> =
-        security.acls.iter().flatten().filter(is_new).filter(|acl| !moved.admits(acl, false)).collect();
-    let name = |acl: &&Acl| {
-        format!("{} {} on {} {}", acl.principal, acl.operation.name(), acl.resource.name().to_lowercase(), acl.name)
-    };
-    let names: Vec<String> = acls.iter().filter(|acl| acl.permission == permission).map(name).collect();
+    let acls = security.acls.iter().flatten().filter(is_new).filter(|acl| !moved.admits(acl, false));
+    let names: Vec<String> = acls.filter(|acl| acl.permission == permission).map(in_words).collect();
     (!names.is_empty()).then(|| {
         let (names, verb) = (first_few(&names, "; "), if permission == Permission::Deny { "denies" } else { "allows" });
         format!("the source now {verb} what belongs to applications that have moved; add these ACLs here if they are meant for this cluster too, or else remove them there: {names}")

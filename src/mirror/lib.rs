@@ -12,6 +12,7 @@
 //! | `lag` | how old the records are that a failure of the source would lose |
 //! | `fetch_size_and_throttle` | the size of fetches, and the shares of the throttle |
 //! | `source_response_parsing` | the topics, settings, ACLs and quotas in a source's responses |
+//! | `states` | whether a topic, group, ACL or quota follows its source, has moved, or is excluded |
 //! | `topic_selection` | which topics to create, update or stop |
 //! | `copied_acls_and_quotas` | which ACLs and quotas of a source came from this cluster |
 //! | `acl_lockout` | whether the ACLs of a source would harm this cluster |
@@ -50,6 +51,7 @@ pub mod reversal;
 pub mod shared_schemas;
 pub mod source_activity;
 pub mod source_response_parsing;
+pub mod states;
 #[cfg(test)]
 mod tests;
 pub mod topic_restore;

@@ -1,9 +1,11 @@
 //! Builds the response to DescribeMirror from the metadata and the progress that brokers report.
 
 use super::reversal;
+use super::states::Row;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkDetails, LinkState, TopicState};
 use coreline_formats::protocol::mirror::{Appended, MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most problems of one mirror in a response.
@@ -79,11 +81,28 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
 /// Returns the details of some links as JSON, by name.
 #[must_use]
 pub fn details(image: &ClusterImage, rows: &[MirrorRow]) -> Appended {
+    details_with_states(image, rows, &[])
+}
+
+/// The details of a link, with the table of its source. Older clients ignore that.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Details {
+    /// Its filters, and the applications that have moved.
+    #[serde(flatten)]
+    pub link: LinkDetails,
+    /// Empty unless the request names the link.
+    #[serde(default)]
+    pub states: Vec<Row>,
+}
+
+pub(crate) fn details_with_states(image: &ClusterImage, rows: &[MirrorRow], states: &[Row]) -> Appended {
     let of = |link: &Link| LinkDetails {
         filters: link.filters.clone(),
         tiered: link.tiers,
         moved: image.mirrors.applications_from(&link.source_cluster_id).map(|(_, moved)| moved.clone()).collect(),
     };
+    let of = |link: &Link| Details { link: of(link), states: states.to_vec() };
     let all: BTreeMap<_, _> =
         rows.iter().filter_map(|row| Some((&row.name, of(image.mirrors.links.get(&row.name)?)))).collect();
     Appended(if all.is_empty() {

@@ -6,6 +6,7 @@ use coreline_cluster::controller::commands::SourceTopic;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, may_continue, own_log};
 use coreline_cluster::controller::mirrors::{Link, TopicState};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_config::tiering;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids;
@@ -217,6 +218,42 @@ pub fn is_purged_by_streams(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let parts = ["-subscription-registration-", "-subscription-response-"];
     name.ends_with("-repartition") || name.ends_with("-topic") && parts.iter().any(|part| name.contains(part))
+}
+
+/// The limits of a tiered topic on the disks, each with the limit of the whole topic.
+pub(crate) const LOCAL_RETENTION: [(&str, &str); 2] =
+    [("local.retention.ms", "retention.ms"), ("local.retention.bytes", "retention.bytes")];
+/// How long a tiered copy keeps records on the disks if neither cluster says it. Kafka's default is the whole retention.
+const LOCAL_RETENTION_MS: i64 = 3_600_000;
+
+/// Replaces the source's local retention in the settings that are `followed` by the one that the copy needs. With `frees_disks`,
+/// a tiered copy that has none gets that of the source, or an hour. `here` are the settings of the copy, if it exists.
+pub(crate) fn set_local_retention(
+    followed: &mut BTreeMap<String, Option<String>>,
+    here: Option<&BTreeMap<String, String>>,
+    frees_disks: bool,
+) {
+    let limit = |text: Option<&String>| text?.parse::<i64>().ok().filter(|limit| *limit >= 0);
+    let mut limits = LOCAL_RETENTION.map(|(key, _)| limit(followed.remove(key).flatten().as_ref()));
+    let is_compacted = matches!(followed.get("cleanup.policy"), Some(Some(policy)) if policy.contains("compact"));
+    if !frees_disks || !here.map_or(!is_compacted, tiering::is_enabled) {
+        return;
+    }
+    let is_decision = |key: &String| {
+        ["local.retention.", "remote.copy.lag.", "remote.log.copy."].iter().any(|it| key.starts_with(it))
+    };
+    if let Some(own) = here.filter(|own| own.keys().any(is_decision)) {
+        limits = LOCAL_RETENTION.map(|(key, _)| limit(own.get(key)));
+    } else if limits == [None, None] {
+        limits[0] = Some(LOCAL_RETENTION_MS);
+    }
+    for ((key, whole), local) in LOCAL_RETENTION.into_iter().zip(limits) {
+        let whole = limit(followed.get(whole).and_then(Option::as_ref));
+        // A local limit above that of the whole topic is invalid.
+        followed.extend(
+            local.map(|local| (key.to_owned(), whole.is_none_or(|whole| local <= whole).then(|| local.to_string()))),
+        );
+    }
 }
 
 /// Gives a topic its settings. Returns false if the topic here is mirrored with them, and has all partitions.

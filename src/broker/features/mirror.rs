@@ -19,7 +19,7 @@ use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::NoResponse;
 use coreline_io::Runtime;
-use coreline_mirror::driver::{Caller, MirrorCall, Mirrors};
+use coreline_mirror::driver::{Caller, MirrorCall, Mirrors, StatesCall};
 use coreline_mirror::handlers::{alter_mirror, describe_mirror};
 use coreline_mirror::host::{Connection, Connections, FetchFailure, MirrorHost};
 use coreline_security::settings::ClientSecurity;
@@ -62,10 +62,13 @@ impl<R: Runtime> Feature<R> for Mirrors<ShardHost<R>> {
     }
 
     fn takes(&self, message: &FeatureMessage) -> bool {
-        message.is::<MirrorCall>()
+        message.is::<MirrorCall>() || message.is::<StatesCall>()
     }
 
     fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
+        if call.is::<StatesCall>() {
+            return call.answer(async move |call: StatesCall| self.serve_states(&call));
+        }
         call.answer(async move |call: MirrorCall| self.serve(call).await)
     }
 

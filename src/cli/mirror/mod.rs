@@ -18,13 +18,14 @@ use crate::dry_run::DryRun;
 use crate::units::{duration, size};
 use coreline_client::Trouble;
 use coreline_client::in_words::not_found;
-use coreline_client::mirrors::{alter, describe, describe_with_details};
+use coreline_client::mirrors::{alter, describe, describe_as};
+use coreline_cluster::controller::mirrors::LinkChange;
 use coreline_cluster::controller::mirrors::applications::Application;
-use coreline_cluster::controller::mirrors::{LinkChange, LinkDetails};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, TopicRow, flag};
 use coreline_mirror::options::Options;
+use coreline_mirror::report::Details;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -74,7 +75,7 @@ enum Command {
     },
     /// List the mirrors.
     List,
-    /// Show the state and the lag of each topic of a mirror.
+    /// Show the lag of each topic of a mirror, and what of its source follows, has moved or is excluded.
     Describe {
         /// The name of the mirror.
         name: String,
@@ -149,7 +150,7 @@ enum Command {
         /// Promote only this topic, with the users that write it and the idle groups that have read all of it. Can be repeated.
         #[arg(long = "topic", value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Move this group, with its users and the internal topics of Kafka Streams. The topics that it reads stay mirrored. Can
+        /// Move this group, with its users, its dead-letter topic and the internal topics of Kafka Streams. The topics that it reads stay mirrored. Can
         /// be repeated.
         #[arg(long = "group", value_name = "GROUP")]
         groups: Vec<String>,
@@ -165,7 +166,7 @@ enum Command {
         /// Do not contact the source: abort open transactions, and print what may be missing.
         #[arg(long)]
         force: bool,
-        /// Promote topics even if `describe` shows a warning for them, and move groups that were used here or lack a topic.
+        /// Promote topics even if `describe` shows a warning or something undecided, and move groups that were used here or lack a topic.
         #[arg(long)]
         ignore_warnings: bool,
         /// How long to wait until the source is quiet and the lag is 0; seconds if it has no unit.
@@ -306,7 +307,7 @@ struct FilterArgs {
     /// Leave out the ACLs of the principals that match this regular expression.
     #[arg(long, value_name = "PATTERN")]
     exclude_acls: Option<String>,
-    /// Give new topics tiered storage, unless they are compacted.
+    /// Give new topics tiered storage, unless they are compacted. Their disks keep what those of the source do, or 1 hour.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     tiered: Option<bool>,
 }
@@ -456,7 +457,7 @@ fn explained(name: &str, why: Trouble) -> String {
     }
 }
 
-fn describe_one(client: &mut Client, name: &str) -> Result<(MirrorRow, LinkDetails), String> {
-    let found = describe_with_details(client, name).map_err(|why| explained(name, why))?;
+fn describe_one(client: &mut Client, name: &str) -> Result<(MirrorRow, Details), String> {
+    let found = describe_as::<Details>(client, name).map_err(|why| explained(name, why))?;
     found.into_iter().find(|(mirror, _)| mirror.name == name).ok_or_else(|| missing(name))
 }

@@ -3,10 +3,14 @@
 use crate::table::table;
 use coreline_client::in_words::bytes;
 use coreline_client::mirrors::{lag, remark, seconds};
-use coreline_cluster::controller::mirrors::LinkDetails;
 use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, TopicRow};
+use coreline_mirror::report::Details;
 use coreline_mirror::source_activity::Preview;
+use coreline_mirror::states::Row;
 use serde_json::{Value, json};
+
+/// The most names in a row of the table of states. The JSON has more.
+const NAMES_SHOWN: usize = 3;
 
 pub(super) fn messages(messages: &[String], is_json: bool) -> String {
     if is_json {
@@ -38,11 +42,13 @@ pub(super) fn list(mirrors: &[MirrorRow], is_json: bool) -> String {
     table(&headings, 3.., &mirrors.iter().map(row).collect::<Vec<_>>())
 }
 
-pub(super) fn describe(mirror: &MirrorRow, details: &LinkDetails, has_partitions: bool, is_json: bool) -> String {
+pub(super) fn describe(mirror: &MirrorRow, details: &Details, has_partitions: bool, is_json: bool) -> String {
+    let Details { link: details, states, .. } = details;
     if is_json {
         let mut value = mirror_json(mirror, has_partitions);
         (value["filters"], value["tiered"], value["moved"]) =
             (json!(details.filters), json!(details.tiered), json!(details.moved));
+        value["states"] = json!(states);
         return format!("{value:#}\n");
     }
     let throttle =
@@ -67,6 +73,20 @@ pub(super) fn describe(mirror: &MirrorRow, details: &LinkDetails, has_partitions
         &mirror.topics.iter().map(topic_row).collect::<Vec<_>>(),
     );
     let mut text = format!("{}\n{topics}", messages(&lines, false));
+    if !states.is_empty() {
+        let row = |row: &Row| {
+            let more = if row.count > NAMES_SHOWN as u64 { ", …" } else { "" };
+            let names = row.names[..row.names.len().min(NAMES_SHOWN)].join(", ") + more;
+            vec![
+                format!("{:?}", row.kind).to_lowercase(),
+                format!("{:?}", row.state).to_lowercase(),
+                row.count.to_string(),
+                names,
+            ]
+        };
+        text.push('\n');
+        text += &table(&["kind", "state", "count", "names"], 2..3, &states.iter().map(row).collect::<Vec<_>>());
+    }
     if has_partitions {
         let known = |offset: i64| if offset < 0 { "-".to_owned() } else { offset.to_string() };
         let rows = mirror.topics.iter().flat_map(|topic| {

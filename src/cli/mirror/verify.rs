@@ -12,6 +12,7 @@ use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_mirror::shared_schemas::IDS_DIFFER;
 use coreline_mirror::source_response_parsing::cluster_id_of;
+use coreline_mirror::states::UNDECIDED;
 use coreline_mirror::verify::{Comparison, checked_headers};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -223,7 +224,9 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
     let different = results.iter().filter(|(_, found)| found.difference.is_some()).count();
     let differences =
         (different > 0).then(|| format!("{different} of {} topics differ from their source", results.len()));
-    let conflict = || mirror.problems.iter().find(|problem| problem.starts_with(IDS_DIFFER)).cloned();
+    let fails =
+        |problem: &&String| problem.starts_with(IDS_DIFFER) || args.topics.is_empty() && problem.starts_with(UNDECIDED);
+    let conflict = || mirror.problems.iter().find(fails).cloned();
     let Some(why) = differences.or_else(conflict) else { return Ok(text) };
     crate::terminal::print(&text)?;
     Err(why)

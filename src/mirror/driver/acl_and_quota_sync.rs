@@ -3,43 +3,82 @@
 use super::Mirrors;
 use super::commands::submit;
 use super::create_change_delete::invalid;
-use super::source_client::{Source, all_acls};
+use super::source_client::{Listing, Source, all_acls};
 use super::source_error::SourceError;
 use super::topic_and_settings_sync::Leftovers;
-use crate::acl_lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
+use crate::acl_lockout::{Guard, NOT_ENFORCED, acls_after, closing_acl, lockout_message, spare_cluster};
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed, withheld};
 use crate::first_few;
 use crate::group_acls::{self, Differences, SourceGroups};
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
+use crate::states::{Finding, Inventory, Item, State, States};
 use crate::topic_selection::Selection;
-use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, SourceSecurity, security_records};
 use coreline_cluster::controller::mirrors::{Copied, Extras, Link};
+use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_security::Resource;
 use coreline_security::acl_binding::{Operation, Permission};
 use coreline_security::acl_matching::Acls;
 use coreline_security::authorizer::Rights;
+use coreline_security::{Acl, Resource};
 use futures_util::future::join_all;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long another broker may take to say whether it has an authorizer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+fn rights_of(security: &SourceSecurity) -> Inventory {
+    let acls = security.acls.iter().flatten().cloned().map(Copied::Acl);
+    let quotas = security.quotas.iter().flatten().map(|(entity, key, _)| Copied::Quota(entity.clone(), *key));
+    let finding = |copied: &Copied| if security.echoes.contains(copied) { Finding::Ours } else { Finding::Nothing };
+    acls.chain(quotas).map(|copied| (Item::Right(copied.clone()), finding(&copied))).collect()
+}
+
+/// Returns the ACLs that close what `allow.everyone.if.no.acl.found` would open with the ACLs `after`. `topics` are the new ones.
+fn closing_acls<'a>(
+    guard: &Guard,
+    (image, states): (&'a ClusterImage, &States<'a>),
+    seen: &Inventory,
+    after: &Acls,
+    mut topics: BTreeSet<&'a str>,
+) -> Vec<Acl> {
+    // The placeholders of the last round are missing from `after`, and are made again for as long as they are needed.
+    let (mut there, mut closing) = (Acls::default(), Vec::new());
+    for (item, finding) in seen {
+        if let Item::Right(Copied::Acl(acl)) = item {
+            there.set(acl, true);
+            closing.extend(closing_acl(acl, after).filter(|_| states.of(item, *finding) == State::Excluded));
+        }
+    }
+    // With those of other links, which would otherwise remove each other's ACLs.
+    let (mirrored, own): (Vec<_>, _) =
+        image.visible_topics().partition(|topic| image.mirrors.read_only(topic.id).is_some());
+    topics.extend(mirrored.into_iter().map(|topic| &*topic.name));
+    closing.extend(guard.closing_acls(&there, after, &topics));
+    // What the source removes must not open a topic that no longer follows it, or never did.
+    let own = own.into_iter().filter(|topic| !topic.internal).map(|topic| &*topic.name);
+    closing.extend(guard.closing_acls(
+        &image.security.acls,
+        after,
+        &own.chain(states.stopped.iter().copied()).collect(),
+    ));
+    closing
+}
+
 impl<H: MirrorHost> Mirrors<H> {
     /// Returns the ACLs and quotas of the source, which of them came from here, and how those for groups differ in their
-    /// effect. If only the quotas cannot be read, that is
-    /// added to `failures`, because revocations must still arrive.
-    async fn read_rights(
+    /// effect. If only the quotas cannot be read, that is added to the failures, because revocations must still arrive.
+    pub(super) async fn read_rights(
         &self,
         (name, link): (&str, &Link),
         source: &Source<H>,
         cluster: &Cluster,
-        failures: &mut Vec<SourceError>,
+        left: &mut Leftovers,
     ) -> Result<(SourceSecurity, Differences), SourceError> {
         if !link.extras.acls && !link.extras.quotas {
             return Ok(Default::default());
@@ -60,7 +99,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let mut security = source.security(Extras { quotas: false, ..link.extras }).await?;
         match source.security(Extras { acls: false, ..link.extras }).await {
             Ok(found) => security.quotas = found.quotas,
-            Err(why) => failures.push(why),
+            Err(why) => left.failures.push(why),
         }
         before.add_to(&mut security);
         let mut after = copies().await?;
@@ -70,37 +109,25 @@ impl<H: MirrorHost> Mirrors<H> {
             None => SourceGroups::Unknown,
         };
         after.add_to(&mut security);
+        // After the ACLs, because a topic may just have been deleted together with them.
+        let listing = if security.acls.is_some() { &source.metadata(Listing::All).await? } else { cluster };
         let image = self.host.image();
         if !security.handed_over.is_empty() {
             let here = image.topics().map(|topic| &*topic.name).collect();
             let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).collect();
             keep_for_topics_that_stayed(&mut security, &here, &selected);
         }
-        let guard = Guard::of(self.host.config()).filter(|guard| guard.rules.allows_without_acl);
-        let mut there = Acls::default();
-        security.acls.iter().flatten().filter(|_| guard.is_some()).for_each(|acl| there.set(acl, true));
-        // A controller of an older version does not know of echoes.
-        let echoes = &security.echoes;
-        if let Some(acls) = &mut security.acls {
-            acls.retain(|acl| image.security.acls.contains(acl) || !echoes.contains(&Copied::Acl(acl.clone())));
-            // A copy that a changed filter no longer selects stays until the source revokes it.
-            acls.retain(|acl| image.security.acls.contains(acl) || selection.has_acl(acl));
-        }
-        if let Some(guard) = guard {
-            // With those of other links, which would otherwise remove each other's ACLs.
-            let mirrored =
-                image.topics().filter(|topic| image.mirrors.read_only(topic.id).is_some()).map(|topic| &*topic.name);
+        let (states, mut seen) = (States::new(&image, link)?.with_listing(listing), rights_of(&security));
+        security.acls = security.acls.is_some().then(|| states.wanted_acls(&seen));
+        if let Some(guard) = Guard::of(self.host.config()).filter(|guard| guard.rules.allows_without_acl) {
             let new =
                 selection.topics(cluster).map(|(name, _)| name.as_str()).filter(|name| image.topic(name).is_none());
-            let after = acls_after(&image, name, &security);
-            let mut closing = guard.closing_acls(&there, &after, &mirrored.chain(new).collect());
-            // What the source removes must not open a topic that has moved here, or that is this cluster's own.
-            let writable =
-                image.visible_topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
-            let writable = writable.map(|topic| &*topic.name).collect();
-            closing.extend(guard.closing_acls(&image.security.acls, &after, &writable));
+            let closing =
+                closing_acls(&guard, (&image, &states), &seen, &acls_after(&image, name, &security), new.collect());
             security.acls.iter_mut().for_each(|acls| acls.extend(closing.iter().cloned()));
         }
+        left.notes.extend(states.waiting_acls(&seen));
+        left.seen.append(&mut seen);
         let differences =
             security.acls.as_ref().map(|acls| group_acls::compare(acls, &groups, image.security.acls.roles()));
         Ok((security, differences.unwrap_or_default()))
@@ -112,7 +139,7 @@ impl<H: MirrorHost> Mirrors<H> {
         (source, cluster): (&Source<H>, &Cluster),
         left: &mut Leftovers,
     ) -> Result<(), SourceError> {
-        let (mut security, groups) = self.read_rights((name, link), source, cluster, &mut left.failures).await?;
+        let (mut security, groups) = self.read_rights((name, link), source, cluster, left).await?;
         left.notes.extend(groups.note);
         // As a failure, it also stops a promotion.
         left.failures.extend(groups.lost_denial.map(|why| SourceError { why, is_forbidden: true }));
@@ -121,7 +148,6 @@ impl<H: MirrorHost> Mirrors<H> {
             left.notes.push(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
         }
         left.notes.extend(withheld(&image, &link.source_cluster_id, &security, Permission::Allow));
-        left.denials = withheld(&image, &link.source_cluster_id, &security, Permission::Deny);
         if security_records(&image, name, &security).is_empty() {
             return Ok(());
         }
@@ -143,7 +169,7 @@ impl<H: MirrorHost> Mirrors<H> {
         operator: &Rights,
     ) -> Result<Vec<String>, CommandError> {
         let refuse = |why: String| Err(invalid(format!("The mirror is refused, because {why}, or use --no-acls.")));
-        let (security, groups) = match self.read_rights(("", link), source, cluster, &mut Vec::new()).await {
+        let (security, groups) = match self.read_rights(("", link), source, cluster, &mut Leftovers::default()).await {
             Ok(found) if found.0.acls.as_ref().is_some_and(|acls| !acls.is_empty()) => found,
             Err(why) if link.extras.acls => return refuse(format!("{why}. Correct that and try again")),
             _ => return Ok(Vec::new()),

@@ -3,6 +3,7 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source_client::{Listing, Source};
+use super::topic_and_settings_sync::Leftovers;
 use crate::application::principal;
 use crate::first_few;
 use crate::host::MirrorHost;
@@ -100,8 +101,9 @@ impl<H: MirrorHost> Mirrors<H> {
         match action {
             Action::Create | Action::CheckCreate => self.create(name, self.link_of(&request)?, action, caller).await,
             Action::Plan => {
-                let link = self.link_of(&request)?;
+                let mut link = self.link_of(&request)?;
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
+                link.source_cluster_id.clone_from(&cluster.id);
                 let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
                 // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
                 if missing_permissions(&link, &selection, &cluster).is_empty()
@@ -220,6 +222,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if action == Action::CheckCreate {
             return Ok(warnings);
         }
+        warnings.extend(Box::pin(self.find_undecided(&link, (&source, &cluster))).await.map_err(invalid)?);
         caller.check_waits()?;
         submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         let image = self.host.image();
@@ -229,7 +232,9 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
 }));
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
-            Ok(left) => warnings.into_iter().chain(left.into_messages()).collect(),
+            Ok(left) => {
+                warnings.into_iter().chain(Leftovers { undecided: Vec::new(), ..left }.into_messages()).collect()
+            }
             Err(why) => [warnings, vec![why]].concat(),
         })
     }

@@ -8,6 +8,7 @@ use crate::fetch_session::Key;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
+use crate::states::States;
 use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_formats::log::batch::{self, BatchError};
@@ -83,11 +84,14 @@ impl<H: MirrorHost> Mirrors<H> {
         lines.extend(source.cannot_copy(link.extras).iter().map(|what| format!("Cannot be copied: {what}")));
         lines.extend(source.note_on_settings().map(|note| format!("Left out: {note}")));
         lines.extend(source.notes_on_versions());
-        lines.extend(notes(&survey.conflicts, &unsupported).iter().map(|note| format!("Left out: {note}")));
+        let image = self.host.image();
+        let left_out = notes(&States::new(&image, link)?, &survey.conflicts, &unsupported);
+        lines.extend(left_out.iter().map(|note| format!("Left out: {note}")));
+        lines.extend(Box::pin(self.find_undecided(link, (source, cluster))).await?);
         lines.extend(self.old_formats(source, cluster, &names).await);
         lines.extend(scram_users(source).await);
         lines.push(
-            "Never copied: SCRAM passwords, delegation tokens, broker and group settings, and what share groups have \
+            "Never copied: SCRAM passwords, delegation tokens, broker settings, and what share groups have \
              acknowledged beyond their start offsets"
                 .to_owned(),
         );

@@ -9,14 +9,16 @@ use super::offsets_state::{Group, Offsets};
 use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use super::source_groups::SourceGroups;
-use super::topic_and_settings_sync::INTERVAL;
+use super::stuck_partitions::see_describe;
+use super::topic_and_settings_sync::{FULL_ROUND_EVERY, INTERVAL};
 use crate::first_few;
 use crate::group_offset_ownership::{self as rules, Handover, Owner, Step};
 use crate::host::MirrorHost;
 use crate::options::{LastCopy, Options};
+use crate::states::{self, Finding, Item, State, States, UNDECIDED};
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::image::TopicImage;
-use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
+use coreline_cluster::controller::mirrors::{Link, LinkState, MirroredTopic, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_coordinators::groups::copied_offsets::Changes;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
@@ -60,6 +62,7 @@ enum Remark {
     MovedButActive,
     DeletedHere,
     DeletedThere,
+    NoSettings,
 }
 
 impl Remark {
@@ -73,7 +76,10 @@ impl Remark {
             Self::ActiveThere => "These groups still have members at the source, whose later commits are not copied",
             Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
             Self::UsedHere => USED_HERE,
-            Self::Forbidden => "The mirror may not describe these groups, so their offsets are not copied",
+            Self::Forbidden => return states::undecided(states::Kind::Group, groups),
+            Self::NoSettings => {
+                "The mirror lacks DescribeConfigs on these share groups, or cannot copy all their settings; set share.isolation.level and the others here, and promote their dead-letter topics"
+            }
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
             Self::DeletedThere => {
                 "These groups keep offsets in promoted topics that the source no longer has; if they are to read again, reset them here"
@@ -85,6 +91,9 @@ impl Remark {
         format!("{text}: {}", first_few(groups, ", "))
     }
 }
+
+/// The ids of the groups with each remark.
+type Remarks = BTreeMap<Remark, Vec<String>>;
 
 /// What all groups of one pass have in common.
 struct Pass<'a, H: MirrorHost> {
@@ -274,8 +283,12 @@ impl<H: MirrorHost> Mirrors<H> {
         loop {
             self.host.runtime().sleep(INTERVAL).await;
             job.working();
+            running.offsets.passes.set(running.offsets.passes.get().wrapping_add(1));
             match self.copy_offsets(&running, false, None).await {
-                Ok(_) => job.idle(),
+                Ok(notes) => match notes.iter().find(|note| note.starts_with(UNDECIDED)) {
+                    Some(why) => job.blocked(why, see_describe(&running.name)),
+                    None => job.idle(),
+                },
                 Err(why) => {
                     why.report(&job, &running.name);
                     running.note_problem(format!("group offsets: {why}"));
@@ -311,7 +324,8 @@ impl<H: MirrorHost> Mirrors<H> {
         // A group can still move after the promotion of its mirror.
         let Some(link) = link.filter(|link| link.extras.groups && (link.state == LinkState::Active || only.is_some()))
         else {
-            running.offsets.note.take();
+            running.offsets.notes.take();
+            running.offsets.groups.take();
             return Ok(Vec::new());
         };
         running.offsets.forget_reversed(&self.host.image());
@@ -335,11 +349,14 @@ impl<H: MirrorHost> Mirrors<H> {
                 Err(why) => failure = Some(why.into()),
             }
         }
-        let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
+        let mut remarks = Remarks::new();
+        let listed: Vec<Group> = groups.iter().filter(|group| source.listed.contains_key(group)).cloned().collect();
         let (image, selection) = (self.host.image(), Selection::of(&link)?);
-        let moved = image.mirrors.moved(&link.source_cluster_id);
+        let states = States::new(&image, &link)?;
+        let has_moved = |group: &Group| states.of(&Item::Group(group.id.to_string()), Finding::Nothing) == State::Moved;
         let is_named = |group: &Group| only.is_some_and(|only| only.groups.contains(&*group.id));
-        for group in groups.extract_if(.., |group| moved.has(ResourceKind::Group, &group.id) && !is_named(group)) {
+        groups.retain(|group| selection.has_group(&group.id));
+        for group in groups.extract_if(.., |group| has_moved(group) && !is_named(group)) {
             if only.is_none()
                 && !source.lacks_states
                 && source.listed.get(&group).is_some_and(|(_, has_members)| *has_members)
@@ -347,7 +364,6 @@ impl<H: MirrorHost> Mirrors<H> {
                 remarks.entry(Remark::MovedButActive).or_default().push(group.id.to_string());
             }
         }
-        groups.retain(|group| selection.has_group(&group.id));
         if let Some(only) = only.filter(|only| only.topics.is_empty()) {
             groups.retain(|group| only.groups.contains(&*group.id));
             // A broker of the source that has only other groups does not matter.
@@ -374,9 +390,56 @@ impl<H: MirrorHost> Mirrors<H> {
             let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
             pass.ends.extend(rows.map(|(topic, row)| (id(topic, row.index), row.end)));
         }
-        let copies = stream::iter(&groups).map(|group| running.offsets.in_turn(group, self.copy_group(&pass, group)));
+        let failure = self.copy_groups((&pass, &link), &groups, &mut remarks).await.err().or(failure);
+        if only.is_none() {
+            let mut found =
+                BTreeMap::from_iter(listed.iter().map(|group| (Item::Group(group.id.to_string()), Finding::Nothing)));
+            for (remark, finding) in [
+                (Remark::OwnedHere, Finding::Ours),
+                (Remark::InUseHere, Finding::Ours),
+                (Remark::Forbidden, Finding::Forbidden),
+            ] {
+                found.extend(remarks.get(&remark).into_iter().flatten().map(|id| (Item::Group(id.clone()), finding)));
+            }
+            running.offsets.groups.replace(found);
+            let lasting = [Remark::OwnedHere, Remark::MovedButActive, Remark::Forbidden, Remark::NoSettings];
+            running
+                .offsets
+                .notes
+                .replace(lasting.iter().filter_map(|remark| Some(remark.about(remarks.get(remark)?))).collect());
+        }
+        let notes = remarks.iter().map(|(remark, groups)| remark.about(groups)).chain(pass.notes.take());
+        failure.map_or_else(|| Ok(notes.collect()), Err)
+    }
+
+    /// Copies the offsets of some groups, and then the settings of those that follow the source. One that fails holds up no other.
+    async fn copy_groups(
+        self: &Rc<Self>,
+        (pass, link): (&Pass<'_, H>, &Link),
+        groups: &BTreeSet<Group>,
+        remarks: &mut Remarks,
+    ) -> Result<(), SourceError> {
+        let (state, only) = (&pass.running.offsets, pass.only);
+        let resting = if pass.is_final { BTreeSet::new() } else { state.resting() };
+        let seen = |group: &Group| state.seen.borrow().get(group).cloned().unwrap_or_default();
+        let copies = stream::iter(groups).map(async |group| {
+            let is_empty = pass.source.listed.get(group).is_some_and(|(_, has_members)| !has_members);
+            if is_empty && resting.contains(group) {
+                return (Ok(None), true);
+            }
+            let before = seen(group);
+            let result = state.in_turn(group, self.copy_group(pass, group)).await;
+            let is_copied = before.iter().all(|(id, offset)| pass.ends.get(id).is_some_and(|end| offset <= end));
+            let is_idle = is_empty && is_copied && matches!(result, Ok(None)) && seen(group) == before;
+            (result, is_idle)
+        });
         let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
-        for (group, result) in groups.iter().zip(results) {
+        let (mut failure, mut idle, mut following) = (None, BTreeSet::new(), Vec::new());
+        for (group, (result, is_idle)) in groups.iter().zip(results) {
+            idle.extend(is_idle.then(|| group.clone()));
+            if matches!(result, Ok(None | Some(Remark::ActiveThere | Remark::Repeats))) && !seen(group).is_empty() {
+                following.push(group);
+            }
             let remark = match result {
                 Ok(Some(Remark::InUseHere | Remark::OwnedHere))
                     if only.is_some_and(|only| only.required.contains(&*group.id)) =>
@@ -384,7 +447,7 @@ impl<H: MirrorHost> Mirrors<H> {
                     Some(Remark::UsedHere)
                 }
                 Ok(remark) => remark,
-                Err(error) if error.is_forbidden && only.is_some() && !pass.moves(group) => Some(Remark::Forbidden),
+                Err(error) if error.is_forbidden && !pass.is_listed(group) => Some(Remark::Forbidden),
                 Err(error) => {
                     failure = Some(SourceError { why: format!("group {}: {error}", group.id), ..error });
                     None
@@ -392,14 +455,23 @@ impl<H: MirrorHost> Mirrors<H> {
             };
             remark.into_iter().for_each(|remark| remarks.entry(remark).or_default().push(group.id.to_string()));
         }
-        if only.is_none() {
-            let lasting =
-                remarks.iter().filter(|(remark, _)| matches!(remark, Remark::OwnedHere | Remark::MovedButActive));
-            let lasting: Vec<String> = lasting.map(|(remark, groups)| remark.about(groups)).collect();
-            running.offsets.note.replace((!lasting.is_empty()).then(|| lasting.join(". ")));
+        state.idle.replace(idle);
+        let (image, is_full) = (self.host.image(), state.passes.get() % FULL_ROUND_EVERY == 1);
+        let moved = image.mirrors.moved(&link.source_cluster_id);
+        state.without_settings.borrow_mut().retain(|group| groups.contains(group));
+        following.retain(|group| {
+            let is_periodic = group.is_share || is_full && !state.without_settings.borrow().contains(*group);
+            let is_due = if pass.is_final { pass.moves(group) } else { is_periodic };
+            is_due && pass.source.listed.contains_key(*group) && !moved.has(ResourceKind::Group, &group.id)
+        });
+        for group in self.copy_group_settings(&pass.running.source, &following).await? {
+            if group.is_share {
+                remarks.entry(Remark::NoSettings).or_default().push(group.id.to_string());
+            } else {
+                state.without_settings.borrow_mut().insert(group.clone());
+            }
         }
-        let notes = remarks.iter().map(|(remark, groups)| remark.about(groups)).chain(pass.notes.take());
-        failure.map_or_else(|| Ok(notes.collect()), Err)
+        failure.map_or(Ok(()), Err)
     }
 
     async fn copy_group(self: &Rc<Self>, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, SourceError> {

@@ -8,6 +8,7 @@ use super::throttle::Throttle;
 use crate::fetch_size_and_throttle::Pace;
 use crate::host::MirrorHost;
 use crate::metrics::MirrorTotals;
+use crate::states::Inventory;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
@@ -48,6 +49,8 @@ pub(super) struct Running<H: MirrorHost> {
     problems: RefCell<BTreeMap<String, Monotonic>>,
     /// What is not mirrored, as of the last look at the source.
     pub(super) notes: RefCell<Vec<String>>,
+    /// The topics, ACLs and quotas of that look.
+    pub(super) seen: RefCell<Inventory>,
     /// Promoted topics that the source has written to: the number of such partitions, and of offsets.
     pub(super) written_at_source: RefCell<BTreeMap<TopicId, (u64, i64)>>,
     pub(super) offsets: OffsetsState,
@@ -73,8 +76,9 @@ impl<H: MirrorHost> Running<H> {
             copied_bytes: Cell::new(0),
             problems: RefCell::default(),
             notes: RefCell::default(),
+            seen: RefCell::default(),
             written_at_source: RefCell::default(),
-            offsets: OffsetsState::new(),
+            offsets: OffsetsState::default(),
             witnesses_wanted: Notify::default(),
             has_ended: Cell::new(false),
             ended: Notify::default(),
@@ -192,7 +196,7 @@ impl<H: MirrorHost> Running<H> {
         }
         let problems = self.problems.borrow();
         let recent = problems.iter().filter(|(_, at)| now.since(**at) < PROBLEM_SHOWN_FOR).map(|(why, _)| why);
-        progress.problems = recent.chain(&*self.notes.borrow()).chain(&*self.offsets.note.borrow()).cloned().collect();
+        progress.problems = recent.chain(&*self.notes.borrow()).chain(&*self.offsets.notes.borrow()).cloned().collect();
         progress.written_at_source =
             self.written_at_source.borrow().iter().map(|(id, (_, offsets))| (id.0, *offsets)).collect();
         progress

@@ -20,9 +20,11 @@
 //! | `topic_and_settings_sync` | copies topics and settings, on one broker of the cluster |
 //! | `acl_and_quota_sync` | copies ACLs and quotas, and checks that they do no harm here |
 //! | `group_offset_copying`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
+//! | `group_settings` | copies the settings of those groups |
 //! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
 //! | `schema_registry` | finds conflicts of schema ids, and keeps the subjects of topics that move |
 //! | `source_survey` | the topics and groups around an application that moves |
+//! | `inventory` | what the source has, for the table of states |
 //! | `progress` | gathers the progress of all shards and brokers |
 //! | `create_change_delete`, `dry_run`, `promotion`, `promotion_preview`, `reversal` | what operators ask for |
 
@@ -34,6 +36,8 @@ mod dry_run;
 mod fetch_memory;
 mod fetcher;
 mod group_offset_copying;
+mod group_settings;
+mod inventory;
 mod local_groups;
 mod messages;
 mod mirror_on_shard;
@@ -57,6 +61,7 @@ mod topic_and_settings_sync;
 
 pub use create_change_delete::Caller;
 pub use fetch_memory::Reserve;
+pub use inventory::StatesCall;
 pub use messages::{MirrorCall, MirrorReply};
 
 use crate::host::MirrorHost;
@@ -122,6 +127,9 @@ impl<H: MirrorHost> Mirrors<H> {
         let ended: Vec<_> =
             self.running.borrow_mut().extract_if(.., |name, running| !is_current(name, running)).collect();
         ended.iter().for_each(|(_, running)| running.end());
+        if !ended.is_empty() {
+            self.warn_of_writes();
+        }
         let mut unusable = Vec::new();
         for (name, link) in &image.mirrors.links {
             let running = match self.find(name) {

@@ -1,13 +1,18 @@
 //! What a broker remembers about the group offsets that it copies.
 
+use crate::states::Inventory;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::sync::Semaphore;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// How many idle groups one pass reads, unless it then takes more than `IDLE_PASSES_MAX` passes to read them all.
+const IDLE_PER_PASS: usize = 100;
+const IDLE_PASSES_MAX: usize = 10;
 
 /// A group of either cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +32,7 @@ impl Group {
 pub(super) type Offsets = BTreeMap<PartitionId, i64>;
 
 /// What the last shard keeps between passes.
+#[derive(Default)]
 pub(super) struct OffsetsState {
     /// One is held while a group is copied, so that an older pass cannot overwrite what a promotion has copied. A promotion
     /// does not wait for the other groups of that pass.
@@ -35,18 +41,26 @@ pub(super) struct OffsetsState {
     pub(super) seen: RefCell<BTreeMap<Group, Offsets>>,
     /// When each topic in `seen` began to be mirrored.
     since_ms: RefCell<BTreeMap<TopicId, i64>>,
-    /// Names the groups of the source that this cluster owns, as of the last pass.
-    pub(super) note: RefCell<Option<String>>,
+    /// Names the groups that do not follow the source, as of the last pass.
+    pub(super) notes: RefCell<Vec<String>>,
+    /// The groups that the source has listed in that pass.
+    pub(super) groups: RefCell<Inventory>,
+    /// The groups that had no members and no new offsets at the source when they were last read.
+    pub(super) idle: RefCell<BTreeSet<Group>>,
+    /// The consumer groups whose settings cannot be copied. Only a promotion tries again, because the source logs each refusal.
+    pub(super) without_settings: RefCell<BTreeSet<Group>>,
+    /// The number of periodic passes that have begun.
+    pub(super) passes: Cell<usize>,
 }
 
 impl OffsetsState {
-    pub(super) fn new() -> Self {
-        Self {
-            turns: RefCell::default(),
-            seen: RefCell::default(),
-            since_ms: RefCell::default(),
-            note: RefCell::default(),
-        }
+    /// Returns the idle groups that this pass does not read. Each takes a request to the source.
+    pub(super) fn resting(&self) -> BTreeSet<Group> {
+        let idle = self.idle.borrow();
+        let period = idle.len().div_ceil(IDLE_PER_PASS).clamp(1, IDLE_PASSES_MAX);
+        let is_due =
+            |group: &Group| crc32c::crc32c(group.id.as_bytes()) as usize % period == self.passes.get() % period;
+        idle.iter().filter(|group| !is_due(group)).cloned().collect()
     }
 
     /// Runs `copy` while no other pass copies this group.
@@ -67,6 +81,29 @@ impl OffsetsState {
         let now = self.since_ms.borrow();
         for offsets in self.seen.borrow_mut().values_mut() {
             offsets.retain(|id, _| before.get(&id.topic).is_none_or(|before| now.get(&id.topic) == Some(before)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_idle_groups_are_read_in_turns() {
+        for (count, period) in [(100, 1), (300, 3), (2000, 10)] {
+            let state = OffsetsState::default();
+            state.idle.replace((0..count).map(|n| Group { id: format!("g{n}").into(), is_share: false }).collect());
+            let mut read = Vec::new();
+            for pass in 0..period {
+                state.passes.set(pass);
+                read.extend(state.idle.borrow().difference(&state.resting()).cloned());
+            }
+            assert_eq!(
+                (read.len(), BTreeSet::from_iter(read).len()),
+                (count, count),
+                "each is read once in {period} passes"
+            );
         }
     }
 }

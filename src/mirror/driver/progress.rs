@@ -9,13 +9,13 @@ use coreline_cluster::controller::commands::find_link;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, MirrorRow, Progress};
 use coreline_shards::ShardId;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use kafka_protocol::protocol::Request;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How long another broker may take to report.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl<H: MirrorHost> Mirrors<H> {
     pub(crate) async fn progress_of_node(self: &Rc<Self>, name: &str) -> Progress {
@@ -70,15 +70,17 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Describes one mirror, or all if `name` is empty.
     pub(crate) async fn describe_all(self: &Rc<Self>, name: &str) -> Result<DescribeMirrorResponse, CommandError> {
-        let mirrors: Vec<MirrorRow> = if name.is_empty() {
+        let (mirrors, states): (Vec<MirrorRow>, _) = if name.is_empty() {
             let names: Vec<String> = self.host.image().mirrors.links.keys().cloned().collect();
             // One that is deleted meanwhile is left out.
-            join_all(names.iter().map(|name| self.describe(name))).await.into_iter().flatten().collect()
+            (join_all(names.iter().map(|name| self.describe(name))).await.into_iter().flatten().collect(), Vec::new())
         } else {
-            vec![Box::pin(self.describe(name)).await?]
+            let source = find_link(&self.host.image(), name)?.source_cluster_id.clone();
+            let (row, states) = Box::pin(join(self.describe(name), self.states_of_cluster(name, &source))).await;
+            (vec![row?], states)
         };
         Ok(DescribeMirrorResponse {
-            details_json: report::details(&self.host.image(), &mirrors),
+            details_json: report::details_with_states(&self.host.image(), &mirrors, &states),
             mirrors,
             ..Default::default()
         })

@@ -15,7 +15,7 @@
 //! Until `BeginPromotion`, a client that disconnects cancels it. If the broker fails after `BeginPromotion`, the same request to any broker completes the promotion.
 
 use super::Mirrors;
-use super::commands::submit;
+use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::create_change_delete::{Caller, invalid};
 use super::group_offset_copying::USED_HERE;
 use super::source_client::{Listing, Source};
@@ -28,6 +28,7 @@ use crate::options::{LastCopy, Options};
 use crate::promotion::{losses, obstacle};
 use crate::shared_schemas::stay_shared;
 use crate::source_response_parsing::Cluster;
+use crate::states::UNDECIDED;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
@@ -86,6 +87,16 @@ pub(super) fn check_unused(notes: &[String]) -> Result<(), CommandError> {
         Some(note) => Err(invalid(format!(
             "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
         ))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses the promotion of a whole mirror if some notes name what is undecided. It would stay behind for good.
+pub(super) fn check_decided(notes: &[String]) -> Result<(), CommandError> {
+    match notes.iter().find(|note| note.starts_with(UNDECIDED)) {
+        Some(note) => {
+            Err(invalid(format!("{note}. Nothing was changed. To promote all the same, use --ignore-warnings.")))
+        }
         None => Ok(()),
     }
 }
@@ -420,6 +431,10 @@ impl<H: MirrorHost> Promotion<'_, H> {
                 "Nothing was changed, because {why}. To promote all the same, use --ignore-warnings."
             )));
         }
+        let must_be_decided = self.is_strict() && self.moving.is_none();
+        if must_be_decided {
+            check_decided(&left.undecided)?;
+        }
         self.messages.extend(left.into_messages());
         self.take_in(&around)?;
         let mut is_prepared = false;
@@ -438,9 +453,16 @@ impl<H: MirrorHost> Promotion<'_, H> {
             if self.is_strict() {
                 check_unused(&notes)?;
             }
-            // A topic that the groups read may have stopped meanwhile, or be new to them.
-            if let Some((moving, around)) = self.with_groups().zip(self.around.as_ref()) {
-                moving.check(&mirrors.host.image(), name, around, self.is_strict()).map_err(invalid)?;
+            if must_be_decided {
+                check_decided(&notes)?;
+            }
+            // A topic that the groups use may have stopped meanwhile, or be new to them, as in the settings that were just copied.
+            if let Some(around) = self.with_groups().and(self.around.clone()) {
+                mirrors.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+                self.take_in(&around)?;
+                if self.pending()? != topics {
+                    continue;
+                }
             }
             if !is_prepared && self.with_shared_schemas(&topics)?.is_some() {
                 if self.is_strict()

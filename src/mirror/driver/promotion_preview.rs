@@ -6,7 +6,7 @@ use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
 use super::group_offset_copying::{COORDINATORS_CHANGED, NO_START};
 use super::offsets_state::Group;
-use super::promotion::{check_unused, read_move};
+use super::promotion::{check_decided, check_unused, read_move};
 use super::source_client::{Listing, Source};
 use super::source_error::{SourceError, check};
 use super::source_survey::Wanted;
@@ -72,6 +72,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let (name, image) = (request.name.as_str(), self.host.image());
         let (link, mut moving) = (find_link(&image, name)?, read_move(&image, request)?);
         let (is_forced, mut preview) = (request.flags & flag::FORCE != 0, Preview::default());
+        let is_strict = request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0;
         let waiting = moving.as_ref().map(|moving| moving.waiting.clone()).unwrap_or_default();
         let (mut seen, mut share_groups) = (None, BTreeSet::new());
         if !is_forced && link.state == LinkState::Active {
@@ -91,7 +92,6 @@ impl<H: MirrorHost> Mirrors<H> {
                 }
                 None => self.survey_without_source(name, moving, is_forced).await?,
             };
-            let is_strict = request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0;
             moving.check(&image, name, &around, is_strict).map_err(invalid)?;
             moving.check_names(&image, link).map_err(invalid)?;
             moving.add_internal_topics(&image, name, &around);
@@ -116,6 +116,9 @@ impl<H: MirrorHost> Mirrors<H> {
             Box::pin(self.try_last_copy(name, &share_groups, &Surroundings::default(), &mut preview)).await;
         }
         let Some((source, cluster, around)) = seen else { return Ok(preview) };
+        if is_strict && moving.is_none() {
+            check_decided(&Box::pin(self.find_undecided(link, (&source, &cluster))).await.map_err(invalid)?)?;
+        }
         let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
         let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).collect();
         let mut topics: BTreeSet<String> = moving.as_ref().map_or_else(all, |moving| moving.named.topics.clone());

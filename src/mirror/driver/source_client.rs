@@ -8,6 +8,7 @@ use crate::fetch_session::Key;
 use crate::host::Connections;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls, read_quotas};
+use crate::topic_selection::LOCAL_RETENTION;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
 use coreline_config::Endpoint;
@@ -350,6 +351,7 @@ impl<H: MirrorHost> Source<H> {
     }
 
     /// Returns the settings of topics, or why they cannot be read. A source without DescribeConfigs tells none, so none changes.
+    /// They include the local retention, for [`set_local_retention`](crate::topic_selection::set_local_retention).
     pub(super) async fn settings(
         &self,
         names: &[&str],
@@ -365,7 +367,13 @@ impl<H: MirrorHost> Source<H> {
         let results = response.results.into_iter().map(|result| {
             let name = result.resource_name.to_string();
             let checked = check(&format!("DescribeConfigs of topic {name}"), result.error_code);
-            (name, checked.map(|()| Settings::of(&result.configs)))
+            let mut settings = Settings::of(&result.configs);
+            let local =
+                result.configs.iter().filter(|config| LOCAL_RETENTION.iter().any(|(key, _)| *config.name == **key));
+            settings
+                .followed
+                .extend(local.map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned))));
+            (name, checked.map(|()| settings))
         });
         Ok(results.collect())
     }

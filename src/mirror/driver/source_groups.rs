@@ -5,6 +5,7 @@ use super::source_client::{EARLIEST, Listing, Source};
 use super::source_error::{CallError, SourceError, check};
 use crate::fetch_session::Key;
 use crate::host::MirrorHost;
+use coreline_config::resource_type::GROUP;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
@@ -17,9 +18,6 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, TopicName,
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The resource type of a group in DescribeConfigs.
-const GROUP: i8 = 32;
 
 /// The groups of a source.
 #[derive(Debug, Default)]

@@ -12,9 +12,11 @@ use crate::host::MirrorHost;
 use crate::reversal::reversed_at_source;
 use crate::shared_schemas::{two_registries, unusable_logs};
 use crate::source_response_parsing::Cluster;
-use crate::topic_selection::{Selection, Surveyor, complete};
+use crate::states::{Finding, Inventory, Item, State, States};
+use crate::topic_selection::{LOCAL_RETENTION, Selection, Surveyor, complete, set_local_retention};
 use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
+use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
@@ -28,7 +30,7 @@ use std::time::Duration;
 /// How often topics are listed and group offsets are copied.
 pub(super) const INTERVAL: Duration = Duration::from_secs(3);
 /// Settings, ACLs and quotas cost the source more, and are read in every fifth round.
-const FULL_ROUND_EVERY: u64 = 5;
+pub(super) const FULL_ROUND_EVERY: usize = 5;
 /// The number of topics in one DescribeConfigs request, and in one command.
 pub(super) const TOPICS_AT_ONCE: usize = 100;
 
@@ -39,8 +41,10 @@ pub(super) struct Leftovers {
     pub(super) notes: Vec<String>,
     /// What has failed, and is tried again.
     pub(super) failures: Vec<SourceError>,
-    /// Names the denials that are not copied. Users have more permissions here until an operator acts.
-    pub(super) denials: Option<String>,
+    /// The topics, ACLs and quotas of the source, as far as they were read.
+    pub(super) seen: Inventory,
+    /// Names those that are undecided.
+    pub(super) undecided: Vec<String>,
     /// Why mirrored records may be decoded with wrong schemas, or not at all.
     pub(super) schemas: Option<String>,
 }
@@ -50,14 +54,23 @@ impl Leftovers {
     pub(super) fn into_messages(self) -> impl Iterator<Item = String> {
         self.notes
             .into_iter()
-            .chain(self.denials)
+            .chain(self.undecided)
             .chain(self.schemas)
             .chain(self.failures.into_iter().map(String::from))
     }
 }
 
-/// Describes the names that are in use here, and the settings that are not supported, each with its topics.
-pub(super) fn notes(conflicts: &[String], unsupported: &BTreeMap<String, Vec<String>>) -> Vec<String> {
+/// Describes the topics that a mirror selects and an earlier one has promoted, and the settings that are not supported, each with
+/// its topics. Other names that are in use here are undecided, or need no attention.
+pub(super) fn notes(
+    states: &States<'_>,
+    conflicts: &[String],
+    unsupported: &BTreeMap<String, Vec<String>>,
+) -> Vec<String> {
+    let is_noted = |name: &&String| {
+        is_registry_topic(name) || states.of(&Item::Topic((*name).clone()), Finding::Nothing) == State::Moved
+    };
+    let conflicts = &Vec::from_iter(conflicts.iter().filter(is_noted).cloned());
     let conflicts = (!conflicts.is_empty()).then(|| {
         format!("not mirrored, because this cluster has topics with these names: {}", first_few(conflicts, ", "))
     });
@@ -102,8 +115,10 @@ impl<H: MirrorHost> Mirrors<H> {
             } else {
                 job.idle();
                 running.notes.take();
+                running.seen.take();
                 running.written_at_source.take();
             }
+            self.warn_of_writes();
         }
     }
 
@@ -120,7 +135,7 @@ impl<H: MirrorHost> Mirrors<H> {
             match left.failures.iter().find(|failure| failure.is_forbidden).or(left.failures.first()) {
                 Some(failure) => failure.report(job, &running.name),
                 // Other rounds leave out what may have failed.
-                None if is_full => match left.denials.as_ref().or(left.schemas.as_ref()) {
+                None if is_full => match left.undecided.first().or(left.schemas.as_ref()) {
                     Some(why) => job.blocked(why, see_describe(&running.name)),
                     None => job.idle(),
                 },
@@ -128,11 +143,13 @@ impl<H: MirrorHost> Mirrors<H> {
             }
             left.failures.into_iter().for_each(|failure| running.note_problem(failure.why));
             if is_full {
-                running.notes.replace(left.notes.into_iter().chain(left.denials).chain(left.schemas).collect());
+                running.notes.replace(left.notes.into_iter().chain(left.undecided).chain(left.schemas).collect());
+                running.seen.replace(left.seen);
             }
             self.note_caught_up(&running.name, surveyor).await?;
         } else {
             running.notes.take();
+            running.seen.take();
         }
         self.watch_promoted(running, &cluster).await
     }
@@ -160,7 +177,7 @@ impl<H: MirrorHost> Mirrors<H> {
     ) -> Result<Leftovers, String> {
         let selection = Selection::of(link)?;
         let mut survey = surveyor.survey(&self.host.image(), name, &selection, cluster);
-        let (mut left, mut unsupported) = (Leftovers::default(), BTreeMap::new());
+        let mut left = Leftovers::default();
         for (id, why) in survey.stopped {
             submit(&*self.host, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
         }
@@ -191,6 +208,30 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
         topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name) || is_registry_topic(&topic.name)));
+        let unsupported = self.follow_settings((name, link), source, &topics, &mut left).await?;
+        if is_full {
+            left.seen.append(&mut self.seen_topics(link, (source, cluster)).await?);
+            let image = self.host.image();
+            let states = States::new(&image, link)?;
+            left.undecided = states.undecided(&left.seen);
+            left.notes.extend(source.note_on_settings());
+            left.notes.extend(notes(&states, &survey.conflicts, &unsupported));
+        }
+        Ok(left)
+    }
+
+    /// Creates or updates topics with the settings of the source. Returns the settings that are not supported, each with its topics.
+    async fn follow_settings(
+        &self,
+        (name, link): (&str, &Link),
+        source: &Source<H>,
+        topics: &[SourceTopic],
+        left: &mut Leftovers,
+    ) -> Result<BTreeMap<String, Vec<String>>, String> {
+        let has_default = |(key, _): &(&str, &str)| {
+            self.host.config().effective_integer(cluster_values(&self.host.image()), &format!("log.{key}")) >= 0
+        };
+        let (frees_disks, mut unsupported) = (link.tiers && !LOCAL_RETENTION.iter().any(has_default), BTreeMap::new());
         for some in topics.chunks(TOPICS_AT_ONCE) {
             let mut settings =
                 source.settings(&some.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>()).await?;
@@ -201,7 +242,13 @@ impl<H: MirrorHost> Mirrors<H> {
                         for setting in std::mem::take(&mut settings.unsupported) {
                             unsupported.entry(setting).or_insert_with(Vec::new).push(topic.name.clone());
                         }
-                        if complete(&self.host.image(), &mut topic, settings) {
+                        let image = self.host.image();
+                        set_local_retention(
+                            &mut settings.followed,
+                            image.topic(&topic.name).map(|local| &local.configs),
+                            frees_disks,
+                        );
+                        if complete(&image, &mut topic, settings) {
                             due.push(topic);
                         }
                     }
@@ -211,9 +258,7 @@ impl<H: MirrorHost> Mirrors<H> {
             }
             left.failures.extend(self.create_or_update(name, due).await.err().map(SourceError::from));
         }
-        left.notes.extend(source.note_on_settings());
-        left.notes.extend(notes(&survey.conflicts, &unsupported));
-        Ok(left)
+        Ok(unsupported)
     }
 
     /// One command may do only a part. The rest is submitted again, until a command does nothing and says why.
@@ -243,6 +288,22 @@ impl<H: MirrorHost> Mirrors<H> {
             submit(&*self.host, name, MirrorCommand::CaughtUp(ids)).await.map_err(|error| error.message)?;
         }
         Ok(())
+    }
+
+    /// Names in `coreline status` the promoted topics that their sources have written to. It is a warning, because such records
+    /// stay there, and an operator could not end a failure. The source's registry may rightly go on.
+    pub(super) fn warn_of_writes(&self) {
+        let (image, all) = (self.host.image(), self.running.borrow());
+        let warnings = all.values().filter_map(|running| {
+            let written = running.written_at_source.borrow();
+            let names = written.keys().filter_map(|id| Some(image.topic_by_id(*id)?.name.to_string()));
+            let names: Vec<String> = names.filter(|name| !is_registry_topic(name)).collect();
+            (!names.is_empty()).then(|| {
+                let (name, topics) = (&running.name, first_few(&names, ", "));
+                format!("the source of mirror {name} has records that were not mirrored before the promotion of {topics}; stop its producers")
+            })
+        });
+        self.host.jobs().set_warnings("mirror", warnings.collect());
     }
 
     async fn watch_promoted(&self, running: &Running<H>, cluster: &Cluster) -> Result<(), String> {

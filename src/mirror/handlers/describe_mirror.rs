@@ -3,7 +3,7 @@
 use crate::driver::Mirrors;
 use crate::host::MirrorHost;
 use coreline_formats::error_code::CommandError;
-use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
+use coreline_formats::protocol::mirror::{Appended, DescribeMirrorRequest, DescribeMirrorResponse};
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
@@ -28,6 +28,10 @@ async fn describe<H: MirrorHost>(
 ) -> Result<DescribeMirrorResponse, CommandError> {
     if is_local {
         rights.check_cluster(Operation::ClusterAction)?;
+        if !origins_in.is_empty() {
+            let rows = serde_json::to_vec(&mirrors.states_of_node(&name).await).expect("it has no maps");
+            return Ok(DescribeMirrorResponse { details_json: Appended(rows.into()), ..Default::default() });
+        }
         return Ok(DescribeMirrorResponse { local: mirrors.progress_of_node(&name).await, ..Default::default() });
     }
     rights.check_cluster(Operation::Describe)?;

@@ -26,7 +26,7 @@ fn set(names: &str) -> BTreeSet<String> {
 }
 
 /// Reads `+user write topic name`, where `-` denies, and a name that ends with `~` is a prefix.
-fn acl(text: &str) -> Acl {
+pub(super) fn acl(text: &str) -> Acl {
     let [user, operation, resource, name] = Vec::from_iter(text[1..].split(' '))[..] else { panic!("{text}") };
     Acl {
         resource: match resource {
@@ -47,7 +47,7 @@ fn acl(text: &str) -> Acl {
     }
 }
 
-fn acls(texts: &str) -> BTreeSet<Acl> {
+pub(super) fn acls(texts: &str) -> BTreeSet<Acl> {
     texts.split(", ").filter(|text| !text.is_empty()).map(acl).collect()
 }
 
@@ -73,7 +73,7 @@ fn with_groups() -> Link {
 }
 
 impl Bed {
-    fn with_acls(texts: &str) -> Self {
+    pub(super) fn with_acls(texts: &str) -> Self {
         let mut bed = Self::new();
         bed.image.features.set(FORMAT_VERSION, 1);
         bed.follow_acls(texts);
@@ -94,7 +94,7 @@ impl Bed {
     }
 
     /// Moves the topic `a`, and the group `g`, which reads `in`.
-    fn move_a(&mut self) {
+    pub(super) fn move_a(&mut self) {
         let application = Box::new(self.decide("a", "g"));
         self.mirror(MirrorCommand::BeginMove(vec![(self.id(), vec![0, 0])], application)).expect("begun");
         let topics = vec![(self.id(), LeaderEpoch(0))];

@@ -3,6 +3,7 @@ mod metadata;
 mod records;
 mod rights;
 mod schemas;
+mod states;
 mod versions;
 
 use super::fetch_session::{FetchSession, Key, Position};

@@ -1,7 +1,8 @@
 //! Turns the ACLs and quotas of a mirror's source into metadata records, and tracks which mirror holds each copy.
 
 use crate::controller::image::ClusterImage;
-use crate::controller::mirrors::{Copied, LinkState, MirrorChange, TopicState, left_behind, moved_from};
+use crate::controller::mirrors::applications::WholePromotions;
+use crate::controller::mirrors::{Copied, LinkState, MirrorChange, left_behind, moved_from};
 use crate::controller::records::MetadataRecord;
 use crate::controller::security::SecurityChange;
 use coreline_security::Acl;
@@ -32,8 +33,8 @@ pub(super) fn ownership(holder: &str, copied: &Copied, is_owned: bool) -> Metada
 /// Returns the ACLs and quotas here that follow the source of a link, each with the names that hold it so far. `listed` are
 /// those that the source has.
 ///
-/// They are those that came from that cluster, by whichever link, unless applications have moved here with them. After a
-/// reversal, they are also those that went there from here.
+/// They are those that came from that cluster, by whichever link. After a reversal,
+/// they are also those that went there from here.
 fn followed(
     image: &ClusterImage,
     name: &str,
@@ -42,11 +43,8 @@ fn followed(
 ) -> BTreeMap<Copied, Vec<String>> {
     let (mirrors, mut followed) = (&image.mirrors, BTreeMap::<Copied, Vec<String>>::new());
     let Some(cluster) = mirrors.links.get(name).map(|link| &link.source_cluster_id) else { return followed };
-    let has_moved = |link: &str| mirrors.topics_of(link).any(|(_, topic)| topic.state == TopicState::Promoted);
     let links = mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *cluster).map(|(other, _)| other);
-    for holder in
-        links.filter(|other| *other == name || !has_moved(other)).chain([&left_behind(cluster), &moved_from(cluster)])
-    {
+    for holder in links.chain([&left_behind(cluster), &moved_from(cluster)]) {
         mirrors.copies_of(holder).for_each(|copied| followed.entry(copied.clone()).or_default().push(holder.clone()));
     }
     if mirrors.topics_of(name).any(|(_, topic)| !topic.rewinds.is_empty()) {
@@ -86,25 +84,31 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
     let quotas = source.quotas.iter().flatten();
     let wanted: BTreeMap<Copied, Option<QuotaLimit>> =
         acls.chain(quotas.map(|(entity, key, limit)| (Copied::Quota(entity.clone(), *key), Some(*limit)))).collect();
-    let followed = followed(image, name, source, &wanted.keys().cloned().collect());
+    let cluster = image.mirrors.links.get(name).map(|link| link.source_cluster_id.as_str());
+    let (moved, promotions) =
+        cluster.map(|id| (image.mirrors.moved(id), WholePromotions::of(image, id))).unwrap_or_default();
+    let mut followed = followed(image, name, source, &wanted.keys().cloned().collect());
+    followed.retain(|copied, _| !promotions.has(copied));
     let change = |copied: &Copied, exists: bool, limit: Option<QuotaLimit>| {
         MetadataRecord::Security(match copied.clone() {
             Copied::Acl(acl) => SecurityChange::Acl { acl, exists },
             Copied::Quota(entity, key) => SecurityChange::Quota { entity, key, limit },
         })
     };
-    let moved =
-        image.mirrors.links.get(name).map(|link| image.mirrors.moved(&link.source_cluster_id)).unwrap_or_default();
     let (mut records, handed_over) = (Vec::new(), handed_over_by_others(image, name));
     for (copied, limit) in wanted.iter().filter(|(copied, _)| !source.echoes.contains(copied)) {
+        let is_new = !handed_over.contains(copied);
         let is_due = match copied {
-            Copied::Acl(acl) => !image.security.acls.contains(acl) && moved.admits(acl, image.mirrors.is_copy(copied)),
+            Copied::Acl(acl) => {
+                is_new && !image.security.acls.contains(acl) && moved.admits(acl, image.mirrors.is_copy(copied))
+            }
             Copied::Quota(entity, key) => {
                 let here = image.security.quotas.of(entity).and_then(|all| all.get(key));
-                (here.is_none() || here != limit.as_ref() && followed.contains_key(copied)) && !moved.owns_quota(entity)
+                here.map_or(is_new, |here| Some(*here) != *limit && followed.contains_key(copied))
+                    && !moved.owns_quota(entity)
             }
         };
-        if is_due && (followed.contains_key(copied) || !handed_over.contains(copied)) {
+        if is_due {
             records.extend([change(copied, true, *limit), ownership(name, copied, true)]);
         }
     }
@@ -118,7 +122,7 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
                 Copied::Quota(entity, _) => moved.owns_quota(entity),
                 Copied::Acl(acl) if !image.security.acls.contains(acl) => false,
                 Copied::Acl(acl) => {
-                    let mut remainder = moved.remainder(acl);
+                    let mut remainder = promotions.remainder(&moved, acl);
                     let stays = remainder.remove(acl);
                     narrowed.extend(remainder);
                     stays

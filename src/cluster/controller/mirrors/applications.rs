@@ -9,7 +9,9 @@
 //! | on `t-orders`, for another user | copied if it denies | stays if it denies | stays removed |
 //! | on the prefix `t-` | copied | narrowed to `t-orders` if it denies or is for a user of `shop` | returns if it denies |
 
-use super::Copied;
+use super::{Copied, LinkState, TopicState};
+use crate::controller::image::ClusterImage;
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::{EntityPart, QuotaEntity};
 use coreline_security::{Acl, Principal};
@@ -287,6 +289,61 @@ impl<'a> Moved<'a> {
             let users = users.filter(|own| user == EVERYONE || **own == user);
             remainder.extend(users.filter_map(|own| Some(Acl { principal: Principal::parse(own)?, ..narrow.clone() })));
         }
+        remainder
+    }
+}
+
+/// What has moved with mirrors that were promoted as a whole, and recorded no [`Application`] because no other mirror ran: their
+/// topics, and all their ACLs and quotas, except those on topics that a later mirror copies.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct WholePromotions<'a> {
+    topics: BTreeSet<String>,
+    copies: BTreeSet<&'a Copied>,
+}
+
+impl<'a> WholePromotions<'a> {
+    /// Finds those of one source.
+    #[must_use]
+    pub fn of(image: &'a ClusterImage, cluster_id: &str) -> Self {
+        let (mut found, mut mirrored, moved) = (Self::default(), BTreeSet::new(), image.mirrors.moved(cluster_id));
+        for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
+            let count = found.topics.len();
+            for (id, topic) in image.mirrors.topics_of(name) {
+                let Some(local) = image.topic_by_id(id).map(|local| &*local.name) else { continue };
+                if topic.state != TopicState::Promoted {
+                    mirrored.insert(local);
+                } else if link.state == LinkState::Promoted
+                    && !is_registry_topic(local)
+                    && !moved.has(ResourceKind::Topic, local)
+                {
+                    found.topics.insert(local.to_owned());
+                }
+            }
+            if found.topics.len() > count {
+                found.copies.extend(image.mirrors.copies_of(name));
+            }
+        }
+        let is_on_mirrored = |acl: &Acl| {
+            mirrored.range(first_name(acl)..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
+        };
+        found.copies.retain(|copied| !matches!(copied, Copied::Acl(acl) if is_on_mirrored(acl)));
+        found
+    }
+
+    /// Returns true if an ACL or a quota has moved in this way.
+    #[must_use]
+    pub fn has(&self, copied: &Copied) -> bool {
+        self.copies.contains(copied)
+    }
+
+    /// As [`Moved::remainder`], and with the part of the ACL that is about these topics. Any user may be one of theirs.
+    #[must_use]
+    pub fn remainder(&self, moved: &Moved<'_>, acl: &Acl) -> BTreeSet<Acl> {
+        let topics =
+            self.topics.range(first_name(acl).to_owned()..).take_while(|name| acl.is_about(ResourceKind::Topic, name));
+        let mut remainder = moved.remainder(acl);
+        remainder.extend(topics.map(|name| Acl { pattern: PatternKind::Literal, name: name.clone(), ..acl.clone() }));
         remainder
     }
 }

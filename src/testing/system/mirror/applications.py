@@ -299,7 +299,7 @@ def prepare_kafka():
         allow(name, "Read", "--group", name, *prefixed)
         allow(name, "Write", "--transactional-id", f"{name}-", *prefixed)
     allow("connect", "Read", "--topic", "payments-out"), allow("jobs", "Read", "--topic", "payments-out")
-    allow("mirror", "Read DescribeConfigs", "--topic", "*"), allow("mirror", "Describe", "--group", "*")
+    allow("mirror", "Read DescribeConfigs", "--topic", "*"), allow("mirror", "Describe DescribeConfigs", "--group", "*")
     allow("mirror", "Describe DescribeConfigs", "--cluster")
     at(KAFKA, "quota", "set", "--user", "payments", "producer_byte_rate=1000000")
     group = ["--entity-type", "groups", "--entity-name", "jobs", "--add-config", "share.auto.offset.reset=earliest"]

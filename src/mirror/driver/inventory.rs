@@ -1,0 +1,111 @@
+//! Finds what a source has, for the [states](crate::states) that `plan` and `describe` print.
+
+use super::Mirrors;
+use super::source_client::Source;
+use super::source_survey::Wanted;
+use super::topic_and_settings_sync::Leftovers;
+use crate::host::MirrorHost;
+use crate::source_response_parsing::Cluster;
+use crate::states::{Finding, Inventory, Item, Row, State, States, merged};
+use coreline_cluster::controller::mirrors::Link;
+use coreline_cluster::singleton_tasks::runner;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::mirror::DescribeMirrorRequest;
+use coreline_host::ShardCall;
+use futures_util::future::join_all;
+use std::collections::BTreeSet;
+
+/// Asks the last shard for its broker's part of the table of a mirror.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct StatesCall(String);
+
+impl ShardCall for StatesCall {
+    type Reply = Vec<Row>;
+
+    fn is_long(&self) -> bool {
+        true
+    }
+}
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Returns the topics of a listing. If a name is in use here, the source is asked whether it has only a copy of that topic.
+    pub(super) async fn seen_topics(
+        &self,
+        link: &Link,
+        (source, cluster): (&Source<H>, &Cluster),
+    ) -> Result<Inventory, String> {
+        let (image, names) = (self.host.image(), cluster.topics.keys().filter(|name| !name.starts_with("__")));
+        let mut seen: Inventory = names.clone().map(|name| (Item::Topic(name.clone()), Finding::Nothing)).collect();
+        let states = States::new(&image, link)?;
+        let is_in_use = |name: &&String| states.of(&Item::Topic((*name).clone()), Finding::Nothing) == State::Undecided;
+        let in_use: Vec<&str> = names.filter(is_in_use).map(String::as_str).collect();
+        if !in_use.is_empty()
+            && let Ok(Some(found)) = source.origins(&image.cluster_id, &in_use[..1]).await
+        {
+            let copies: BTreeSet<_> =
+                found.origins.iter().filter(|origin| !origin.is_reversible).map(|origin| origin.source_id).collect();
+            let ours =
+                in_use.into_iter().filter(|name| image.topic(name).is_some_and(|local| copies.contains(&local.id.0)));
+            seen.extend(ours.map(|name| (Item::Topic(name.to_owned()), Finding::Ours)));
+        }
+        Ok(seen)
+    }
+
+    /// Describes what is undecided at this moment, without changing anything. What cannot be read is left to other checks.
+    pub(super) async fn find_undecided(
+        &self,
+        link: &Link,
+        (source, cluster): (&Source<H>, &Cluster),
+    ) -> Result<Vec<String>, String> {
+        let mut left = Leftovers { seen: self.seen_topics(link, (source, cluster)).await?, ..Leftovers::default() };
+        let _ = self.read_rights(("", link), source, cluster, &mut left).await;
+        if link.extras.groups
+            && let Ok((around, _)) = source.survey(cluster, Wanted { named: &BTreeSet::new(), others: true }).await
+        {
+            let is_forbidden = |why: &String| why.contains(ErrorCode::GroupAuthorizationFailed.name());
+            let forbidden =
+                around.groups.into_iter().filter(|(_, facts)| facts.failure.as_ref().is_some_and(is_forbidden));
+            left.seen.extend(forbidden.map(|(id, _)| (Item::Group(id), Finding::Forbidden)));
+        }
+        let image = self.host.image();
+        Ok(States::new(&image, link)?.undecided(&left.seen))
+    }
+
+    /// Responds with the groups that this broker coordinates. One broker of the cluster adds all other items.
+    pub fn serve_states(&self, StatesCall(name): &StatesCall) -> Vec<Row> {
+        let image = self.host.image();
+        let states = image.mirrors.links.get(name).and_then(|link| States::new(&image, link).ok());
+        let Some((running, states)) = self.find(name).zip(states) else { return Vec::new() };
+        let (seen, groups) = (running.seen.borrow(), running.offsets.groups.borrow());
+        let mut recorded =
+            if runner(&image) == Some(self.host.node_id()) { states.recorded(name) } else { Inventory::new() };
+        recorded.retain(|item, _| !seen.contains_key(item));
+        let groups = groups.iter().filter(|(item, finding)| states.of(item, **finding) != State::Moved);
+        states.table(seen.iter().chain(&recorded).chain(groups))
+    }
+
+    pub(crate) async fn states_of_node(&self, name: &str) -> Vec<Row> {
+        let (call, last) = (StatesCall(name.to_owned()), self.host.last_shard());
+        if last == self.host.id() {
+            self.serve_states(&call)
+        } else {
+            self.host.call_shard(last, call).await.unwrap_or_default()
+        }
+    }
+
+    /// A broker that does not respond is named among the problems of the mirror, and one of release 0.4.0 adds nothing.
+    pub(super) async fn states_of_cluster(&self, name: &str, source_cluster_id: &str) -> Vec<Row> {
+        let request =
+            DescribeMirrorRequest { name: name.to_owned(), is_local: true, origins_in: source_cluster_id.to_owned() };
+        let of_broker = async |broker: BrokerId| {
+            if broker == self.host.node_id() {
+                return Some(self.states_of_node(name).await);
+            }
+            serde_json::from_slice(&self.ask(broker, &request, super::progress::TIMEOUT).await.ok()?.details_json.0)
+                .ok()
+        };
+        merged(join_all(self.host.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().flatten())
+    }
+}
