@@ -116,7 +116,7 @@ async fn raise(cluster: &mut Cluster, feature: &str, level: i16) {
 async fn create(cluster: &mut Cluster, source: String, flags: i32, throttle: i64) {
     upgrade(cluster).await;
     // A source that is reversed stays below this level, so that both are tested.
-    raise(cluster, FORMAT_VERSION, 1).await;
+    raise(cluster, FORMAT_VERSION, 2).await;
     let request = AlterMirrorRequest { source, pattern: ".*".to_owned(), flags, throttle, ..Default::default() };
     cluster.until("create the mirror", async |world| try_alter(world, Action::Create, &request).await).await;
     cluster.all_in_sync().await;
