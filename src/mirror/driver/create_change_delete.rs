@@ -25,6 +25,7 @@ use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_io::Clock;
 use coreline_security::Secret;
 use coreline_security::authorizer::Rights;
+use futures_util::future::join;
 use std::rc::Rc;
 
 /// The client that asks for an action.
@@ -104,7 +105,10 @@ impl<H: MirrorHost> Mirrors<H> {
                 let mut link = self.link_of(&request)?;
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
                 link.source_cluster_id.clone_from(&cluster.id);
-                let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
+                // At the same time, because each login at a distant source takes seconds.
+                let undecided = Box::pin(self.find_undecided(&link, (&source, &cluster)));
+                let (lines, undecided) = join(self.plan(&link, &source, &cluster, &selection), undecided).await;
+                let mut lines = [lines.map_err(invalid)?, undecided.map_err(invalid)?].concat();
                 // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
                 if missing_permissions(&link, &selection, &cluster).is_empty()
                     && source.cannot_copy(link.extras).is_empty()

@@ -87,7 +87,6 @@ impl<H: MirrorHost> Mirrors<H> {
         let image = self.host.image();
         let left_out = notes(&States::new(&image, link)?, &survey.conflicts, &unsupported);
         lines.extend(left_out.iter().map(|note| format!("Left out: {note}")));
-        lines.extend(Box::pin(self.find_undecided(link, (source, cluster))).await?);
         lines.extend(self.old_formats(source, cluster, &names).await);
         lines.extend(scram_users(source).await);
         lines.push(
