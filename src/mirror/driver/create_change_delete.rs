@@ -3,6 +3,7 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source_client::{Listing, Source};
+use super::topic_and_settings_sync::Leftovers;
 use crate::application::principal;
 use crate::first_few;
 use crate::host::MirrorHost;
@@ -24,6 +25,7 @@ use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_io::Clock;
 use coreline_security::Secret;
 use coreline_security::authorizer::Rights;
+use futures_util::future::join;
 use std::rc::Rc;
 
 /// The client that asks for an action.
@@ -100,9 +102,13 @@ impl<H: MirrorHost> Mirrors<H> {
         match action {
             Action::Create | Action::CheckCreate => self.create(name, self.link_of(&request)?, action, caller).await,
             Action::Plan => {
-                let link = self.link_of(&request)?;
+                let mut link = self.link_of(&request)?;
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
-                let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
+                link.source_cluster_id.clone_from(&cluster.id);
+                // At the same time, because each login at a distant source takes seconds.
+                let undecided = Box::pin(self.find_undecided(&link, (&source, &cluster)));
+                let (lines, undecided) = join(self.plan(&link, &source, &cluster, &selection), undecided).await;
+                let mut lines = [lines.map_err(invalid)?, undecided.map_err(invalid)?].concat();
                 // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
                 if missing_permissions(&link, &selection, &cluster).is_empty()
                     && source.cannot_copy(link.extras).is_empty()
@@ -220,6 +226,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if action == Action::CheckCreate {
             return Ok(warnings);
         }
+        warnings.extend(Box::pin(self.find_undecided(&link, (&source, &cluster))).await.map_err(invalid)?);
         caller.check_waits()?;
         submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         let image = self.host.image();
@@ -229,7 +236,9 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
 }));
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
-            Ok(left) => warnings.into_iter().chain(left.into_messages()).collect(),
+            Ok(left) => {
+                warnings.into_iter().chain(Leftovers { undecided: Vec::new(), ..left }.into_messages()).collect()
+            }
             Err(why) => [warnings, vec![why]].concat(),
         })
     }
