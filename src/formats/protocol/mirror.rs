@@ -18,7 +18,8 @@ pub struct DescribeMirrorRequest {
     pub name: String,
     /// True to get only the [`Progress`] of this broker. Brokers ask each other for it.
     pub is_local: bool,
-    /// A cluster id, to get only the [`Origin`]s of the topics from that cluster, which is the one that asks.
+    /// A cluster id, to get only the [`Origin`]s of the topics from that cluster, which is the one that asks. With `is_local`, it
+    /// asks for this broker's rows of the table of states, in `details_json`.
     pub origins_in: String,
 }
 

@@ -2,6 +2,7 @@
 //! close connections with waiting fetches, limit the rate, tier the log and reuse offsets. The consumers and their checks are in
 //! `share_consumer`.
 
+use crate::admin::raise_level;
 use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
 use crate::coverage::Reach;
@@ -47,12 +48,9 @@ async fn allow_short_locks(cluster: &mut Cluster) {
 
 /// Has the cluster store the leader epochs of share-partitions, and creates the group.
 async fn begin(cluster: &mut Cluster, settings: &[(&str, &str)]) {
-    let level = m::update_features_request::FeatureUpdateKey::default().with_feature(text(FORMAT_VERSION));
-    let upgrade = m::UpdateFeaturesRequest::default().with_feature_updates(vec![level.with_max_version_level(1)]);
     let attempt = async |world: &World| {
-        let connection = Connection::open(world, "admin").await.map_err(lost)?;
-        let response = connection.call(1, &upgrade, REQUEST_TIMEOUT).await.map_err(lost)?;
-        if response.error_code == 0 { create_group(world, settings).await } else { Err(format!("{response:?}")) }
+        raise_level(world, FORMAT_VERSION, 1).await?;
+        create_group(world, settings).await
     };
     cluster.until("create the group", attempt).await;
 }

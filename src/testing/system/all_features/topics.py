@@ -53,7 +53,7 @@ def create(deployment: Deployment) -> None:
     # Without metadata, its client would not even send the requests that must be refused.
     allow(INTRUDER, "--operation=Describe", f"--topic={PLAIN}")
     allow(MIRROR, "--operation=Read", "--operation=DescribeConfigs", *(f"--topic={topic}" for topic in MIRRORED))
-    allow(MIRROR, "--operation=Describe", "--group=*")
+    allow(MIRROR, "--operation=Describe", "--operation=DescribeConfigs", "--group=*")
     allow(MIRROR, "--operation=Describe", "--operation=DescribeConfigs", "--cluster")
     source = ["--from", deployment.sasl_servers(), "--source-config", deployment.credentials(MIRROR)]
     deployment.await_success(lambda: deployment.on_standby("mirror", "create", MIRROR, *source, "--topics", "|".join(MIRRORED)))
