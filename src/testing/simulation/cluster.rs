@@ -88,6 +88,11 @@ impl Replication {
         }
     }
 
+    /// Returns true if a follower needs a round trip for each batch, so that it catches up no faster than producers write.
+    pub(crate) const fn fetches_single_batches(self) -> bool {
+        self.fetch_bytes == 1
+    }
+
     fn settings(self) -> Vec<(&'static str, String)> {
         vec![
             ("default.replication.factor", self.factor.to_string()),

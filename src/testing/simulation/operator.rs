@@ -2,7 +2,7 @@
 //! later. None of that may lose a record, or bring one back. A seed can have the same task twice.
 
 use crate::broker::{DATA_DIR, Host, Hosts};
-use crate::cluster::later_directory;
+use crate::cluster::{Replication, later_directory};
 use crate::coverage::Reach;
 use crate::disks::DISK_A;
 use crate::lost_files::is_metadata;
@@ -94,7 +94,10 @@ impl Task {
         match self {
             Self::Absence => {
                 operator.shut_down().await;
-                operator.hosts.pass(ms(1500 + rng.below(if rng.one_in(10) { 90_000 } else { 3000 }))).await;
+                // The broker has 1 minute to catch up.
+                let is_slow = world.scenario.replication().is_some_and(Replication::fetches_single_batches);
+                let longest = if is_slow { 20_000 } else { 90_000 };
+                operator.hosts.pass(ms(1500 + rng.below(if rng.one_in(10) { longest } else { 3000 }))).await;
             }
             Self::RestoredNode | Self::RestoredSnapshot => operator.restore(self == Self::RestoredNode).await,
             Self::Rejoin => operator.rejoin().await,
