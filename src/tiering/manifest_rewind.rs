@@ -226,7 +226,7 @@ impl Bucket {
 
     /// Records that the incarnation with this number of a restore has uploaded nothing.
     pub(crate) async fn save_absence(&self, id: PartitionId, restore: u32) -> Result<(), TierError> {
-        self.put_if_absent(&self.key(id, &format!("{SAVED}{restore}")), Manifest::default().encode()).await
+        self.put_if_absent(&self.key(id, format!("{SAVED}{restore}")), Manifest::default().encode()).await
     }
 
     /// Saves the last manifest of a generation, unless a later one is saved.

@@ -145,6 +145,11 @@ impl<R: Runtime> Tiers<R> {
         next.expire(to, self.needed_from(id, self.leadership(&led)?.metadata_index));
         led.may_have(Orphans::Expired);
         self.update(&led, &mut next).await?;
+        // A successor may have read the manifest before this write, and would serve the records until its own first write.
+        if self.logs.is_in_doubt(id) {
+            return Err(TierError::NotLeader);
+        }
+        self.leadership(&led)?;
         let local_start = next.start.min(local.high_watermark.max(to));
         if local_start > local.start {
             self.logs.advance_start(id, led.term.epoch, local_start).await?;

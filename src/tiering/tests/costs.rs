@@ -54,6 +54,17 @@ fn backups_keep_to_the_quota_but_do_not_wait_for_tiered_uploads() {
 }
 
 #[test]
+fn a_leader_that_may_have_been_replaced_acknowledges_no_deletion() {
+    let single = active(u64::MAX);
+    upload(&single, 2);
+    let delete = || single.world.block_on(single.tiers.delete_records(partition(0), 1));
+    single.broker.is_in_doubt.set(true);
+    assert!(matches!(delete(), Err(TierError::NotLeader)));
+    single.broker.is_in_doubt.set(false);
+    assert_eq!(delete().expect("it leads"), 1);
+}
+
+#[test]
 fn a_leader_that_may_have_been_replaced_lets_nothing_expire() {
     let single = active(u64::MAX);
     single.broker.is_in_doubt.set(true);
