@@ -179,15 +179,13 @@ pub(crate) async fn upgrade(world: Rc<World>) {
 
 /// Raises a feature to at least this level.
 pub(crate) async fn raise_level(world: &World, feature: &str, level: i16) -> Result<(), String> {
-    if world.metadata.image().features.level(feature) >= level {
-        return Ok(());
-    }
     let update = FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level);
     let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
     let connection = Connection::open(world, "admin").await.map_err(lost)?;
     let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
     let is_raised = response.error_code == 0 && response.results.iter().all(|result| result.error_code == 0);
-    if is_raised { Ok(()) } else { Err(format!("{response:?}")) }
+    let is_higher = response.error_message.as_ref().is_some_and(|message| message.contains("Can't downgrade"));
+    if is_raised || is_higher { Ok(()) } else { Err(format!("{response:?}")) }
 }
 
 /// Changes a topic until the last fault: adds partitions, deletes records, deletes the topic and creates it again.

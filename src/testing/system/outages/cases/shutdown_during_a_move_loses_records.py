@@ -17,6 +17,9 @@ with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", count=4) as 
     cluster.create("orders", [[2, 3, 4]], unclean_leader_election_enable="true")
     assert cluster.produce("orders", [0] * 300, 100000) == 300
     assert wait_for(lambda: cluster.partitions("orders", 1)[0][1] == [2, 3, 4], 30)
+    # The producer is not idempotent, so it repeats records if a slow disk moves the leader.
+    written = cluster.readable("orders")
+    assert written >= 300, written
     if not CONTROL:
         run(BINARY, "reassignment", "start", "orders-0=2,3,1", "--throttle", "200KiB", server)
         assert wait_for(lambda: list(cluster[1].data.glob("orders-0/*.log")), 60)
@@ -26,4 +29,4 @@ with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", count=4) as 
     assert wait_for(lambda: all(cluster.health(node, "ready") == 200 for node in cluster.ids), 40)
     count = cluster.readable("orders")
     status = subprocess.run([BINARY, "status", server], capture_output=True).returncode
-finish(count == 300, f"{count} of 300 acknowledged records can be read; status exits with {status}")
+finish(count >= written, f"{count} of {written} acknowledged records can be read; status exits with {status}")
