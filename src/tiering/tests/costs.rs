@@ -1,7 +1,7 @@
 //! What backups cost tiered storage.
 
 use super::{BATCH_BYTES, Broker, RECORDS, SECOND, Single, partition, small_options};
-use crate::{Options, Tiers};
+use crate::{Options, TierError, Tiers};
 use coreline_io::Clock;
 use std::rc::Rc;
 
