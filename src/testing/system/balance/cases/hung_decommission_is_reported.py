@@ -26,7 +26,8 @@ def set_on_4(key, value):
 with Cluster("log.retention.hours=-1", *COMMON) as cluster:
     cluster.begin()
     cluster.create("orders", [[1, 2, 3]] * 2)
-    cluster.join(4, *COMMON)
+    # The harness gives these to the others, and a broker that joins does not take them over.
+    cluster.join(4, *COMMON, "offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4")
     assert wait_for(lambda: cluster.health(4, "ready") == 200, 30)
     assert json.loads(status("--json").stdout)["settings"] == {"differences": [], "overridden": [], "not_compared": []}
     set_on_4("log.retention.ms", "3600000")

@@ -30,7 +30,7 @@ with Cluster(*ONE, "coreline.cores=2", "coreline.audit.enable=true", count=1) as
 
     until("the log exists", lambda: command("audit").returncode == 0)
     for line in (
-        f"topic delete {TOPIC}",
+        f"topic delete {TOPIC} --force",
         f"topic delete-records {TOPIC} --before 1",
         f"topic alter {TOPIC} --config retention.ms=1",
         f"topic alter {TOPIC} --partitions 2",
