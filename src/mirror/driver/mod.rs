@@ -20,6 +20,7 @@
 //! | `topic_and_settings_sync` | copies topics and settings, on one broker of the cluster |
 //! | `acl_and_quota_sync` | copies ACLs and quotas, and checks that they do no harm here |
 //! | `group_offset_copying`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
+//! | `group_copy`, `group_plan`, `group_remarks` | the requests, the decisions and the notes for one of these groups |
 //! | `group_settings` | copies the settings of those groups |
 //! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
 //! | `schema_registry` | finds conflicts of schema ids, and keeps the subjects of topics that move |
@@ -35,7 +36,10 @@ mod create_change_delete;
 mod dry_run;
 mod fetch_memory;
 mod fetcher;
+mod group_copy;
 mod group_offset_copying;
+mod group_plan;
+mod group_remarks;
 mod group_settings;
 mod inventory;
 mod local_groups;

@@ -4,7 +4,8 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
-use super::group_offset_copying::{COORDINATORS_CHANGED, NO_START};
+use super::group_copy::NO_START;
+use super::group_offset_copying::COORDINATORS_CHANGED;
 use super::offsets_state::Group;
 use super::promotion::{check_decided, check_unused, read_move};
 use super::source_client::{Listing, Source};

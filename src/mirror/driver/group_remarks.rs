@@ -1,0 +1,53 @@
+//! What a pass tells the operator about groups.
+
+use crate::{first_few, states};
+use std::collections::BTreeMap;
+
+/// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
+pub(super) const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
+
+/// What an operator should know about a group.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Remark {
+    InUseHere,
+    OwnedHere,
+    OnlyHere,
+    ActiveThere,
+    Repeats,
+    UsedHere,
+    Forbidden,
+    MovedButActive,
+    DeletedHere,
+    DeletedThere,
+    NoSettings,
+}
+
+impl Remark {
+    pub(super) fn about(self, groups: &[String]) -> String {
+        let text = match self {
+            Self::InUseHere => "These groups have members in this cluster, and keep the offsets that they have here",
+            Self::OwnedHere => {
+                "These groups have been used in this cluster, and keep their offsets here; to copy one again, delete it here"
+            }
+            Self::OnlyHere => "These groups keep offsets from before the reversal, which the source does not have",
+            Self::ActiveThere => "These groups still have members at the source, whose later commits are not copied",
+            Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
+            Self::UsedHere => USED_HERE,
+            Self::Forbidden => return states::undecided(states::Kind::Group, groups),
+            Self::NoSettings => {
+                "The mirror lacks DescribeConfigs on these share groups, or cannot copy all their settings; set share.isolation.level and the others here, and promote their dead-letter topics"
+            }
+            Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
+            Self::DeletedThere => {
+                "These groups keep offsets in promoted topics that the source no longer has; if they are to read again, reset them here"
+            }
+            Self::DeletedHere => {
+                "These groups have moved before, and stay without offsets here; to copy one again, first use `alter --forget-group`"
+            }
+        };
+        format!("{text}: {}", first_few(groups, ", "))
+    }
+}
+
+/// The ids of the groups with each remark.
+pub(super) type Remarks = BTreeMap<Remark, Vec<String>>;
