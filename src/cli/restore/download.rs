@@ -3,10 +3,10 @@
 //! The chunks of all replicas are downloaded ahead, in parallel, while one replica after the other is written.
 
 use super::Restore;
+use super::progress::Progress;
 use crate::log::data_dir::{names, sync_dir, write_file};
 use bytes::Bytes;
 use coreline_backup::{Archive, BackupError, Chain, Files, Limits, Rebuild};
-use coreline_client::in_words::bytes;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_metadata;
 use futures_util::{Stream, TryStreamExt};
@@ -33,14 +33,6 @@ struct Download<'a> {
     limits: Limits,
     lost: Vec<String>,
     progress: Progress,
-}
-
-/// Each pair is a number of partitions and of bytes.
-struct Progress {
-    total: (usize, u64),
-    /// What an earlier run has restored.
-    skipped: (usize, u64),
-    done: (usize, u64),
     began: Instant,
     shown: Instant,
 }
@@ -65,11 +57,11 @@ pub(super) async fn replicas(
             replicas.push(Replica { id: *id, chain, directory });
         }
     }
-    let progress = Progress { total, skipped, done: skipped, began: Instant::now(), shown: Instant::now() };
+    let (progress, began) = (Progress { total, skipped, done: skipped }, Instant::now());
     let limits = Limits::of(&restore.backup, &restore.new);
-    let mut download = Download { restore, accepts_loss, limits, lost: Vec::new(), progress };
+    let mut download = Download { restore, accepts_loss, limits, lost: Vec::new(), progress, began, shown: began };
     crate::terminal::note("");
-    download.progress.show();
+    download.show();
     let chunks = Vec::from_iter(replicas.iter().flat_map(|replica| &replica.chain.chunks).copied());
     let (mut reads, mut syncs) = (pin!(archive.chunks(&chunks)), VecDeque::new());
     for (number, replica) in replicas.iter().enumerate() {
@@ -81,10 +73,10 @@ pub(super) async fn replicas(
             && let Some(sync) = syncs.pop_front()
         {
             sync.await.map_err(|error| error.to_string())??;
-            download.progress.advance(1, 0);
+            download.advance(1, 0);
         }
     }
-    download.progress.show();
+    download.show();
     Ok(download.lost)
 }
 
@@ -101,40 +93,20 @@ fn append(directory: &Path, files: Files) -> io::Result<()> {
     files.into_iter().try_for_each(append)
 }
 
-impl Progress {
-    /// The time left is that of the bytes, at the rate of this run. Without bytes left, it is that of the partitions.
-    fn line(&self, elapsed: Duration) -> String {
-        let Self { total, skipped, done, .. } = *self;
-        let mut line =
-            format!("Restored {} of {} partitions, {} of {}", done.0, total.0, bytes(done.1), bytes(total.1));
-        let (past, left) = match total.1 - done.1 {
-            0 => ((done.0 - skipped.0) as f64, (total.0 - done.0) as f64),
-            left => ((done.1 - skipped.1) as f64, left as f64),
-        };
-        if past > 0.0 && left > 0.0 {
-            line += &match (elapsed.as_secs_f64() * left / past).ceil() as u64 {
-                seconds @ ..120 => format!(", about {seconds} s left"),
-                seconds @ ..7200 => format!(", about {} min left", seconds.div_ceil(60)),
-                seconds => format!(", about {:.1} h left", seconds as f64 / 3600.0),
-            };
-        }
-        line
-    }
-
+impl Download<'_> {
     fn show(&mut self) {
-        crate::terminal::note(self.line(self.began.elapsed()));
+        crate::terminal::note(self.progress.line(self.began.elapsed()));
         self.shown = Instant::now();
     }
 
     fn advance(&mut self, partitions: usize, size: u64) {
-        self.done = (self.done.0 + partitions, self.done.1 + size);
+        let done = &mut self.progress.done;
+        *done = (done.0 + partitions, done.1 + size);
         if self.shown.elapsed() >= PROGRESS_EVERY {
             self.show();
         }
     }
-}
 
-impl Download<'_> {
     /// Writes the files of a replica, whose chunks are the next of `reads`.
     async fn write(
         &mut self,
@@ -159,28 +131,8 @@ impl Download<'_> {
                 Err(why) => return Err(format!("{}: {why}. To continue without them, add --accept-loss", offsets())),
             };
             append(directory, files).map_err(failed)?;
-            self.progress.advance(0, chunk.bytes);
+            self.advance(0, chunk.bytes);
         }
         append(directory, rebuild.finish()).map_err(failed)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_time_left_does_not_count_what_an_earlier_run_has_restored() {
-        let now = Instant::now();
-        let line = |done, seconds| {
-            let progress = Progress { total: (9, 900), skipped: (5, 500), done, began: now, shown: now };
-            progress.line(Duration::from_secs(seconds))
-        };
-        assert_eq!(line((5, 500), 0), "Restored 5 of 9 partitions, 500 B of 900 B");
-        assert_eq!(line((6, 600), 10), "Restored 6 of 9 partitions, 600 B of 900 B, about 30 s left");
-        assert!(
-            line((6, 600), 100).ends_with("about 5 min left") && line((6, 600), 3000).ends_with("about 2.5 h left")
-        );
-        assert_eq!(line((9, 900), 10), "Restored 9 of 9 partitions, 900 B of 900 B");
     }
 }

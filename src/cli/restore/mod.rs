@@ -14,6 +14,7 @@ mod download;
 mod file_settings;
 mod one_topic;
 mod patient_store;
+mod progress;
 mod rehearsal;
 mod restore_preview;
 mod tiered;

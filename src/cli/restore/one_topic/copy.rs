@@ -2,10 +2,10 @@
 
 use super::source::{Object, Source};
 use super::target::{Sender, Target, append};
+use crate::restore::progress::Progress;
 use crate::terminal::note;
 use bytes::Bytes;
-use coreline_client::balance::time_in_words;
-use coreline_client::in_words::{bytes, printable};
+use coreline_client::in_words::printable;
 use coreline_formats::log::batch;
 use coreline_formats::protocol::backup::RestoreRecordsRequest;
 use futures_util::TryStreamExt;
@@ -25,19 +25,6 @@ struct Copy {
     left: Vec<Cell<Option<u64>>>,
     /// The bytes that this run has sent.
     sent: Cell<u64>,
-}
-
-/// Describes the progress of a run that has sent `sent` bytes in the time `took`.
-fn progress(left: &[Option<u64>], all_bytes: u64, (sent, took): (u64, Duration)) -> String {
-    let (done, left_bytes) = (left.iter().filter(|left| left.is_none()).count(), left.iter().flatten().sum::<u64>());
-    let time = Duration::try_from_secs_f64(took.as_secs_f64() * left_bytes as f64 / sent as f64);
-    format!(
-        "Restored {done} of {} partitions, {} of {}{}",
-        left.len(),
-        bytes(all_bytes.saturating_sub(left_bytes)),
-        bytes(all_bytes),
-        time.map(|time| format!(", about {} left", time_in_words(time))).unwrap_or_default()
-    )
 }
 
 /// Lets a sender work on another thread, while this one downloads.
@@ -120,8 +107,7 @@ pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_
         let mut sender = target.sender()?;
         loop {
             tokio::time::sleep(PROGRESS_EVERY).await;
-            let left = Vec::from_iter(copy.left.iter().map(Cell::get));
-            note(progress(&left, all_bytes, (copy.sent.get(), began.elapsed())));
+            note(copy.progress(all_bytes).line(began.elapsed()));
             // Its leader reports the restore as stuck unless it is called.
             (_, sender) = blocking(sender, |sender| sender.end_of(0)).await?;
         }
@@ -133,6 +119,12 @@ pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_
 }
 
 impl Copy {
+    fn progress(&self, all_bytes: u64) -> Progress {
+        let (all, left) = (self.left.len(), Vec::from_iter(self.left.iter().filter_map(Cell::get)));
+        let done = (all - left.len(), all_bytes.saturating_sub(left.iter().sum()));
+        Progress { total: (all, all_bytes), skipped: (0, done.1.saturating_sub(self.sent.get())), done }
+    }
+
     fn left_of(&self, source: &Source<'_>) -> &Cell<Option<u64>> {
         &self.left[source.id.index.0 as usize]
     }
@@ -226,12 +218,5 @@ mod tests {
         assert!(found(7..9).is_empty() && pieces(&[part.slice(..20)], &(0..9)).is_err());
         let apart = (0..).zip(sizes).map(|batch| Bytes::from(one(batch))).collect();
         assert_eq!(Vec::from_iter(joined(apart).iter().map(offsets)), [vec![0, 1, 2], vec![3], vec![4], vec![5, 6]]);
-    }
-
-    #[test]
-    fn the_time_left_follows_from_what_this_run_has_sent() {
-        let line = |sent| progress(&[None, Some(200), Some(100)], 1000, (sent, Duration::from_secs(10)));
-        assert_eq!(line(0), format!("Restored 1 of 3 partitions, {} of {}", bytes(700), bytes(1000)));
-        assert_eq!(line(100), line(0) + ", about 30 s left");
     }
 }
