@@ -2,9 +2,10 @@
 //! in partitions that have no leader, and of which this broker is a replica outside the ISR. No other log is loaded for this.
 
 use super::common::{CHANGES_MAX, own_partitions};
+use super::first_copies::FirstCopies;
 use crate::Shard;
 use coreline_cluster::controller::elections::NO_LEADER;
-use coreline_cluster::controller::log_comparison::{LogReport, ReportedLog};
+use coreline_cluster::controller::log_comparison::{LogReport, NEVER_IN_SYNC, ReportedLog};
 use coreline_cluster::controller::{ClusterImage, Command, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_io::Runtime;
@@ -38,11 +39,12 @@ fn awaited_in(partition: &PartitionImage, me: BrokerId) -> Option<LeaderEpoch> {
 /// Reports the logs of a shard.
 pub(super) struct LogReporter<R: Runtime> {
     shard: Rc<Shard<R>>,
+    first_copies: Rc<FirstCopies>,
 }
 
 impl<R: Runtime> LogReporter<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>) -> Self {
-        Self { shard: Rc::clone(shard) }
+    pub(super) fn new(shard: &Rc<Shard<R>>, first_copies: &Rc<FirstCopies>) -> Self {
+        Self { shard: Rc::clone(shard), first_copies: Rc::clone(first_copies) }
     }
 
     /// Reports logs until the node stops.
@@ -115,7 +117,10 @@ impl<R: Runtime> LogReporter<R> {
             let is_uninterrupted = candidacies.uninterrupted.contains(&partition);
             // The store logs why a partition cannot be loaded.
             let found = store.log(partition).extent().await.ok();
-            let log = found.map(|(end, high_watermark)| ReportedLog { end, high_watermark, is_uninterrupted });
+            let log = found.map(|(end, high_watermark)| {
+                let high_watermark = if self.first_copies.has(partition) { NEVER_IN_SYNC } else { high_watermark };
+                ReportedLog { end, high_watermark, is_uninterrupted }
+            });
             if log.is_none() {
                 candidacies.due.insert(partition);
             }

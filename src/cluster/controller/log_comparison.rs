@@ -40,6 +40,10 @@ pub const LOADING_MAX: Duration = Duration::from_secs(300);
 /// An automatic unclean election waits this many times as long as others: machines take their time to boot.
 const UNCLEAN_WAITS: u32 = 10;
 
+/// The high watermark that a replica reports if it knows that it has not been in sync since its log was empty. A controller of
+/// release 0.4.0 takes it for the lowest one.
+pub const NEVER_IN_SYNC: Offset = Offset(-1);
+
 /// What a candidate reports of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogReport {
@@ -56,7 +60,7 @@ pub struct LogReport {
 pub struct ReportedLog {
     /// The log end offset, and the leader epoch of the last record.
     pub end: LogEnd,
-    /// The high watermark. After a crash it is that of the last checkpoint.
+    /// The high watermark, or [`NEVER_IN_SYNC`]. After a crash it is that of the last checkpoint.
     pub high_watermark: Offset,
     /// True if the process that reports was in the ISR itself, so that the log cannot have lost records in a restart.
     pub is_uninterrupted: bool,
@@ -203,7 +207,8 @@ impl Comparison<'_> {
         }
         // An empty log may be that of a new disk.
         let was_in_sync = |report: &&Received| {
-            !partition.adding.contains(&report.broker) && report.log.is_some_and(|log| log.end.offset > Offset(0))
+            !partition.adding.contains(&report.broker)
+                && report.log.is_some_and(|log| log.end.offset > Offset(0) && log.high_watermark != NEVER_IN_SYNC)
         };
         let reports = replicas.filter_map(|broker| current_report(image, partition, received, broker));
         let waited = self.now.saturating_sub(reports.filter(was_in_sync).map(|report| report.at).min()?);

@@ -2,6 +2,7 @@
 //! Each test makes one of them happen, and fails if the rule against it is broken.
 
 mod deleted_divergence;
+mod first_copy;
 mod removed_tombstones;
 mod replaced_leader;
 mod stuck_replicas;
