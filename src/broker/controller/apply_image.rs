@@ -6,7 +6,7 @@ use crate::disks::Stores;
 use coreline_cluster::controller::departed_replicas::may_delete_at_once;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::{BrokerConfig, resolve_cleaner};
-use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_io::{BLOCK, Runtime};
 use coreline_shards::ShardId;
@@ -68,6 +68,7 @@ pub async fn apply_image<R: Runtime>(
         // and to find out the settings of a topic takes some microseconds.
         let has_same_settings = !broker_changed
             && before.is_some_and(|before| before.configs == topic.configs && before.name == topic.name);
+        let has_returned = before.is_some_and(|before| before.is_trashed()) && !topic.is_trashed();
         let mut settings: Option<Arc<LogConfig>> = None;
         for (id, partition) in here.partitions_of(topic) {
             let known = before.and_then(|b| b.partition(id.index.0)).filter(|known| here.owns(known));
@@ -76,6 +77,9 @@ pub async fn apply_image<R: Runtime>(
                 known.is_some_and(|known| known.leader_epoch == leader_epoch && role_of(known, node) == role);
             if is_known && known.is_some_and(|known| known.all_in_sync() != partition.all_in_sync()) {
                 store.set_all_in_sync(id, partition.all_in_sync());
+            }
+            if let Some(known) = known.filter(|_| has_returned) {
+                store.returns_from_trash(id, LeaderEpoch(known.leader_epoch.0.saturating_add(1)));
             }
             if !is_known || !has_same_settings {
                 let log = settings.get_or_insert_with(|| Arc::new(topic_config(config, new, topic).0)).clone();

@@ -203,6 +203,16 @@ fn find<'a>(
             found.len()
         ));
     }
+    // Otherwise a repeated command would put the topic that it has recovered back into the trash.
+    let mut holder = image.topic(next_name(request, name)).into_iter().flat_map(|holder| &holder.former_names);
+    let is_recovered = holder.any(|(former, at_ms)| **former == *name && *at_ms <= found[0].1.at_ms);
+    if request.action == REPLACE && request.id.is_nil() && is_recovered {
+        return invalid(format!(
+            "Topic '{name}' has already been undeleted, and the trash has the one that was deleted after it. To exchange them, \
+             add --id={}.",
+            encode_id(found[0].0.id)
+        ));
+    }
     Ok(found)
 }
 

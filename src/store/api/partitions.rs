@@ -3,6 +3,7 @@
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::partition::Partition;
+use crate::partition::resumed_producers::Returned;
 use crate::types::{PartitionSpec, Role, StoreError};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
@@ -112,6 +113,14 @@ impl<R: Runtime> LogStore<R> {
         } else if let Some(departed) = self.partitions.departed(id) {
             // It may be taken back.
             departed.spec.borrow_mut().config = config;
+        }
+    }
+
+    /// Notes that a partition's topic has returned from the trash, before the first leader epoch after that is assigned. Its
+    /// producers may have used further sequence numbers in another topic of that name.
+    pub fn returns_from_trash(&self, id: PartitionId, epoch: LeaderEpoch) {
+        if let Some(partition) = self.partitions.get(id) {
+            partition.returned.replace(Some(Returned::new(epoch)));
         }
     }
 

@@ -46,7 +46,8 @@ impl<R: Runtime> Committer<R> {
                         self.space
                             .admit(&spec.topic, Space::BelowReserve)
                             .inspect_err(|_| log.producers.refuse(&accepted.header))?;
-                        log.append(&spec, accepted, &origin, txn)?
+                        let resumes = partition.resumes(log, &accepted.header)?;
+                        log.append(&spec, accepted, &origin, txn, resumes)?
                     }
                     Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,
                 };

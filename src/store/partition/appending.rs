@@ -34,18 +34,19 @@ fn stamp_of(config: &LogConfig, origin: &AppendOrigin) -> Option<i64> {
 
 impl Log {
     /// Adds a batch with the next offset. Recognises a duplicate by the producer's sequence numbers, and adds nothing
-    /// then.
+    /// then. A batch that [`resumes`](super::Partition::resumes) its producer is not checked for a gap.
     pub(crate) fn append(
         &mut self,
         spec: &PartitionSpec,
         accepted: Accepted,
         origin: &AppendOrigin,
         txn: TxnAppend,
+        resumes: bool,
     ) -> Result<Done, AppendError> {
         let Accepted { mut header, mut batch } = accepted;
         let stamp = stamp_of(&spec.config, origin);
         let log_start_offset = Offset(self.log_start);
-        if let Check::Duplicate(original) = self.producers.check(&header, txn.guard).map_err(refused)? {
+        if let Check::Duplicate(original) = self.producers.check(&header, txn.guard, resumes).map_err(refused)? {
             let (base_offset, log_append_time_ms) = (original.first_offset(), original.timestamp);
             let appended = Appended { base_offset, log_append_time_ms, log_start_offset };
             return Ok(Done { appended, end: original.last_offset.0 + 1, added: None });

@@ -7,6 +7,7 @@
 //! | `appending`, `committing`, `readable_range` | the way of a batch: into memory, to its commit, to consumers |
 //! | `flushing`, `files`, `summaries` | what goes to the log's files next, and what the next load is told of them |
 //! | `mirrored` | appends of batches from another cluster |
+//! | `resumed_producers` | gaps in sequence numbers after the return from the trash |
 //! | `reading` | where a reader finds batches |
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
@@ -33,6 +34,7 @@ mod producers;
 mod readable_range;
 mod reading;
 mod replica;
+pub(super) mod resumed_producers;
 mod segment;
 mod segments;
 pub(super) mod segments_lock;
@@ -86,6 +88,8 @@ pub(super) struct Partition {
     pub(super) changed: Notify,
     /// Why the last load failed.
     pub(super) load_error: Seldom<String>,
+    /// Set if this process has seen the topic return from the trash.
+    pub(super) returned: Seldom<resumed_producers::Returned>,
     /// While the partition is not loaded, none of its records expire before this time (wall clock, milliseconds).
     pub(super) retention_due_ms: Cell<i64>,
     /// True while the partition is in the flusher's queue.
@@ -137,6 +141,7 @@ impl Partition {
             pending_appends: PendingAppends::default(),
             changed: Notify::default(),
             load_error: Seldom::default(),
+            returned: Seldom::default(),
             retention_due_ms: Cell::new(i64::MIN),
             flush_queued: Cell::new(false),
             lane: Cell::new(None),

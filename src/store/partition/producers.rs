@@ -70,8 +70,9 @@ impl Producers {
         &self,
         header: &RecordBatchHeader,
         guard: Option<VerificationGuard>,
+        resumes: bool,
     ) -> Result<Check, ProducerError> {
-        let check = self.states.check(header)?;
+        let check = if resumes { Check::Append } else { self.states.check(header)? };
         if matches!(check, Check::Append) {
             self.verifications.check(header, guard, &self.states)?;
         }
@@ -98,7 +99,7 @@ impl Producers {
             base_sequence: -1,
             record_count: 1,
         };
-        self.check(&header, guard).map(drop)
+        self.check(&header, guard, false).map(drop)
     }
 
     /// Checks a marker.

@@ -3,7 +3,7 @@
 use super::{Layout, Stores};
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Runtime;
 use coreline_store::{Alarm, CleanerOptions, Handed, LogStore, PartitionSpec, Patience, Routed, StoreError, Withdrawn};
@@ -61,6 +61,11 @@ impl<R: Runtime> Stores<R> {
     /// See [`LogStore::set_all_in_sync`].
     pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
         self.change(id, |store| store.set_all_in_sync(id, all_in_sync), |spec| spec.all_in_sync = all_in_sync);
+    }
+
+    /// See [`LogStore::returns_from_trash`].
+    pub fn returns_from_trash(&self, id: PartitionId, epoch: LeaderEpoch) {
+        self.change(id, |store| store.returns_from_trash(id, epoch), |_| {});
     }
 
     /// See [`LogStore::begins_anew`].

@@ -2,8 +2,9 @@
 
 A running producer creates the topic again at once.
 
-Expected: the error of `undelete` names --replace. With it, the topic is back with its partitions and offsets, the producer continues
-in it, and the newer topic is in the trash with its records. With --control, automatic creation is off.
+Expected: the error of `undelete` names --replace. With it, the topic is back with its partitions and offsets, the idempotent producer
+continues in it, and the newer topic is in the trash with its records. A repeated command changes nothing. With --control, automatic
+creation is off.
 """
 
 # tests: quick
@@ -23,10 +24,10 @@ with Cluster(*ONE, *TRASH, f"auto.create.topics.enable={str(not CONTROL).lower()
     stop, acknowledged = threading.Event(), list[str]()
 
     def application() -> None:
-        producer, number = Producer(cluster.client(acks="all", topic_metadata_refresh_interval_ms=200)), 0
+        producer, number = Producer(cluster.client(enable_idempotence=True, topic_metadata_refresh_interval_ms=200)), 0
         while not stop.wait(0.02):
             number += 1
-            producer.produce("orders", str(number), on_delivery=lambda error, record: error or acknowledged.append(record.value().decode()))
+            producer.produce("orders", str(number), partition=0, on_delivery=lambda error, record: error or acknowledged.append(record.value().decode()))
             producer.poll(0)
 
     def await_records() -> None:
@@ -52,6 +53,8 @@ with Cluster(*ONE, *TRASH, f"auto.create.topics.enable={str(not CONTROL).lower()
     thread.join()
     kept = values("orders")
     if not CONTROL:
+        code, text = cli("topic", "undelete", "orders", "--replace", "--bootstrap-server", cluster.servers)
+        assert code != 0 and "already been undeleted" in text, text
         cluster.run("topic", "undelete", "orders", f"--id={result['replaced_id']}", "--as", "orders-newer")
         kept |= values("orders-newer")
     partitions, offset = len(cluster.partitions("orders", 1)), group.committed([TopicPartition("orders", 0)], timeout=60)[0].offset
