@@ -3,6 +3,7 @@
 use crate::Shard;
 use crate::cores::partition_gate::GatePermit;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_cluster::settings::is_restoring;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_io::Runtime;
@@ -52,7 +53,8 @@ fn find<'a, R: Runtime>(
 pub(crate) type Find<R> =
     for<'a> fn(&Shard<R>, &'a TopicImage, i32) -> Result<(Resolved, &'a PartitionImage), ErrorCode>;
 
-/// Looks up a topic by name, and its partition with `find`.
+/// Looks up a topic by name, and its partition with `find`. One that is being restored tells nothing about its log yet: a consumer
+/// would take the part for all of it, and reset its position. Clients try again after that error.
 pub(crate) fn by_name<R: Runtime>(
     shard: &Shard<R>,
     image: &ClusterImage,
@@ -61,6 +63,9 @@ pub(crate) fn by_name<R: Runtime>(
     find: Find<R>,
 ) -> Result<Resolved, ErrorCode> {
     let topic = image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if is_restoring(image, topic) {
+        return Err(ErrorCode::ReplicaNotAvailable);
+    }
     find(shard, topic, index).map(|(resolved, _)| resolved)
 }
 
