@@ -4,7 +4,7 @@
 //! cover: about 125 for a day of backups at an interval of a minute. A backup that is thinned out is no longer
 //! offered, but its objects stay as long as the point before it, because a restore may be reading them.
 
-use crate::format::Name;
+use crate::format::{Backup, Name};
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::TopicId;
 use serde::{Deserialize, Serialize};
@@ -56,6 +56,20 @@ impl Kept {
     #[must_use]
     pub fn contains(&self, index: Name) -> bool {
         self.points.iter().any(|point| point.index == index)
+    }
+
+    /// Returns true if the store holds all records of a backup, also those that were deleted since: it is a point, or was thinned
+    /// out, and no purge has given it up.
+    #[must_use]
+    pub fn holds(&self, index: Name, backup: &Backup) -> bool {
+        let ends = self.points.first().zip(self.points.last());
+        let is_between = ends.is_some_and(|(first, last)| (first.index..last.index).contains(&index));
+        self.contains(index) || is_between && !backup.is_partial() && index.attempt > self.purged_through()
+    }
+
+    /// Returns the points after which a topic was deleted.
+    pub fn before_deletions(&self) -> impl Iterator<Item = Name> {
+        self.points.iter().filter(|point| point.precedes_deletion).map(|point| point.index)
     }
 
     /// Returns the number of points that have a tiered partition.
@@ -177,6 +191,16 @@ mod tests {
             }
         }
         assert!(kept.contains(Name::of_index(3000, 0)), "the last backup of a deleted topic was thinned out");
+    }
+
+    #[test]
+    fn a_backup_that_is_thinned_out_is_held_until_it_expires_or_is_purged() {
+        let mut kept = Kept::default();
+        (1..=2000).for_each(|minute| back_up(&mut kept, minute, DAY_MS, false));
+        let held = |kept: &Kept| (1..=2001).filter(|n| kept.holds(Name::of_index(*n, 0), &Backup::default())).count();
+        assert!((1440..1540).contains(&held(&kept)), "{}", held(&kept));
+        kept.erase_through(2000);
+        assert_eq!(held(&kept), kept.points.len());
     }
 
     #[test]

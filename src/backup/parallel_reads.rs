@@ -5,7 +5,7 @@
 
 use crate::archive::{Archive, checked};
 use crate::error::BackupError;
-use crate::format::Chunk;
+use crate::format::{Backup, Chunk, Name};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use std::ops::Range;
@@ -14,6 +14,8 @@ use std::ops::Range;
 const WINDOW_BYTES: u64 = 64 << 20;
 const WINDOWS_AT_ONCE: usize = 3;
 const REQUESTS_OF_A_WINDOW: usize = 32;
+/// An index can have many megabytes.
+const INDEXES_AT_ONCE: usize = 8;
 /// A chunk counts as at least this many bytes of its window, so that the progress shows with tiny objects, too.
 const CHUNK_BYTES_MIN: u64 = 4 << 10;
 /// So many unneeded bytes between two chunks are cheaper than another request.
@@ -51,6 +53,14 @@ impl Archive {
         }
         let reads = stream::iter(windows).map(|window| self.window(window)).buffered(WINDOWS_AT_ONCE);
         reads.map_ok(|window| stream::iter(window).map(Ok)).try_flatten()
+    }
+
+    /// Reads indexes, and yields them in the same order. The errors are as for [`Self::chunks`].
+    pub fn backups<'a>(
+        &'a self,
+        indexes: impl IntoIterator<Item = Name> + 'a,
+    ) -> impl Stream<Item = Result<(Name, Result<Backup, String>), BackupError>> + 'a {
+        stream::iter(indexes).map(async |index| Ok((index, self.backup(index).await?))).buffered(INDEXES_AT_ONCE)
     }
 
     /// Reads and checks chunks. Returns for each one why it is missing or corrupt, if it is.

@@ -165,7 +165,7 @@ impl Export {
         version: Option<&Version>,
     ) -> Result<(usize, u64), String> {
         let (image, index) = (backup.image()?, choice.latest.index);
-        let (incarnation, is_kept) = (incarnation_index(&image), head.additions.kept.contains(index));
+        let (incarnation, is_kept) = (incarnation_index(&image), head.additions.kept.holds(index, backup));
         let chains = backup.chains.iter().filter(|(id, _)| !choice.deleted.contains(&id.topic));
         let mut lacking = self.lacking_chunks(chains.clone().flat_map(|(_, chain)| &chain.chunks)).await?;
         let mut manifests = Vec::new();

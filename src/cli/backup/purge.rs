@@ -11,9 +11,10 @@ use coreline_cluster::controller::object_store::restore_of;
 use coreline_config::tiering::{generation, is_enabled};
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, TierError};
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::pin::pin;
 
 const MANIFESTS_AT_ONCE: usize = 16;
 
@@ -47,9 +48,14 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
         &*topic.name == name || topic.trashed.as_ref().is_some_and(|trashed| &*trashed.name == name)
     };
     let (mut found, mut existing) = (BTreeSet::new(), BTreeSet::new());
-    for backup in backups_in(head) {
-        let is_newest = [head.latest, head.additions.partial].contains(&Some(backup));
-        let image = match archive.backup(backup.index).await?.and_then(|backup| backup.image()) {
+    // A topic may have existed only in backups that were thinned out.
+    let mut indexes = archive.names().await?;
+    indexes.retain(|name| name.is_marked_as_index());
+    indexes.extend(backups_in(head).iter().map(|backup| backup.index));
+    let mut backups = pin!(archive.backups(indexes));
+    while let Some((index, backup)) = backups.try_next().await? {
+        let is_newest = head.latest.iter().chain(&head.additions.partial).any(|newest| newest.index == index);
+        let image = match backup.and_then(|backup| backup.image()) {
             Ok(image) => image,
             Err(why) if is_newest => return Err(why),
             Err(_) => continue,

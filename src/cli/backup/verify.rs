@@ -115,7 +115,7 @@ impl Verifier {
             Err(why) => return Ok(vec![why]),
         };
         let (kept, incarnation) = (&self.head.additions.kept, incarnation_index(&image));
-        let is_kept = kept.contains(index);
+        let is_kept = kept.holds(index, &backup);
         let is_left_out = |topic| kept.is_purged(topic, index) || !is_kept && self.head.deleted.contains(&topic);
         let check = async |(id, chain): (&PartitionId, &Chain)| {
             let problems = self.check_chain((*id, Origin::new(incarnation, &image, id.topic)), chain, is_kept).await?;

@@ -7,7 +7,9 @@ use coreline_backup::{Archive, Backup, Chain, Head, Latest, Name};
 use coreline_client::in_words::parse_time;
 use coreline_client::now_ms;
 use coreline_formats::ids::TopicId;
+use futures_util::TryStreamExt;
 use std::collections::BTreeSet;
+use std::pin::pin;
 
 pub(crate) const NO_BACKUP: &str = "the object store has no complete backup: coreline.backup.interval.ms was not set, \
                                     or the first backup did not finish";
@@ -112,22 +114,27 @@ pub(super) async fn earlier_backup(
     names: &BTreeSet<Name>,
     is_wanted: impl Fn(&Backup) -> bool,
 ) -> Result<Option<(Latest, Backup)>, String> {
-    for index in names.iter().rev().filter(|name| name.is_marked_as_index()) {
-        let backup = archive.backup(*index).await?.ok();
-        if let Some(backup) = backup.filter(|backup| !backup.is_partial() && is_wanted(backup)) {
-            return Ok(Some((latest_of(*index, &backup), backup)));
+    let mut backups = pin!(archive.backups(names.iter().rev().copied().filter(|name| name.is_marked_as_index())));
+    while let Some((index, backup)) = backups.try_next().await? {
+        if let Some(backup) = backup.ok().filter(|backup| !backup.is_partial() && is_wanted(backup)) {
+            return Ok(Some((latest_of(index, &backup), backup)));
         }
     }
     Ok(None)
 }
 
 impl Choice {
-    fn new(head: &Head, selection: &Selection, latest: Latest, mut warning: Option<String>) -> Self {
+    fn new(
+        head: &Head,
+        selection: &Selection,
+        (latest, backup): (Latest, &Backup),
+        mut warning: Option<String>,
+    ) -> Self {
         let (additions, is_latest) = (&head.additions, head.latest.is_some_and(|last| last.index == latest.index));
         // A restore makes its backup the last one, so the other nodes learn from the head what the first one has chosen.
         let is_asked_for =
             selection.at.is_some() || if is_latest { additions.is_point_in_time } else { selection.backup.is_some() };
-        let is_point_in_time = is_asked_for && additions.kept.contains(latest.index);
+        let is_point_in_time = is_asked_for && additions.kept.holds(latest.index, backup);
         let mut deleted: BTreeSet<TopicId> = additions.kept.purged_of(latest.index).collect();
         if is_point_in_time {
             let effect = "topics and records that were deleted after this backup come back. Retention then deletes those again \
@@ -162,7 +169,7 @@ impl Choice {
         match archive.backup(index).await? {
             Ok(backup) => {
                 let latest = head.latest.filter(|latest| latest.index == index).unwrap_or(latest_of(index, &backup));
-                Ok((Self::new(head, selection, latest, partial), backup))
+                Ok((Self::new(head, selection, (latest, &backup), partial), backup))
             }
             Err(why) if wanted.is_some() => Err(why),
             Err(why) => {
@@ -170,7 +177,7 @@ impl Choice {
                 let (latest, backup) = earlier.ok_or_else(|| format!("{why}, and there is no earlier backup"))?;
                 let warning =
                     format!("{why}, so this is an earlier backup. It may have topics that were deleted since");
-                Ok((Self::new(head, selection, latest, Some(warning)), backup))
+                Ok((Self::new(head, selection, (latest, &backup), Some(warning)), backup))
             }
         }
     }

@@ -151,7 +151,7 @@ async fn choose_unchanged(archive: &Archive, head: &Head, selection: &Selection)
     if !head.additions.is_export {
         choice.deleted = head.additions.kept.purged_of(choice.latest.index).collect();
     }
-    choice.is_point_in_time = head.additions.kept.contains(choice.latest.index);
+    choice.is_point_in_time = head.additions.kept.holds(choice.latest.index, &backup);
     Ok((choice, backup))
 }
 

@@ -100,7 +100,11 @@ impl Target {
             return Ok(None);
         }
         let exists = || {
-            format!("topic {} already exists, and is complete. Choose another name with --as", printable(&self.name))
+            format!(
+                "topic {} already exists, and is complete. A client may have created it again. Choose another name with --as, or \
+                 turn auto.create.topics.enable off and delete it",
+                printable(&self.name)
+            )
         };
         self.settings()?.remove(RESTORING_FROM).filter(|mark| !mark.is_empty()).map(Some).ok_or_else(exists)
     }
