@@ -32,6 +32,7 @@ fn after_a_new_disk(has_caught_up: bool, then: impl AsyncFnOnce(&mut Cluster, Or
             cluster.heal(leader, last);
             cluster.all_in_sync().await;
             cluster.cut(leader, last);
+            cluster.write(1).await;
             cluster.all_tell("a follower leaves", |partition| !partition.in_sync.contains(&last)).await;
         }
         cluster.kill(&[leader, next]);
