@@ -11,7 +11,8 @@ const fn between(name: &'static str, default: &'static str, (min, max): (i64, i6
 
 const HOUR_MS: i64 = 3_600_000;
 const RESET: &str = "share.auto.offset.reset";
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The setting of a share group that names its dead-letter topic.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The broker key with the prefix that the names of dead-letter topics must have.
 pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 /// The broker key that lets brokers create dead-letter topics.

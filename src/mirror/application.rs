@@ -9,6 +9,7 @@ use crate::topic_selection::{Selection, is_purged_by_streams};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE, Moved, first_name, only_reads};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
+use coreline_config::share_keys::DEAD_LETTER_TOPIC;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::EntityPart;
@@ -150,6 +151,23 @@ impl Move {
         let topics: BTreeSet<String> = topics.filter(|topic| !is_registry_topic(topic)).collect();
         (is_due && image.features.has_recorded_decisions() && !topics.is_empty())
             .then(|| Self { named: Application { topics, ..Application::default() }, ..Self::default() })
+    }
+
+    /// Checks that the promotion of a whole mirror does not end the copying of ACLs for the topics of another one.
+    pub(crate) fn check_whole(image: &ClusterImage, (name, link): (&str, &Link)) -> Result<(), String> {
+        let others = image.mirrors.links.iter().filter(|(other, it)| {
+            *other != name && it.source_cluster_id == link.source_cluster_id && it.state != LinkState::Promoted
+        });
+        let others = Vec::from_iter(others);
+        let has_acls = image.mirrors.copies_of(name).any(|copied| matches!(copied, Copied::Acl(_)));
+        let is_last = link.state != LinkState::Promoted && others.iter().all(|(_, other)| !other.extras.acls);
+        match others.first().filter(|_| has_acls && is_last) {
+            Some((other, _)) => Err(format!(
+                "Mirror '{other}' copies no ACLs, so revocations on its topics would no longer arrive. Promote it first, move \
+                 single applications with --topic and --group, or use --ignore-warnings."
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Adds the internal topics and the dead-letter topics that a link mirrors.
@@ -418,7 +436,7 @@ pub fn principal(user: &str) -> String {
 
 /// The settings of a group that follows its source are copies of those there.
 fn dead_letter_topic<'a>(image: &'a ClusterImage, group: &str) -> Option<&'a String> {
-    image.group_configs.get(group)?.get("errors.deadletterqueue.topic.name")
+    image.group_configs.get(group)?.get(DEAD_LETTER_TOPIC)
 }
 
 fn state<'a>(image: &'a ClusterImage, link: &str, topic: &str) -> Option<&'a TopicState> {

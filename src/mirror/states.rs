@@ -18,6 +18,8 @@ use crate::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Moved, WholePromotions};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
+use coreline_config::share_keys::{DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};
+use coreline_config::{BrokerConfig, validate_group};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
@@ -93,6 +95,10 @@ pub(crate) enum Finding {
     Ours,
     /// The mirror may not describe it.
     Forbidden,
+    /// A share group that would not work here as it does at the source.
+    Unfit,
+    /// A group without offsets in the topics of the mirror.
+    Unrelated,
 }
 
 /// Items of a source, as last seen.
@@ -128,7 +134,7 @@ pub(crate) fn undecided(kind: Kind, names: &[String]) -> String {
     let (why, remedy) = match kind {
         Kind::Topic => (
             "these topics are not mirrored, because this cluster has other topics with their names",
-            "delete them here, or leave them out with --exclude-topics",
+            "leave them out with --exclude-topics, or if nothing here needs those topics, delete them",
         ),
         Kind::Group => (
             "the mirror lacks the permission Describe on these groups, which may read its topics",
@@ -213,8 +219,8 @@ impl<'a> States<'a> {
             Item::Right(copied) if is_here && !image.mirrors.is_copy(copied) => State::Local,
             _ if finding == Finding::Ours => State::Local,
             _ if !is_selected && is_here && is_selected_by(true) => State::Moved,
-            _ if !is_selected => State::Excluded,
-            _ if finding == Finding::Forbidden => State::Undecided,
+            _ if !is_selected || finding == Finding::Unrelated => State::Excluded,
+            _ if matches!(finding, Finding::Forbidden | Finding::Unfit) => State::Undecided,
             Item::Group(_) => State::Following,
             Item::Right(copied @ Copied::Quota(entity, _)) => {
                 if self.moved.owns_quota(entity) || self.promotions.has(copied) {
@@ -239,6 +245,23 @@ impl<'a> States<'a> {
                 }
             }
         }
+    }
+
+    /// Returns why a group with these settings would not work here as it does at the source.
+    pub(crate) fn flaw_of_group(&self, config: &BrokerConfig, own: &BTreeMap<String, String>) -> Option<String> {
+        if let Err(error) = validate_group(config, own) {
+            return Some(error.to_string());
+        }
+        let (topic, prefix) =
+            (own.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty())?, config.text(DEAD_LETTER_PREFIX));
+        if !topic.starts_with(&prefix) {
+            return Some(format!(
+                "its dead-letter topic {topic} must begin with \"{prefix}\", see {DEAD_LETTER_PREFIX}"
+            ));
+        }
+        let is_excluded = self.of(&Item::Topic(topic.clone()), Finding::Nothing) == State::Excluded;
+        (is_excluded && self.image.topic(topic).is_none())
+            .then(|| format!("its dead-letter topic {topic} is in no mirror, and does not exist here"))
     }
 
     /// Returns the ACLs that this cluster is to have of those that were `seen` at the source. A denial that the source has

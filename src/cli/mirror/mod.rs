@@ -398,7 +398,10 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
             let (mirror, details) = describe_one(&mut connect()?, name)?;
             return Ok(output::describe(&mirror, &details, *partitions, common.json));
         }
-        Command::Verify(args) => return verify::run(args, &describe_one(&mut connect()?, &args.name)?.0, common),
+        Command::Verify(args) => {
+            let (mirror, details) = describe_one(&mut connect()?, &args.name)?;
+            return verify::run(args, (&mirror, &details.states), common);
+        }
         Command::CopyBack(args) => return copy_back::run(args, common),
         Command::Plan(link) => (Action::Plan, "", link.request()?, None),
         Command::Create { name, link, .. } => (Action::Create, name.as_str(), link.request()?, Some("created")),

@@ -12,7 +12,7 @@ use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_mirror::shared_schemas::IDS_DIFFER;
 use coreline_mirror::source_response_parsing::cluster_id_of;
-use coreline_mirror::states::UNDECIDED;
+use coreline_mirror::states::{Kind, Row, State, UNDECIDED};
 use coreline_mirror::verify::{Comparison, checked_headers};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -179,7 +179,11 @@ pub(super) fn check_source(source: &mut Leaders, mirror: &MirrorRow) -> Result<(
     Ok(())
 }
 
-pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) -> Result<String, String> {
+pub(super) fn run(
+    args: &VerifyArgs,
+    (mirror, states): (&MirrorRow, &[Row]),
+    common: &CommonArgs,
+) -> Result<String, String> {
     let mut topics: Vec<_> = mirror
         .topics
         .iter()
@@ -195,7 +199,11 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
     let mut source = Leaders::connect(&mirror.source, options_of_file(args.source_config.as_deref(), TIMEOUT.into())?)?;
     let mut here = Leaders::connect(&common.bootstrap_server, common.options(TIMEOUT)?)?;
     check_source(&mut source, mirror)?;
-    here.refresh(None)?;
+    let existing = &here.refresh(None)?.topics;
+    let following =
+        states.iter().filter(|row| args.topics.is_empty() && (row.kind, row.state) == (Kind::Topic, State::Following));
+    let missing = following.flat_map(|row| &row.names).find(|name| !existing.contains_key(*name));
+    let missing = missing.map(|name| format!("topic {name} has not been created here: see `coreline mirror describe`"));
     let mut targets = Vec::new();
     for row in topics {
         let (topic, mut ends) = (row.name.as_str(), Vec::new());
@@ -227,7 +235,7 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
     let fails =
         |problem: &&String| problem.starts_with(IDS_DIFFER) || args.topics.is_empty() && problem.starts_with(UNDECIDED);
     let conflict = || mirror.problems.iter().find(fails).cloned();
-    let Some(why) = differences.or_else(conflict) else { return Ok(text) };
+    let Some(why) = differences.or_else(conflict).or(missing) else { return Ok(text) };
     crate::terminal::print(&text)?;
     Err(why)
 }

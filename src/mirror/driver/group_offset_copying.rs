@@ -3,6 +3,7 @@
 use super::Mirrors;
 use super::group_plan::Pass;
 use super::group_remarks::{Remark, Remarks};
+use super::group_settings::GroupSettings;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets};
@@ -231,8 +232,8 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let failure = self.copy_groups((&pass, &link), &groups, &mut remarks).await.err().or(failure);
         if only.is_none() {
-            let mut found =
-                BTreeMap::from_iter(listed.iter().map(|group| (Item::Group(group.id.to_string()), Finding::Nothing)));
+            let of = |group: &Group| (Item::Group(group.id.to_string()), running.offsets.finding(group));
+            let mut found = BTreeMap::from_iter(listed.iter().map(of));
             for (remark, finding) in [
                 (Remark::OwnedHere, Finding::Ours),
                 (Remark::InUseHere, Finding::Ours),
@@ -241,7 +242,8 @@ impl<H: MirrorHost> Mirrors<H> {
                 found.extend(remarks.get(&remark).into_iter().flatten().map(|id| (Item::Group(id.clone()), finding)));
             }
             running.offsets.groups.replace(found);
-            let lasting = [Remark::OwnedHere, Remark::MovedButActive, Remark::Forbidden, Remark::NoSettings];
+            let lasting =
+                [Remark::OwnedHere, Remark::MovedButActive, Remark::Forbidden, Remark::NoSettings, Remark::Unfit];
             running
                 .offsets
                 .notes
@@ -273,15 +275,16 @@ impl<H: MirrorHost> Mirrors<H> {
             (result, is_idle)
         });
         let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
-        let (mut failure, mut idle, mut following) = (None, BTreeSet::new(), Vec::new());
+        let (mut failure, mut idle, mut following) = (None, BTreeSet::new(), BTreeSet::new());
         for (group, (result, is_idle)) in groups.iter().zip(results) {
             idle.extend(is_idle.then(|| group.clone()));
             if matches!(result, Ok(None | Some(Remark::ActiveThere | Remark::Repeats))) && !seen(group).is_empty() {
-                following.push(group);
+                following.insert(group);
             }
             let remark = match result {
                 Ok(Some(Remark::InUseHere | Remark::OwnedHere))
-                    if only.is_some_and(|only| only.required.contains(&*group.id)) =>
+                    // After the promotion of the whole mirror, it is meant to run here.
+                    if link.state != LinkState::Promoted && only.is_some_and(|only| only.required.contains(&*group.id)) =>
                 {
                     Some(Remark::UsedHere)
                 }
@@ -295,21 +298,44 @@ impl<H: MirrorHost> Mirrors<H> {
             remark.into_iter().for_each(|remark| remarks.entry(remark).or_default().push(group.id.to_string()));
         }
         state.idle.replace(idle);
-        let (image, is_full) = (self.host.image(), state.passes.get() % FULL_ROUND_EVERY == 1);
-        let moved = image.mirrors.moved(&link.source_cluster_id);
-        state.without_settings.borrow_mut().retain(|group| groups.contains(group));
+        self.follow_group_settings((pass, link), following, remarks).await?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Copies the settings that are due, of the groups that are `following`.
+    async fn follow_group_settings(
+        &self,
+        (pass, link): (&Pass<'_, H>, &Link),
+        mut following: BTreeSet<&Group>,
+        remarks: &mut Remarks,
+    ) -> Result<(), String> {
+        let (state, image) = (&pass.running.offsets, self.host.image());
+        let (moved, is_full) =
+            (image.mirrors.moved(&link.source_cluster_id), state.passes.get() % FULL_ROUND_EVERY == 1);
         following.retain(|group| {
-            let is_periodic = group.is_share || is_full && !state.without_settings.borrow().contains(*group);
-            let is_due = if pass.is_final { pass.moves(group) } else { is_periodic };
+            let is_due = !pass.is_final || pass.moves(group);
             is_due && pass.source.listed.contains_key(*group) && !moved.has(ResourceKind::Group, &group.id)
         });
-        for group in self.copy_group_settings(&pass.running.source, &following).await? {
-            if group.is_share {
-                remarks.entry(Remark::NoSettings).or_default().push(group.id.to_string());
-            } else {
-                state.without_settings.borrow_mut().insert(group.clone());
-            }
+        if pass.only.is_none() {
+            state.without_settings.borrow_mut().retain(|group| following.contains(group));
+            state.flaws.borrow_mut().retain(|group, _| following.contains(group));
         }
-        failure.map_or(Ok(()), Err)
+        let is_due = |group: &&Group| {
+            pass.is_final || group.is_share || is_full && !state.without_settings.borrow().contains(*group)
+        };
+        let due = Vec::from_iter(following.iter().copied().filter(is_due));
+        let all = self.read_group_settings((link, &pass.running.source), &due).await?;
+        self.copy_group_settings(&all).await?;
+        let mut flaws = state.flaws.borrow_mut();
+        for GroupSettings { group, supported, flaw } in all {
+            state.without_settings.borrow_mut().extend(supported.is_none().then(|| group.clone()));
+            flaws.remove(group);
+            flaws.extend(flaw.map(|flaw| (group.clone(), flaw)));
+        }
+        for (group, flaw) in flaws.iter().filter(|(group, _)| following.contains(group)) {
+            let remark = if group.is_share { Remark::Unfit } else { Remark::NoSettings };
+            remarks.entry(remark).or_default().push(format!("{} ({flaw})", group.id));
+        }
+        Ok(())
     }
 }

@@ -160,7 +160,12 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new<H: MirrorHost>(image: &ClusterImage, pass: &Pass<'_, H>, group: &Group, sides: &Sides) -> Self {
+    pub(super) fn new<H: MirrorHost>(
+        image: &ClusterImage,
+        pass: &Pass<'_, H>,
+        group: &Group,
+        sides: &Sides<'_>,
+    ) -> Self {
         let (mut plan, ids) = (Self::default(), BTreeSet::from_iter(sides.there.keys().chain(sides.here.keys())));
         for &id in ids.into_iter().filter(|id| pass.copies(image, group, id.topic)) {
             let (source, metadata) = sides.there.get(&id).cloned().unzip();

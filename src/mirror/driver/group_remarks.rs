@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 /// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
 pub(super) const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
 
+/// The beginning of the note about share groups that are [undecided](states::UNDECIDED) because of their settings.
+pub(super) const UNFIT: &str = "Undecided: these share groups would not work here as they do at the source";
+
 /// What an operator should know about a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remark {
@@ -20,6 +23,7 @@ pub(super) enum Remark {
     DeletedHere,
     DeletedThere,
     NoSettings,
+    Unfit,
 }
 
 impl Remark {
@@ -34,8 +38,10 @@ impl Remark {
             Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
             Self::UsedHere => USED_HERE,
             Self::Forbidden => return states::undecided(states::Kind::Group, groups),
-            Self::NoSettings => {
-                "The mirror lacks DescribeConfigs on these share groups, or cannot copy all their settings; set share.isolation.level and the others here, and promote their dead-letter topics"
+            Self::NoSettings => "The settings of these groups do not all apply here",
+            Self::Unfit => {
+                let groups = first_few(groups, ", ");
+                return format!("{UNFIT}: {groups}; correct that, or leave them out with --exclude-groups");
             }
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
             Self::DeletedThere => {
@@ -49,5 +55,5 @@ impl Remark {
     }
 }
 
-/// The ids of the groups with each remark.
+/// The ids of the groups with each remark. Those about settings have the reason after each.
 pub(super) type Remarks = BTreeMap<Remark, Vec<String>>;

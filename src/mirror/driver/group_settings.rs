@@ -1,4 +1,4 @@
-//! Copies the settings of the groups whose offsets follow the source.
+//! Copies the settings of the groups whose offsets follow the source, and finds those that would not work here.
 
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
@@ -6,7 +6,9 @@ use super::offsets_state::Group;
 use super::source_client::Source;
 use super::topic_and_settings_sync::TOPICS_AT_ONCE;
 use crate::host::MirrorHost;
+use crate::states::States;
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
+use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_config::resource_type::GROUP;
 use coreline_config::{AlterOperation, Scope, alter};
@@ -19,61 +21,77 @@ use std::collections::BTreeMap;
 /// The `config_source` of a setting that a group has of its own.
 const GROUP_CONFIG: i8 = 8;
 
+/// The settings of a group at the source.
+pub(super) struct GroupSettings<'g> {
+    pub(super) group: &'g Group,
+    /// Those that this cluster supports; `None` if the source does not tell them.
+    pub(super) supported: Option<BTreeMap<String, String>>,
+    /// Why the group would not work here as it does there.
+    pub(super) flaw: Option<String>,
+}
+
+fn setting((key, value): (&String, &String)) -> (String, AlterOperation, Option<String>) {
+    (key.clone(), AlterOperation::Set, Some(value.clone()))
+}
+
 impl<H: MirrorHost> Mirrors<H> {
-    /// Returns the groups whose settings the source does not tell, or this cluster does not all support.
-    pub(super) async fn copy_group_settings<'g>(
+    pub(super) async fn read_group_settings<'g>(
         &self,
-        source: &Source<H>,
+        (link, source): (&Link, &Source<H>),
         groups: &[&'g Group],
-    ) -> Result<Vec<&'g Group>, String> {
-        let mut incomplete = Vec::new();
+    ) -> Result<Vec<GroupSettings<'g>>, String> {
+        let mut all = Vec::new();
         // Older brokers log an error for this kind of resource.
         if source.lacks(ApiKey::ShareGroupDescribe).or(source.lacks(ApiKey::DescribeConfigs)).is_some() {
-            return Ok(incomplete);
+            return Ok(all);
         }
         for some in groups.chunks(TOPICS_AT_ONCE) {
             let resource = DescribeConfigsResource::default().with_resource_type(GROUP).with_configuration_keys(None);
             let resources = some.iter().map(|group| resource.clone().with_resource_name(text(&group.id))).collect();
             let results = source.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
-            let (image, none, mut changes) = (self.host.image(), BTreeMap::new(), Vec::new());
+            let image = self.host.image();
+            let states = States::new(&image, link)?;
             for group in some.iter().copied() {
-                let Some(result) =
-                    results.iter().find(|result| result.error_code == 0 && *result.resource_name == *group.id)
+                let Some(result) = results.iter().find(|it| it.error_code == 0 && *it.resource_name == *group.id)
                 else {
-                    incomplete.push(group);
+                    // The settings of other groups only tune their timeouts.
+                    let flaw = group.is_share.then(|| "the mirror lacks DescribeConfigs on it".to_owned());
+                    all.push(GroupSettings { group, supported: None, flaw });
                     continue;
                 };
                 let own = result.configs.iter().filter(|config| config.config_source == GROUP_CONFIG);
-                let (operations, unsupported): (Vec<_>, Vec<_>) = own
-                    .map(|config| {
-                        (config.name.to_string(), AlterOperation::Set, config.value.as_deref().map(str::to_owned))
-                    })
-                    .partition(|operation| alter(Scope::Group, &none, std::slice::from_ref(operation)).is_ok());
-                incomplete.extend((!unsupported.is_empty()).then_some(group));
-                let here = image.group_configs.get(&group.id).unwrap_or(&none);
-                if here.len() != operations.len()
-                    || operations.iter().any(|(key, _, value)| here.get(key) != value.as_ref())
-                {
-                    changes.push(ConfigChange {
-                        resource: ResourceRef::Group(group.id.to_string()),
-                        operations,
-                        replace: true,
-                    });
-                }
-            }
-            if !changes.is_empty() {
-                let outcome = self
-                    .host
-                    .submit(Command::AlterConfigs { changes, validate_only: false }, Some(SUBMIT_TIMEOUT_MS))
-                    .await;
-                match outcome.map_err(|error| error.message)? {
-                    Outcome::Configs(results) => {
-                        results.into_iter().try_for_each(|result| result.map_err(|error| error.message))?
-                    }
-                    other => unreachable!("expected an outcome for each group, got {other:?}"),
-                }
+                let (mut supported, others): (BTreeMap<_, _>, _) = own
+                    .filter_map(|config| Some((config.name.to_string(), config.value.as_deref()?.to_owned())))
+                    .partition(|(key, value)| alter(Scope::Group, &BTreeMap::new(), &[setting((key, value))]).is_ok());
+                // Kafka cannot have these, so they are this cluster's own.
+                let is_kafka = !result.configs.iter().any(|config| config.name.starts_with("coreline."));
+                let here = image.group_configs.get(&group.id).cloned().unwrap_or_default();
+                supported.extend(here.into_iter().filter(|(key, _)| is_kafka && key.starts_with("coreline.")));
+                let unsupported = others.iter().next().map(|(key, value)| format!("{key}={value} is not supported"));
+                let flaw = unsupported.or_else(|| states.flaw_of_group(self.host.config(), &supported));
+                all.push(GroupSettings { group, supported: Some(supported), flaw });
             }
         }
-        Ok(incomplete)
+        Ok(all)
+    }
+
+    pub(super) async fn copy_group_settings(&self, all: &[GroupSettings<'_>]) -> Result<(), String> {
+        let (image, none) = (self.host.image(), BTreeMap::new());
+        let changes = Vec::from_iter(all.iter().filter_map(|GroupSettings { group, supported, .. }| {
+            let wanted = supported.as_ref().filter(|it| *it != image.group_configs.get(&group.id).unwrap_or(&none))?;
+            let (resource, operations) =
+                (ResourceRef::Group(group.id.to_string()), wanted.iter().map(setting).collect());
+            Some(ConfigChange { resource, operations, replace: true })
+        }));
+        for changes in changes.chunks(TOPICS_AT_ONCE).map(<[_]>::to_vec) {
+            let command = Command::AlterConfigs { changes, validate_only: false };
+            match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await.map_err(|error| error.message)? {
+                Outcome::Configs(results) => {
+                    results.into_iter().try_for_each(|it| it.map_err(|error| error.message))?
+                }
+                other => unreachable!("expected an outcome for each group, got {other:?}"),
+            }
+        }
+        Ok(())
     }
 }

@@ -1,12 +1,16 @@
 //! Finds what a source has, for the [states](crate::states) that `plan` and `describe` print.
 
 use super::Mirrors;
+use super::group_remarks::Remark;
+use super::offsets_state::Group;
 use super::source_client::Source;
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
+use crate::application::Surroundings;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::states::{Finding, Inventory, Item, Row, State, States, merged};
+use crate::topic_selection::Selection;
 use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_formats::error_code::ErrorCode;
@@ -61,16 +65,39 @@ impl<H: MirrorHost> Mirrors<H> {
     ) -> Result<Vec<String>, String> {
         let mut left = Leftovers { seen: self.seen_topics(link, (source, cluster)).await?, ..Leftovers::default() };
         let _ = self.read_rights(("", link), source, cluster, &mut left).await;
+        let mut unfit = None;
         if link.extras.groups
-            && let Ok((around, _)) = source.survey(cluster, Wanted { named: &BTreeSet::new(), others: true }).await
+            && let Ok((around, groups)) = source.survey(cluster, Wanted { named: &BTreeSet::new(), others: true }).await
         {
+            unfit = self.find_unfit((link, source), &around, groups.listed.keys()).await.ok().flatten();
             let is_forbidden = |why: &String| why.contains(ErrorCode::GroupAuthorizationFailed.name());
             let forbidden =
                 around.groups.into_iter().filter(|(_, facts)| facts.failure.as_ref().is_some_and(is_forbidden));
             left.seen.extend(forbidden.map(|(id, _)| (Item::Group(id), Finding::Forbidden)));
         }
         let image = self.host.image();
-        Ok(States::new(&image, link)?.undecided(&left.seen))
+        Ok(States::new(&image, link)?.undecided(&left.seen).into_iter().chain(unfit).collect())
+    }
+
+    /// Names the share groups that read the topics of a link, and would not work here as they do at the source.
+    async fn find_unfit(
+        &self,
+        (link, source): (&Link, &Source<H>),
+        around: &Surroundings,
+        listed: impl Iterator<Item = &Group>,
+    ) -> Result<Option<String>, String> {
+        let (image, selection) = (self.host.image(), Selection::of(link)?);
+        let states = States::new(&image, link)?;
+        let follows = |group: &&Group| {
+            let topics = around.groups.get(&*group.id).into_iter().flat_map(|facts| facts.offsets.keys());
+            selection.has_group(&group.id)
+                && { topics }.any(|topic| selection.has_topic(topic))
+                && states.of(&Item::Group(group.id.to_string()), Finding::Nothing) == State::Following
+        };
+        let groups = Vec::from_iter(listed.filter(|group| group.is_share).filter(follows));
+        let all = self.read_group_settings((link, source), &groups).await?.into_iter();
+        let flaws = Vec::from_iter(all.filter_map(|it| Some(format!("{} ({})", it.group.id, it.flaw?))));
+        Ok((!flaws.is_empty()).then(|| Remark::Unfit.about(&flaws)))
     }
 
     /// Responds with the groups that this broker coordinates. One broker of the cluster adds all other items.

@@ -1,6 +1,6 @@
 //! What a broker remembers about the group offsets that it copies.
 
-use crate::states::Inventory;
+use crate::states::{Finding, Inventory};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::sync::Semaphore;
@@ -47,8 +47,10 @@ pub(super) struct OffsetsState {
     pub(super) groups: RefCell<Inventory>,
     /// The groups that had no members and no new offsets at the source when they were last read.
     pub(super) idle: RefCell<BTreeSet<Group>>,
-    /// The consumer groups whose settings cannot be copied. Only a promotion tries again, because the source logs each refusal.
+    /// The consumer groups whose settings the source does not tell. Only a promotion tries again, because the source logs each refusal.
     pub(super) without_settings: RefCell<BTreeSet<Group>>,
+    /// Why the settings of groups do not all apply here.
+    pub(super) flaws: RefCell<BTreeMap<Group, String>>,
     /// The number of periodic passes that have begun.
     pub(super) passes: Cell<usize>,
 }
@@ -61,6 +63,17 @@ impl OffsetsState {
         let is_due =
             |group: &Group| crc32c::crc32c(group.id.as_bytes()) as usize % period == self.passes.get() % period;
         idle.iter().filter(|group| !is_due(group)).cloned().collect()
+    }
+
+    /// Returns what the offsets and the settings of a group have shown so far.
+    pub(super) fn finding(&self, group: &Group) -> Finding {
+        if group.is_share && self.flaws.borrow().contains_key(group) {
+            Finding::Unfit
+        } else if self.seen.borrow().get(group).is_some_and(Offsets::is_empty) {
+            Finding::Unrelated
+        } else {
+            Finding::Nothing
+        }
     }
 
     /// Runs `copy` while no other pass copies this group.

@@ -17,7 +17,7 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::create_change_delete::{Caller, invalid};
-use super::group_remarks::USED_HERE;
+use super::group_remarks::{UNFIT, USED_HERE};
 use super::source_client::{Listing, Source};
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
@@ -81,8 +81,9 @@ pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> R
     Move::new(image, (name, find_link(image, name)?), &request.topics, named).map_err(invalid)
 }
 
-/// Refuses a move if the notes of its last copy of offsets name a group that was used here.
-pub(super) fn check_unused(notes: &[String]) -> Result<(), CommandError> {
+/// Refuses a move if the notes of its last copy of offsets name a group that was used here, or would not work here.
+pub(super) fn check_groups(notes: &[String]) -> Result<(), CommandError> {
+    check_decided(&Vec::from_iter(notes.iter().filter(|note| note.starts_with(UNFIT)).cloned()))?;
     match notes.iter().find(|note| note.starts_with(USED_HERE)) {
         Some(note) => Err(invalid(format!(
             "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
@@ -312,7 +313,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
             let around = self.mirrors.survey_without_source(name, &whole, false).await?;
             let (application, _) = whole.decide(&image, (name, link), &around);
             self.messages.push(format!(
-                "Other mirrors still copy the ACLs and quotas of this source. To keep them from those of groups and consumers, too, \
+                "Other mirrors still copy ACLs or quotas of this source. To keep them from those of groups and consumers, too, \
                  repeat the command with --group or --user. Moved: {}",
                 application.in_words()
             ));
@@ -434,6 +435,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let must_be_decided = self.is_strict() && self.moving.is_none();
         if must_be_decided {
             check_decided(&left.undecided)?;
+            Move::check_whole(&mirrors.host.image(), (name, &link)).map_err(invalid)?;
         }
         self.messages.extend(left.into_messages());
         self.take_in(&around)?;
@@ -451,7 +453,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
                 }
             };
             if self.is_strict() {
-                check_unused(&notes)?;
+                check_groups(&notes)?;
             }
             if must_be_decided {
                 check_decided(&notes)?;

@@ -7,7 +7,7 @@ use super::create_change_delete::invalid;
 use super::group_copy::NO_START;
 use super::group_offset_copying::COORDINATORS_CHANGED;
 use super::offsets_state::Group;
-use super::promotion::{check_decided, check_unused, read_move};
+use super::promotion::{check_decided, check_groups, read_move};
 use super::source_client::{Listing, Source};
 use super::source_error::{SourceError, check};
 use super::source_survey::Wanted;
@@ -105,7 +105,7 @@ impl<H: MirrorHost> Mirrors<H> {
             if !is_forced {
                 let notes = Box::pin(self.try_last_copy(name, &waiting, &around, &mut preview)).await;
                 if is_strict {
-                    check_unused(&notes)?;
+                    check_groups(&notes)?;
                 }
             }
             if image.features.has_recorded_decisions() {
@@ -119,6 +119,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let Some((source, cluster, around)) = seen else { return Ok(preview) };
         if is_strict && moving.is_none() {
             check_decided(&Box::pin(self.find_undecided(link, (&source, &cluster))).await.map_err(invalid)?)?;
+            Move::check_whole(&image, (name, link)).map_err(invalid)?;
         }
         let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
         let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).collect();

@@ -208,7 +208,14 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
         topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name) || is_registry_topic(&topic.name)));
+        let image = self.host.image();
+        let adds_topics = topics.iter().any(|topic| image.topic(&topic.name).is_none());
         let unsupported = self.follow_settings((name, link), source, &topics, &mut left).await?;
+        // An ACL that has moved with a whole mirror follows the source again as soon as it covers a mirrored topic.
+        if adds_topics && image.mirrors.links.values().any(|other| other.state == LinkState::Promoted) {
+            left.failures
+                .extend(self.follow_rights((name, link), (source, cluster), &mut Leftovers::default()).await.err());
+        }
         if is_full {
             left.seen.append(&mut self.seen_topics(link, (source, cluster)).await?);
             let image = self.host.image();

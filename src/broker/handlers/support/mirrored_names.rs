@@ -1,5 +1,8 @@
 //! Keeps clients from creating a topic automatically whose name a mirror selects. A client that comes too early would take the name,
 //! and the mirror would skip the topic of its source. The metadata do not list the topics of a source, so the selection alone decides.
+//!
+//! Once an application has moved here, it must be able to create its topics. Then only a paused mirror keeps names: a running one has
+//! all topics of its source within seconds.
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
@@ -39,7 +42,12 @@ impl MirroredNames {
             return;
         }
         self.compiled.borrow_mut().retain(|mirror, _| image.mirrors.links.contains_key(mirror));
-        for (mirror, link) in image.mirrors.links.iter().filter(|(_, link)| link.state != LinkState::Promoted) {
+        let keeps_names = |link: &Link| match link.state {
+            LinkState::Active => image.mirrors.applications_from(&link.source_cluster_id).next().is_none(),
+            LinkState::Paused => true,
+            LinkState::Promoted => false,
+        };
+        for (mirror, link) in image.mirrors.links.iter().filter(|(_, link)| keeps_names(link)) {
             let Some(selection) = self.selection(mirror, link) else { continue };
             let moved = LazyCell::new(|| image.mirrors.moved(&link.source_cluster_id));
             for name in std::mem::take(names) {

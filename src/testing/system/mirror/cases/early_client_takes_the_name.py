@@ -3,7 +3,7 @@
 The mirror is paused while the source gets a new topic, and a producer asks the standby for that name.
 
 Expected: the standby does not create it, and the mirror copies it later. Names that the mirror does not select, and all names after
-the promotion, are still created automatically. With --control, no client asks.
+a move or the promotion, are still created automatically. With --control, no client asks.
 """
 
 from confluent_kafka import Producer
@@ -30,6 +30,8 @@ with source, standby:
     until("another name is created", lambda: is_created("local"))
     standby.run("mirror", "resume", "m")
     until("the topic is copied", lambda: "shop.orders" in standby.run("topic", "list") and standby.readable("shop.orders") == 1)
-    standby.run("mirror", "promote", "m")
+    standby.run("mirror", "promote", "m", "--topic", "shop.first")
+    until("a selected name is created after a move", lambda: is_created("shop.own"))
+    standby.run("mirror", "promote", "m", "--ignore-warnings")
     until("a selected name is created after the promotion", lambda: is_created("shop.later"))
 finish(True, "the name stays free for the mirror")

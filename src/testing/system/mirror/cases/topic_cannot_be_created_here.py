@@ -1,0 +1,13 @@
+"""A selected topic collides with a local one, so the mirror cannot create it. `verify` must fail. With --control, nothing collides."""
+
+from system.mirror.move_steps import fill, must
+from system.mirror.registries import says
+from harness.cases.three_nodes import CONTROL, finish
+from harness.cases.two_clusters import pair
+
+old, new = pair()
+with old, new:
+    old.begin(90), new.begin(90), fill(old, "orders"), fill(old, "shop.logs"), fill(new, "other" if CONTROL else "shop_logs")
+    must(new, "create", "m", "--from", old.address(1))
+    says(new, *((0, "") if CONTROL else (1, "topic shop.logs has not been created here")), "mirror", "verify", "m")
+finish(True, "verify names a missing topic")
