@@ -13,7 +13,8 @@ use crate::types::AppendError;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::RecordBatchHeader;
-use std::collections::BTreeMap;
+use coreline_formats::log::producer_state::ProducerEntry;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Only in memory, because running producers write again within seconds.
 #[derive(Debug)]
@@ -22,11 +23,24 @@ pub(crate) struct Returned {
     epoch: LeaderEpoch,
     /// For producers that the log knows, the lowest sequence number with a gap.
     lowest: BTreeMap<ProducerId, (ProducerEpoch, i32)>,
+    /// The producers that have begun a sequence since. A marker with a new epoch leaves no batch in the log that shows this.
+    begun: BTreeSet<ProducerId>,
 }
 
 impl Returned {
     pub(crate) const fn new(epoch: LeaderEpoch) -> Self {
-        Self { epoch, lowest: BTreeMap::new() }
+        Self { epoch, lowest: BTreeMap::new(), begun: BTreeSet::new() }
+    }
+
+    /// Returns true if a batch has a gap, and its producer has written nothing since the return.
+    fn is_first_gap(&mut self, log: &Log, batch: &RecordBatchHeader) -> bool {
+        let Some(known) = log.producers.states().get(batch.producer_id) else { return false };
+        if known.batches.is_empty() && batch.base_sequence == 0 {
+            self.begun.insert(batch.producer_id);
+        }
+        skips(known, batch)
+            && !self.begun.contains(&batch.producer_id)
+            && known.batches.back().is_none_or(|last| log.epochs.epoch_of(last.last_offset) < Some(self.epoch))
     }
 
     /// Returns true if a batch with a gap is the oldest one that its producer repeats.
@@ -39,20 +53,12 @@ impl Returned {
     }
 }
 
-impl Log {
-    /// Returns true if a batch skips sequence numbers of a producer that has written nothing from `epoch` on.
-    fn skips_since(&self, epoch: LeaderEpoch, batch: &RecordBatchHeader) -> bool {
-        let Some(known) = self.producers.states().get(batch.producer_id) else { return false };
-        let Some(last) = known.batches.back() else { return false };
-        let skips = if batch.producer_epoch == known.epoch {
-            batch.base_sequence > last.last_sequence.saturating_add(1)
-        } else {
-            batch.producer_epoch > known.epoch && batch.base_sequence > 0
-        };
-        skips
-            && (batch.is_transactional() || known.current_txn_first_offset.is_none())
-            && self.epochs.epoch_of(last.last_offset) < Some(epoch)
-    }
+/// Returns true if a batch skips sequence numbers of its producer.
+fn skips(known: &ProducerEntry, batch: &RecordBatchHeader) -> bool {
+    let last = known.batches.back().filter(|_| batch.producer_epoch == known.epoch);
+    batch.producer_epoch >= known.epoch
+        && batch.base_sequence > last.map_or(0, |last| last.last_sequence.saturating_add(1))
+        && (batch.is_transactional() || known.current_txn_first_offset.is_none())
 }
 
 impl Partition {
@@ -62,9 +68,10 @@ impl Partition {
     /// It may once its producer repeats it.
     pub(crate) fn resumes(&self, log: &Log, batch: &RecordBatchHeader) -> Result<bool, AppendError> {
         self.returned.with(|returned| {
-            let Some(returned) = returned.as_mut().filter(|it| log.skips_since(it.epoch, batch)) else {
+            let Some(returned) = returned.as_mut() else { return Ok(false) };
+            if !returned.is_first_gap(log, batch) {
                 return Ok(false);
-            };
+            }
             if returned.is_repeated(batch.producer_id, (batch.producer_epoch, batch.base_sequence)) {
                 return Ok(true);
             }

@@ -7,7 +7,7 @@ use crate::coordinator::groups::offsets_topic;
 use crate::coordinator::transactions::state_topic;
 use crate::security::quota_usage::Usage;
 use coreline_cluster::controller::replica_placement::candidates;
-use coreline_cluster::controller::{Command, CommandError, NewTopic, Outcome};
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, NewTopic, Outcome};
 use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name;
@@ -128,12 +128,19 @@ fn new_topic<R: Runtime>(shard: &Shard<R>, name: &str, brokers: usize) -> NewTop
         _ => NewTopic {
             name: name.to_owned(),
             // As in Kafka, this broker's setting counts. A controller that is no broker may not have it.
-            partitions: shard.config.num_partitions,
+            partitions: partitions_in_trash(&image, name).unwrap_or(shard.config.num_partitions),
             replication_factor: -1,
             assignments: Vec::new(),
             configs: BTreeMap::new(),
         },
     }
+}
+
+/// Returns the number of partitions of the last topic that went to the trash with this name. A producer that gets another number
+/// would keep it for minutes after an undeletion, and send its keys to the wrong partitions.
+fn partitions_in_trash(image: &ClusterImage, name: &str) -> Option<i32> {
+    let trashed = image.formerly_named(name).filter(|(topic, _)| topic.is_trashed());
+    trashed.max_by_key(|(_, at_ms)| *at_ms).and_then(|(topic, _)| topic.partitions.len().try_into().ok())
 }
 
 /// Returns the answer for topics that may exist in a moment. Clients ask again after this error; some give up after

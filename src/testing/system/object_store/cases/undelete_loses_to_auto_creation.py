@@ -1,6 +1,6 @@
 """A topic that is deleted while it is in use must come back under its name, and no acknowledged record may be lost.
 
-A running producer creates the topic again at once.
+A running producer creates the topic again at once, with as many partitions.
 
 Expected: the error of `undelete` names --replace. With it, the topic is back with its partitions and offsets, the idempotent producer
 continues in it, and the newer topic is in the trash with its records. A repeated command changes nothing. With --control, automatic
@@ -45,6 +45,7 @@ with Cluster(*ONE, *TRASH, f"auto.create.topics.enable={str(not CONTROL).lower()
     cluster.run("topic", "delete", "orders")
     if not CONTROL:
         until("the newer topic has records", lambda: "orders" in cluster.run("topic", "list") and values("orders"))
+        assert len(cluster.partitions("orders", 1)) == 3, "producers would keep another number of partitions for minutes"
         code, text = cli("topic", "undelete", "orders", "--bootstrap-server", cluster.servers)
         assert code != 0 and "--replace" in text, text
     [result] = cluster.command(1, "topic", "undelete", "orders", "--replace")
