@@ -53,8 +53,7 @@ fn find<'a, R: Runtime>(
 pub(crate) type Find<R> =
     for<'a> fn(&Shard<R>, &'a TopicImage, i32) -> Result<(Resolved, &'a PartitionImage), ErrorCode>;
 
-/// Looks up a topic by name, and its partition with `find`. One that is being restored tells nothing about its log yet: a consumer
-/// would take the part for all of it, and reset its position. Clients try again after that error.
+/// Looks up a topic by name, and its partition with `find`.
 pub(crate) fn by_name<R: Runtime>(
     shard: &Shard<R>,
     image: &ClusterImage,
@@ -63,10 +62,14 @@ pub(crate) fn by_name<R: Runtime>(
     find: Find<R>,
 ) -> Result<Resolved, ErrorCode> {
     let topic = image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if is_restoring(image, topic) {
-        return Err(ErrorCode::ReplicaNotAvailable);
-    }
     find(shard, topic, index).map(|(resolved, _)| resolved)
+}
+
+/// Keeps the offsets of a topic that is being restored from a consumer, which would take the part for all of it, and reset its
+/// position. Consumers try again after this error.
+pub(crate) fn check_complete(image: &ClusterImage, name: &str) -> Result<(), ErrorCode> {
+    let is_incomplete = image.topic(name).is_some_and(|topic| is_restoring(image, topic));
+    if is_incomplete { Err(ErrorCode::ReplicaNotAvailable) } else { Ok(()) }
 }
 
 /// Returns the partition if this shard owns it and no other broker has a replica. Only this shard's journal then

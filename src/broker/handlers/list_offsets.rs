@@ -4,7 +4,7 @@ use crate::Shard;
 use crate::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{scatter, stopping};
 use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{Find, by_name, enter_named, known_epoch, led_partition, replica_of};
+use crate::cores::resolve::{Find, by_name, check_complete, enter_named, known_epoch, led_partition, replica_of};
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
@@ -84,11 +84,14 @@ pub(super) async fn handle<R: Runtime>(
                 found[place] = Err(ErrorCode::InvalidRequest);
                 continue;
             }
-            let target = by_name(shard, &image, &topic.name, partition.partition_index, find)
+            let current_leader_epoch = known_epoch(partition.current_leader_epoch);
+            // Consumers name a leader epoch. Tools do not, and must not take a restore for an outage.
+            let target = current_leader_epoch
+                .map_or(Ok(()), |_| check_complete(&image, &topic.name))
+                .and_then(|()| by_name(shard, &image, &topic.name, partition.partition_index, find))
                 .and_then(|resolved| Ok((resolved, query(version, partition.timestamp, isolation)?)));
             match target {
                 Ok((resolved, query)) => {
-                    let current_leader_epoch = known_epoch(partition.current_leader_epoch);
                     places.push(place);
                     lookups.push((
                         resolved.shard,

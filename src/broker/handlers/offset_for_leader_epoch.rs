@@ -5,7 +5,7 @@ use crate::Shard;
 use crate::cores::messages::{EpochEndLookup, PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
 use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{by_name, enter_named, known_epoch, led_partition};
+use crate::cores::resolve::{by_name, check_complete, enter_named, known_epoch, led_partition};
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
@@ -46,7 +46,7 @@ pub(super) async fn handle<R: Runtime>(
         topic.partitions.iter().map(move |p| (&topic.topic, allowed, p))
     });
     let lookups = partitions.map(|(name, allowed, partition)| {
-        allowed.map_err(refused)?;
+        allowed.and_then(|()| check_complete(&image, name)).map_err(refused)?;
         let resolved = by_name(shard, &image, name, partition.partition, led_partition).map_err(refused)?;
         if may_be_replaced && is_later(name, partition) {
             return Err(refused(ErrorCode::UnknownLeaderEpoch));

@@ -1,18 +1,19 @@
-"""A topic that is being restored must not tell its offsets: a consumer would take the part for all of it, and reset its position.
+"""A topic that is being restored must not tell a consumer its offsets: it would take the part for all of it. Tools must see no outage.
 
 The reads of a restore are held back after it has created the topic.
 
-Expected: ListOffsets fails with an error that clients retry, and succeeds once the topic is complete. With --control, no read is held back.
+Expected: a consumer that begins at the end gets only what is written after the restore, and `status` and `find-hanging` succeed
+meanwhile. With --control, no read is held back.
 """
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from confluent_kafka import KafkaException, TopicPartition
-from confluent_kafka.admin import AdminClient, OffsetSpec
+from confluent_kafka import OFFSET_END, Consumer, TopicPartition
 from harness.cases.counted_store import CountedStore
 from harness.cases.three_nodes import CONTROL, ONE, Cluster, finish
 from harness.cases.with_backups import write
+from harness.nodes import until
 
 with Cluster(*ONE, "coreline.backup.interval.ms=60000", count=1) as cluster:
     store, held, resume = CountedStore(cluster), threading.Event(), threading.Event()
@@ -26,19 +27,17 @@ with Cluster(*ONE, "coreline.backup.interval.ms=60000", count=1) as cluster:
             held.set()
             resume.wait(90)
 
-    def end() -> int | str:
-        admin, partition = AdminClient(cluster.client()), TopicPartition("copy", 0)
-        try:
-            return admin.list_offsets({partition: OffsetSpec.latest()}, request_timeout=5)[partition].result().offset
-        except KafkaException as error:
-            return error.args[0].name()
-
     store.before_read = hold
     with ThreadPoolExecutor() as pool:
         restore = pool.submit(cluster.run, "restore", cluster[1].config, "--topic", "orders", "--as", "copy", "--execute")
-        assert CONTROL or held.wait(60)
-        during = None if CONTROL else end()
+        assert restore.result() is not None if CONTROL else held.wait(60)
+        consumer = Consumer(cluster.client(group_id="unused", enable_auto_commit=False))
+        consumer.assign([TopicPartition("copy", 0, OFFSET_END)])
+        consumer.poll(2)
+        code = cluster.status(1)[0]
+        cluster.run("transaction", "find-hanging")
         resume.set()
         restore.result()
-    after = end()
-finish(not isinstance(during, int) and after == 20, f"the end offset is {during} during the restore, and {after} after it")
+    first = until("it reads", lambda: write(cluster, "copy", ["new"]) or (record := consumer.poll(1)) is not None and not record.error() and record.value())
+    consumer.close()
+finish((code, first) == (0, b"new"), f"status exits with {code} during the restore, and the consumer's first record is {first}")
