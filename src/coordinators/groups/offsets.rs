@@ -182,8 +182,15 @@ pub(super) fn commit(
     }
     let (mut response, mut values) = (codec::OffsetCommitResponse::default(), Vec::new());
     response.topics.reserve(request.topics.len());
+    let (is_restore, group) = (is_restore(cx.topics, request), groups.get(request.group_id.as_str()));
     for topic in &request.topics {
-        let each = commit_topic(cx, request, topic, &mut values);
+        let each = match group.map(|slot| &slot.group) {
+            Some(Group::Classic(group)) if !is_restore && group.has_outdated_positions(&topic.name) => {
+                let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+                commit_response(topic, indexes.map(|index| (index, ErrorCode::RebalanceInProgress)))
+            }
+            _ => commit_topic(cx, request, topic, &mut values),
+        };
         response.topics.push(each);
     }
     if cx.remove_if_too_large(&request.group_id, 0) {
@@ -192,11 +199,20 @@ pub(super) fn commit(
     let slot = slot_for_commit(cx, groups, &request.group_id);
     if let Group::Classic(group) = &mut slot.group {
         group.restart_session_on_commit(cx, &request.member_id);
+        request.topics.iter().filter(|_| is_restore).for_each(|topic| group.note_restored(cx, &topic.name));
     }
     for (topic, partition, value) in values {
         slot.offsets.insert(topic, partition, value);
     }
     response
+}
+
+/// Returns true for a commit with which a restore sets positions.
+fn is_restore(topics: &dyn Topics, request: &codec::OffsetCommitRequest) -> bool {
+    request.generation_id_or_member_epoch < 0
+        && request.member_id.is_empty()
+        && !request.topics.is_empty()
+        && request.topics.iter().all(|topic| topics.awaits_positions(TopicId(topic.topic_id)))
 }
 
 fn validate_commit(
@@ -207,12 +223,8 @@ fn validate_commit(
 ) -> Result<(), ErrorCode> {
     let (member, instance) = (&request.member_id, request.group_instance_id.as_deref());
     let epoch = request.generation_id_or_member_epoch;
-    let is_restore = epoch < 0
-        && member.is_empty()
-        && !request.topics.is_empty()
-        && request.topics.iter().all(|topic| topics.awaits_positions(TopicId(topic.topic_id)));
     match groups.get(request.group_id.as_str()).map(|slot| &slot.group) {
-        Some(Group::Classic(_) | Group::Consumer(_) | Group::Streams(_)) if is_restore => Ok(()),
+        Some(Group::Classic(_) | Group::Consumer(_) | Group::Streams(_)) if is_restore(topics, request) => Ok(()),
         Some(Group::Classic(group)) => group.validate_offset_commit(member, instance, epoch, false),
         Some(Group::Consumer(group)) => group.validate_offset_commit(member, epoch, client.api_version),
         Some(Group::Streams(group)) => {

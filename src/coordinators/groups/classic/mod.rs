@@ -3,13 +3,14 @@
 //!
 //! `mod.rs` has the state of a group, `sessions` heartbeats and expired sessions, `rebalance` the join and sync phases;
 //! `join`, `sync`, `leave` and `describe` handle the requests of these names. `subscribed_topics` decides which
-//! offsets the members still need.
+//! offsets the members still need, and `restored_positions` which ones they must not commit.
 
 mod describe;
 mod join;
 mod leave;
 mod member;
 mod rebalance;
+mod restored_positions;
 mod sessions;
 mod subscribed_topics;
 mod sync;
@@ -91,6 +92,8 @@ pub struct ClassicGroup {
     initial_delay: Option<InitialDelay>,
     /// Topics with a subscribed member; `None` if unknown.
     subscribed: Option<BTreeSet<Arc<str>>>,
+    /// The topics in which a restore has set the positions during this generation.
+    restored: BTreeSet<Arc<str>>,
     join_deadline: Deadline,
     sync_deadline: Deadline,
 }
@@ -117,6 +120,7 @@ impl ClassicGroup {
             new_member_added: false,
             initial_delay: None,
             subscribed: None,
+            restored: BTreeSet::new(),
             join_deadline: Deadline::default(),
             sync_deadline: Deadline::default(),
         }

@@ -176,6 +176,7 @@ impl ClassicGroup {
             return self.wait_for_joins(cx, timeout_ms);
         }
         self.generation = self.generation.wrapping_add(1).max(0);
+        self.restored.clear();
         self.protocol = self.select_protocol();
         self.subscribed = self.compute_subscribed();
         self.change_state(cx, State::CompletingRebalance);
@@ -203,6 +204,7 @@ impl ClassicGroup {
 
     fn become_empty(&mut self, cx: &mut Context<'_>) {
         self.generation = self.generation.wrapping_add(1).max(0);
+        self.restored.clear();
         self.protocol = None;
         self.subscribed = self.compute_subscribed();
         self.pending_sync.clear();
