@@ -8,6 +8,7 @@
 //! ```
 
 mod copy;
+mod namesakes;
 mod plan;
 mod positions;
 mod retention;
@@ -85,23 +86,6 @@ async fn choose(
         Some((latest, _)) => choose_unchanged(archive, &head, &latest.index.into()).await,
         None => Err(not_found("topic", topic) + " in any backup"),
     }
-}
-
-/// Names the last backup of another topic with the name of the chosen one. That is often the one that the operator means,
-/// because a producer has created the chosen one after the deletion.
-async fn namesake(archive: &Archive, (name, topic): (&str, &TopicImage)) -> Result<Option<String>, String> {
-    let kept = archive.head().await?.ok_or(NO_BACKUP)?.0.additions.kept;
-    let other = |backup: &Backup| backup.image().ok()?.topic(name).map(|it| it.id).filter(|id| *id != topic.id);
-    let found = earlier_backup(archive, &kept.before_deletions().collect(), |backup| other(backup).is_some()).await?;
-    let found = found.filter(|(last, backup)| other(backup).is_some_and(|id| !kept.is_purged(id, last.index)));
-    Ok(found.map(|(last, _)| {
-        format!(
-            "the backups also have a deleted topic {}, last of {}. To restore that one, add --backup {}",
-            printable(name),
-            when(last.time_ms),
-            last.index
-        )
-    }))
 }
 
 /// Returns the settings of the new topic, but for those that it inherits.
@@ -226,7 +210,7 @@ pub(super) async fn run(
         ));
     }
     let is_guessed = !args.selection.is_given() && begun.is_none();
-    let namesake = if is_guessed { namesake(store.1, (from, topic)).await? } else { None };
+    let namesakes = if is_guessed { namesakes::warnings(store.1, from, (name, topic.id)).await? } else { Vec::new() };
     let new = NewTopic::prepare(args, &mut target, (&backup, topic), (mark, begun))?;
     let sources =
         Source::of_topic(store, (Origin::new(incarnation_index(&old), &old, topic.id), &backup), topic).await?;
@@ -238,9 +222,8 @@ pub(super) async fn run(
     let (missing, had_replicas) = (missing_rights(&target, &positions, to)?, replicas_of(topic));
     let fewer = (new.shape.1 < had_replicas)
         .then(|| format!("the topic had {had_replicas} replicas, but the cluster has fewer brokers"));
-    let mut warnings = Vec::from_iter(
-        [namesake.clone(), choice.warning.clone(), fewer, unread, missing.clone()].into_iter().flatten(),
-    );
+    let mut warnings = namesakes.clone();
+    warnings.extend([choice.warning.clone(), fewer, unread, missing.clone()].into_iter().flatten());
     let had_name = topic.trashed.as_ref().map_or(&topic.name, |trashed| &trashed.name);
     warnings.extend(denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why]));
     warnings.extend(expiry.warnings.clone());
@@ -249,15 +232,19 @@ pub(super) async fn run(
     crate::finish(Ok((if args.common.json { plan.json() } else { plan.text() }, true)));
     if !args.execute {
         if !args.dry_run.is_on {
-            note(format_args!("\nNothing was changed. To restore, repeat the command with --backup {name} --execute."));
+            let which = if namesakes.is_empty() { "" } else { " the newest topic of this name" };
+            note(format_args!(
+                "\nNothing was changed. To restore{which}, repeat the command with --backup {name} --execute."
+            ));
         }
         return Ok(());
     }
     if sources.iter().any(|source| !source.losses.is_empty()) && !args.accept_loss {
         return Err(super::WOULD_LOSE.to_owned());
     }
-    if namesake.is_some() {
-        refuse_or_warn(&access, "the backups have several topics with this name", &format!("--backup {name}"))?;
+    if !namesakes.is_empty() {
+        let what = "this restores the newest of several topics with this name, and the plan names the others";
+        refuse_or_warn(&access, what, &format!("--backup {name}"))?;
     }
     if let Some(missing) = missing {
         refuse_or_warn(&access, &printable(&missing), "--no-groups")?;
