@@ -155,11 +155,12 @@ impl Move {
 
     /// Checks that the promotion of a whole mirror does not end the copying of ACLs for the topics of another one.
     pub(crate) fn check_whole(image: &ClusterImage, (name, link): (&str, &Link)) -> Result<(), String> {
-        let others = image.mirrors.links.iter().filter(|(other, it)| {
-            *other != name && it.source_cluster_id == link.source_cluster_id && it.state != LinkState::Promoted
-        });
-        let others = Vec::from_iter(others);
-        let has_acls = image.mirrors.copies_of(name).any(|copied| matches!(copied, Copied::Acl(_)));
+        let all = image.mirrors.links.iter().filter(|(_, it)| it.source_cluster_id == link.source_cluster_id);
+        let others =
+            Vec::from_iter(all.clone().filter(|(other, it)| *other != name && it.state != LinkState::Promoted));
+        // It also follows those that an earlier mirror has copied.
+        let mut copies = all.flat_map(|(name, _)| image.mirrors.copies_of(name));
+        let has_acls = link.extras.acls && copies.any(|copied| matches!(copied, Copied::Acl(_)));
         let is_last = link.state != LinkState::Promoted && others.iter().all(|(_, other)| !other.extras.acls);
         match others.first().filter(|_| has_acls && is_last) {
             Some((other, _)) => Err(format!(

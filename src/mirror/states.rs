@@ -18,8 +18,6 @@ use crate::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Moved, WholePromotions};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
-use coreline_config::share_keys::{DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};
-use coreline_config::{BrokerConfig, validate_group};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
@@ -134,11 +132,11 @@ pub(crate) fn undecided(kind: Kind, names: &[String]) -> String {
     let (why, remedy) = match kind {
         Kind::Topic => (
             "these topics are not mirrored, because this cluster has other topics with their names",
-            "leave them out with --exclude-topics, or if nothing here needs those topics, delete them",
+            "add them to the pattern of --exclude-topics, which `alter` replaces as a whole, or if nothing here needs those topics, delete them",
         ),
         Kind::Group => (
             "the mirror lacks the permission Describe on these groups, which may read its topics",
-            "grant it at the source, or leave them out with --groups or --exclude-groups",
+            "grant it at the source, or add them to the pattern of --exclude-groups, which `alter` replaces as a whole",
         ),
         Kind::Acl | Kind::Quota => (
             "the source now denies what belongs to applications that have moved",
@@ -245,23 +243,6 @@ impl<'a> States<'a> {
                 }
             }
         }
-    }
-
-    /// Returns why a group with these settings would not work here as it does at the source.
-    pub(crate) fn flaw_of_group(&self, config: &BrokerConfig, own: &BTreeMap<String, String>) -> Option<String> {
-        if let Err(error) = validate_group(config, own) {
-            return Some(error.to_string());
-        }
-        let (topic, prefix) =
-            (own.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty())?, config.text(DEAD_LETTER_PREFIX));
-        if !topic.starts_with(&prefix) {
-            return Some(format!(
-                "its dead-letter topic {topic} must begin with \"{prefix}\", see {DEAD_LETTER_PREFIX}"
-            ));
-        }
-        let is_excluded = self.of(&Item::Topic(topic.clone()), Finding::Nothing) == State::Excluded;
-        (is_excluded && self.image.topic(topic).is_none())
-            .then(|| format!("its dead-letter topic {topic} is in no mirror, and does not exist here"))
     }
 
     /// Returns the ACLs that this cluster is to have of those that were `seen` at the source. A denial that the source has

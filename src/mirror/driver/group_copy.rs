@@ -11,6 +11,7 @@ use crate::first_few;
 use crate::group_offset_ownership::Owner;
 use crate::host::MirrorHost;
 use coreline_cluster::controller::image::TopicImage;
+use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::partition_state;
 use coreline_security::acl_binding::ResourceKind;
@@ -110,6 +111,13 @@ impl<H: MirrorHost> Mirrors<H> {
         let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
         source.add_unlisted(group, coordinator, copies.collect(), &mut all).await?;
         let (image, mut offsets, mut unstarted) = (self.host.image(), There::new(), BTreeSet::new());
+        let is_promoted = |name: &str| {
+            let mirrored = image.topic(name).and_then(|topic| image.mirrors.topic(topic.id));
+            mirrored.is_some_and(|it| it.link == pass.running.name && it.state == TopicState::Promoted)
+        };
+        let left_behind = &pass.running.offsets.left_behind;
+        left_behind.borrow_mut().remove(group);
+        left_behind.borrow_mut().extend(all.iter().any(|found| is_promoted(&found.topic)).then(|| group.clone()));
         for found in all {
             let topic = image.topic(&found.topic).filter(|topic| pass.copies(&image, group, topic.id));
             // The source may have added a partition to a topic that is promoted here.

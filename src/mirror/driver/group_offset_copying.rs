@@ -185,6 +185,7 @@ impl<H: MirrorHost> Mirrors<H> {
                 Ok(local) => {
                     groups.extend(local);
                     running.offsets.seen.borrow_mut().retain(|group, _| groups.contains(group));
+                    running.offsets.left_behind.borrow_mut().retain(|group| source.listed.contains_key(group));
                 }
                 Err(why) => failure = Some(why.into()),
             }
@@ -195,7 +196,8 @@ impl<H: MirrorHost> Mirrors<H> {
         let states = States::new(&image, &link)?;
         let has_moved = |group: &Group| states.of(&Item::Group(group.id.to_string()), Finding::Nothing) == State::Moved;
         let is_named = |group: &Group| only.is_some_and(|only| only.groups.contains(&*group.id));
-        groups.retain(|group| selection.has_group(&group.id));
+        // A reset of a share group leaves no mark, so after the promotion its start offsets may be the operator's.
+        groups.retain(|group| selection.has_group(&group.id) && !(group.is_share && link.state == LinkState::Promoted));
         for group in groups.extract_if(.., |group| has_moved(group) && !is_named(group)) {
             if only.is_none()
                 && !source.lacks_states
@@ -313,7 +315,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let (moved, is_full) =
             (image.mirrors.moved(&link.source_cluster_id), state.passes.get() % FULL_ROUND_EVERY == 1);
         following.retain(|group| {
-            let is_due = !pass.is_final || pass.moves(group);
+            let is_due = link.state != LinkState::Promoted && (!pass.is_final || pass.moves(group));
             is_due && pass.source.listed.contains_key(*group) && !moved.has(ResourceKind::Group, &group.id)
         });
         if pass.only.is_none() {

@@ -41,7 +41,7 @@ impl Remark {
             Self::NoSettings => "The settings of these groups do not all apply here",
             Self::Unfit => {
                 let groups = first_few(groups, ", ");
-                return format!("{UNFIT}: {groups}; correct that, or leave them out with --exclude-groups");
+                return format!("{UNFIT}: {groups}; correct that, or add them to the pattern of --exclude-groups");
             }
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
             Self::DeletedThere => {

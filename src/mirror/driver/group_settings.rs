@@ -3,15 +3,17 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::offsets_state::Group;
-use super::source_client::Source;
+use super::source_client::{Listing, Source};
 use super::topic_and_settings_sync::TOPICS_AT_ONCE;
 use crate::host::MirrorHost;
-use crate::states::States;
+use crate::states::{Finding, Item, State, States};
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::controller::{Command, Outcome};
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::resource_type::GROUP;
-use coreline_config::{AlterOperation, Scope, alter};
+use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};
+use coreline_config::{AlterOperation, Scope, alter, validate_group};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -50,7 +52,6 @@ impl<H: MirrorHost> Mirrors<H> {
             let resources = some.iter().map(|group| resource.clone().with_resource_name(text(&group.id))).collect();
             let results = source.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
             let image = self.host.image();
-            let states = States::new(&image, link)?;
             for group in some.iter().copied() {
                 let Some(result) = results.iter().find(|it| it.error_code == 0 && *it.resource_name == *group.id)
                 else {
@@ -67,12 +68,47 @@ impl<H: MirrorHost> Mirrors<H> {
                 let is_kafka = !result.configs.iter().any(|config| config.name.starts_with("coreline."));
                 let here = image.group_configs.get(&group.id).cloned().unwrap_or_default();
                 supported.extend(here.into_iter().filter(|(key, _)| is_kafka && key.starts_with("coreline.")));
-                let unsupported = others.iter().next().map(|(key, value)| format!("{key}={value} is not supported"));
-                let flaw = unsupported.or_else(|| states.flaw_of_group(self.host.config(), &supported));
+                // It only chooses the thread on which Kafka assigns partitions.
+                let flaw = match others.iter().find(|(key, _)| !key.ends_with(".assignor.offload.enable")) {
+                    Some((key, value)) => Some(format!("{key}={value} is not supported")),
+                    None => self.flaw_of_group((link, source), &supported).await?,
+                };
                 all.push(GroupSettings { group, supported: Some(supported), flaw });
             }
         }
         Ok(all)
+    }
+
+    /// Returns why a group with these settings would not work here as it does at the source.
+    async fn flaw_of_group(
+        &self,
+        (link, source): (&Link, &Source<H>),
+        own: &BTreeMap<String, String>,
+    ) -> Result<Option<String>, String> {
+        let (image, config) = (self.host.image(), self.host.config());
+        if let Err(error) = validate_group(config, own) {
+            return Ok(Some(error.to_string()));
+        }
+        let Some(name) = own.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()) else { return Ok(None) };
+        let (prefix, is_true) = (config.text(DEAD_LETTER_PREFIX), |it: &String| it.trim().eq_ignore_ascii_case("true"));
+        let create = format!("and does not exist here: create it with {DEAD_LETTER_ENABLE}=true");
+        let why = match image.topic(name) {
+            _ if !name.starts_with(&prefix) => Some(format!("must begin with \"{prefix}\", see {DEAD_LETTER_PREFIX}")),
+            Some(topic) if topic.configs.get(DEAD_LETTER_ENABLE).is_some_and(is_true) => None,
+            Some(_) => Some(format!("must have {DEAD_LETTER_ENABLE}=true")),
+            None if config.flag(dynamic_values(&image, self.host.node_id()), DEAD_LETTER_AUTO_CREATE) => None,
+            None if States::new(&image, link)?.of(&Item::Topic(name.clone()), Finding::Nothing) == State::Excluded => {
+                Some(format!("is in no mirror, {create}"))
+            }
+            None => {
+                let there = source.metadata(Listing::Named(&[name.as_str().into()])).await?.topics;
+                there
+                    .get(name)
+                    .is_none_or(|it| it.leaders.is_empty())
+                    .then(|| format!("is not at the source, {create}"))
+            }
+        };
+        Ok(why.map(|why| format!("its dead-letter topic {name} {why}")))
     }
 
     pub(super) async fn copy_group_settings(&self, all: &[GroupSettings<'_>]) -> Result<(), String> {

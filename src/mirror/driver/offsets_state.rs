@@ -39,6 +39,8 @@ pub(super) struct OffsetsState {
     turns: RefCell<BTreeMap<Arc<str>, Rc<Semaphore>>>,
     /// The offsets of each group at the source, as last seen.
     pub(super) seen: RefCell<BTreeMap<Group, Offsets>>,
+    /// The groups that have offsets at the source in topics that are promoted here. Only their move copies those.
+    pub(super) left_behind: RefCell<BTreeSet<Group>>,
     /// When each topic in `seen` began to be mirrored.
     since_ms: RefCell<BTreeMap<TopicId, i64>>,
     /// Names the groups that do not follow the source, as of the last pass.
@@ -69,7 +71,9 @@ impl OffsetsState {
     pub(super) fn finding(&self, group: &Group) -> Finding {
         if group.is_share && self.flaws.borrow().contains_key(group) {
             Finding::Unfit
-        } else if self.seen.borrow().get(group).is_some_and(Offsets::is_empty) {
+        } else if self.seen.borrow().get(group).is_some_and(Offsets::is_empty)
+            && !self.left_behind.borrow().contains(group)
+        {
             Finding::Unrelated
         } else {
             Finding::Nothing

@@ -1,8 +1,8 @@
 //! Keeps clients from creating a topic automatically whose name a mirror selects. A client that comes too early would take the name,
 //! and the mirror would skip the topic of its source. The metadata do not list the topics of a source, so the selection alone decides.
 //!
-//! Once an application has moved here, it must be able to create its topics. Then only a paused mirror keeps names: a running one has
-//! all topics of its source within seconds.
+//! Once an application has moved here, it must be able to create its topics. A running mirror has all topics of its source
+//! within seconds, so it then keeps only the names that such applications read: their copies may be deleted to be made anew.
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
@@ -42,17 +42,19 @@ impl MirroredNames {
             return;
         }
         self.compiled.borrow_mut().retain(|mirror, _| image.mirrors.links.contains_key(mirror));
-        let keeps_names = |link: &Link| match link.state {
-            LinkState::Active => image.mirrors.applications_from(&link.source_cluster_id).next().is_none(),
-            LinkState::Paused => true,
-            LinkState::Promoted => false,
-        };
-        for (mirror, link) in image.mirrors.links.iter().filter(|(_, link)| keeps_names(link)) {
+        for (mirror, link) in image.mirrors.links.iter().filter(|(_, link)| link.state != LinkState::Promoted) {
             let Some(selection) = self.selection(mirror, link) else { continue };
             let moved = LazyCell::new(|| image.mirrors.moved(&link.source_cluster_id));
+            let applications = || image.mirrors.applications_from(&link.source_cluster_id);
+            let keeps_all = link.state == LinkState::Paused || applications().next().is_none();
             for name in std::mem::take(names) {
+                let is_kept = keeps_all || applications().any(|(_, application)| application.reads.contains(&name));
                 // The controller has rules of its own for the topics of the registry.
-                if is_registry_topic(&name) || !selection.has_topic(&name) || moved.has(ResourceKind::Topic, &name) {
+                if !is_kept
+                    || is_registry_topic(&name)
+                    || !selection.has_topic(&name)
+                    || moved.has(ResourceKind::Topic, &name)
+                {
                     names.insert(name);
                 } else if runtime.now() >= self.next_warning.get() {
                     self.next_warning.set(runtime.now().plus(WARNING_INTERVAL));

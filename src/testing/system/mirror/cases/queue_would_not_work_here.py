@@ -11,6 +11,7 @@ from harness.cases.three_nodes import CONTROL, finish
 from harness.cases.two_clusters import pair
 
 LETTERS, LOCK = "errors.deadletterqueue.topic.name", "share.record.lock.duration.ms"
+ENABLE = "errors.deadletterqueue.group.enable"
 FLAWS = ["letters (its dead-letter topic dlq.jobs is in no mirror", f"slow ({LOCK} must be less than"]
 old, new = pair()
 old.configure("group.share.max.record.lock.duration.ms=300000")
@@ -27,7 +28,10 @@ def groups():
 
 def mend():
     change("slow", {LOCK: "60000"})
-    new.create("dlq.jobs", [[1]], errors_deadletterqueue_group_enable="true")
+    new.create("dlq.jobs", [[1]])
+    if not CONTROL:
+        says(new, 1, f"dlq.jobs must have {ENABLE}=true", "status")
+    new.run("topic", "alter", "dlq.jobs", "--config", f"{ENABLE}=true")
 
 
 with old, new:
