@@ -333,7 +333,10 @@ impl<R: Runtime> Routes<R> for ShardDisks<R> {
     fn refusal(&self, id: PartitionId) -> ReadError {
         // Another shard may have published a new partition already. That it has no disk here yet is no storage error.
         let is_parked = self.parked.borrow().get(&id).is_some_and(|parked| parked.serial <= self.awaited.get());
-        let disk = self.route(id).or_else(|| self.disks.disk_of(id).filter(|_| is_parked));
+        // At the end of a move, appends go to the destination before the route does.
+        let destination = self.switch.get().filter(|switch| switch.id == id).map(|switch| switch.to);
+        let destination = destination.filter(|disk| !self.disks.dir(*disk).is_online());
+        let disk = destination.or(self.route(id)).or_else(|| self.disks.disk_of(id).filter(|_| is_parked));
         if let Some(dir) = disk.map(|disk| self.disks.dir(disk)).filter(|dir| !dir.is_online()) {
             ReadError::new(ErrorCode::KafkaStorageError, format!("the log directory {} is offline", dir.name))
         } else if is_parked {
