@@ -6,7 +6,8 @@ pub(crate) mod redrive;
 use crate::coverage::Reach;
 use crate::replicas;
 use crate::share_consumer::{
-    CLIENT_ID, DEAD_LETTERS, Ledger, SETTINGS, consume, create_group, dead_letters, has_finished, limit_fetches,
+    CLIENT_ID, DEAD_LETTERS, Ledger, SETTINGS, configure_group, consume, create_group, dead_letters, has_finished,
+    limit_fetches,
 };
 use crate::side_topic::{self, Writer};
 use crate::small_cluster::{TOPIC, lost};
@@ -26,6 +27,8 @@ const AMPLE_QUOTA: f64 = 1e9;
 
 pub(crate) async fn run(world: Rc<World>) {
     let set_up = async || {
+        // Settings reach a broker with the metadata. In this order, each broker that knows the topic has them.
+        configure_group(&world, &SETTINGS).await?;
         side_topic::create(&world, TOPIC, world.replicas(), side_topic::tiered(&world)).await?;
         side_topic::create(&world, DEAD_LETTERS, world.replicas(), &[("errors.deadletterqueue.group.enable", "true")])
             .await

@@ -292,26 +292,27 @@ pub(crate) async fn coordinator(world: &World) -> Result<Connection, String> {
     Connection::open_to(world, "admin", world.server_with_id(found.node_id.0, None)).await.map_err(lost)
 }
 
-/// Configures the group and sets its start offset, which creates it.
-pub(crate) async fn create_group(world: &World, settings: &[(&str, &str)]) -> Result<(), String> {
-    let connection = coordinator(world).await?;
+/// Changes settings of the group.
+pub(crate) async fn configure_group(world: &World, settings: &[(&str, &str)]) -> Result<(), String> {
     let settings = settings
         .iter()
         .map(|(key, value)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value))));
     let resource = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text(GROUP));
     let request =
         m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(settings.collect())]);
-    let configured = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    let configured = coordinator(world).await?.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    if configured.responses[0].error_code == 0 { Ok(()) } else { Err(format!("{configured:?}")) }
+}
+
+/// Configures the group and sets its start offset, which creates it.
+pub(crate) async fn create_group(world: &World, settings: &[(&str, &str)]) -> Result<(), String> {
+    configure_group(world, settings).await?;
     let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(m::TopicName(text(TOPIC)));
     let topic = topic.with_partitions(vec![AlterShareGroupOffsetsRequestPartition::default()]);
     let request =
         m::AlterShareGroupOffsetsRequest::default().with_group_id(m::GroupId(text(GROUP))).with_topics(vec![topic]);
-    let altered = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-    if (configured.responses[0].error_code, altered.error_code) == (0, 0) {
-        Ok(())
-    } else {
-        Err(format!("{configured:?} {altered:?}"))
-    }
+    let altered = coordinator(world).await?.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    if altered.error_code == 0 { Ok(()) } else { Err(format!("{altered:?}")) }
 }
 
 /// Sets the quota of the consumers with a client id.
