@@ -7,8 +7,10 @@ use crate::archive::{Archive, checked};
 use crate::error::BackupError;
 use crate::format::{Backup, Chunk, Name};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::future::{Either, ready};
+use futures_util::{Stream, StreamExt, TryStreamExt, poll, stream};
 use std::ops::Range;
+use std::task::Poll;
 
 /// With the window that the caller works on, these take 256 MiB of memory.
 const WINDOW_BYTES: u64 = 64 << 20;
@@ -39,6 +41,16 @@ fn requests(window: &[Chunk]) -> Vec<(Range<u64>, Vec<usize>)> {
     numbers.chunk_by(is_near).map(request).collect()
 }
 
+/// Polls a download once, which sends its first requests. `buffered` would not poll it while it has earlier results to yield, so
+/// nothing would be downloaded while the caller works on those.
+async fn begun<T>(download: impl Future<Output = T>) -> impl Future<Output = T> {
+    let mut download = Box::pin(download);
+    match poll!(&mut download) {
+        Poll::Ready(result) => Either::Left(ready(result)),
+        Poll::Pending => Either::Right(download),
+    }
+}
+
 impl Archive {
     /// Reads and checks chunks, and yields them in the same order. The outer error is a failed request, the inner one a missing or
     /// corrupt object.
@@ -51,7 +63,7 @@ impl Archive {
                 (first, bytes) = (at + 1, 0);
             }
         }
-        let reads = stream::iter(windows).map(|window| self.window(window)).buffered(WINDOWS_AT_ONCE);
+        let reads = stream::iter(windows).then(|window| begun(self.window(window))).buffered(WINDOWS_AT_ONCE);
         reads.map_ok(|window| stream::iter(window).map(Ok)).try_flatten()
     }
 

@@ -4,12 +4,14 @@
 use super::failures::simulate;
 use super::kept_backups::MINUTE;
 use super::model::World;
-use crate::Chunk;
+use crate::{Chunk, Name};
 use coreline_config::tiering::OBJECT_BYTES;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Clock;
 use coreline_io::objects::ObjectFaults;
+use futures_util::StreamExt;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -108,4 +110,21 @@ fn records_that_are_compacted_before_their_upload_do_not_make_the_whole_log_go_a
     };
     let cost = measure(3, 240, compact);
     assert!(cost.uploaded_percent <= 300 && cost.requests <= 17, "{cost:?}");
+}
+
+#[test]
+fn a_restore_downloads_while_it_writes() {
+    simulate(async |world| {
+        let delay = Duration::from_secs(1);
+        world.store.faults.set(ObjectFaults { delay, ..ObjectFaults::default() });
+        // Each fills a window. That they are missing takes as long to find out.
+        let chunk = |number| Chunk { name: Name::of_chunk(1, number), bytes: 64 << 20, ..Chunk::default() };
+        let (archive, chunks) = (world.archive(), Vec::from_iter((0..12).map(chunk)));
+        let (mut reads, began) = (pin!(archive.chunks(&chunks)), world.rt.now());
+        while reads.next().await.is_some() {
+            world.rt.sleep(delay).await;
+        }
+        let taken = world.rt.now().since(began);
+        assert!(taken < 14 * delay, "12 writes and the first download took {taken:?}");
+    });
 }
