@@ -21,7 +21,7 @@ with Cluster("default.replication.factor=1", "min.insync.replicas=1", *PLAN, cou
     node.create("orders", [[1]] * 100)
     running, starts = None, []
     for mebibytes in 450, 700, 1000, 300:
-        run(BINARY, "bench", "produce", "--topic", "orders", "--bytes", mebibytes << 20, "--bootstrap-server", node.address(1), timeout=100)
+        run(BINARY, "bench", "produce", "--topic", "orders", "--bytes", mebibytes << 20, "--bootstrap-server", node.address(1), seconds=100)
         running, before = running or peak(), node.readable("orders")
         node.stop(1) if len(starts) == 3 else node.kill(1)
         node.start(1)
