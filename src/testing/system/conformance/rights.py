@@ -93,7 +93,7 @@ MEMBER = {"MemberId": "x", "GenerationId": 1}
 CONFIGS = {
     "topic": {"ResourceType": 2, "ResourceName": lambda w: w.topic, "ConfigurationKeys": ["retention.ms"],
               "Configs": [{"Name": "flush.ms", "Value": "1"}]},
-    "broker": {"ResourceType": 4, "ResourceName": "1", "ConfigurationKeys": ["num.partitions"],
+    "broker": {"ResourceType": 4, "ResourceName": "1", "ConfigurationKeys": ["node.id"],
                "Configs": [{"Name": "log.cleaner.backoff.ms", "Value": "1"}]},
     "group": {"ResourceType": 32, "ResourceName": lambda w: w.group, "ConfigurationKeys": ["consumer.session.timeout.ms"],
               "Configs": [{"Name": "consumer.session.timeout.ms", "Value": "50000"}]},
