@@ -81,7 +81,7 @@ pub use refused_truncations::RefusedTruncation;
 pub use stepwise_evaluation::Evaluation;
 
 pub use coreline_formats::error_code::CommandError;
-pub use delete_topics::{TrashRule, find_topic};
+pub use delete_topics::{TrashRule, find_topic, stored_trash_ms};
 pub use mirrored_acls_and_quotas::{SourceSecurity, security_records};
 pub use mirrored_topics::SourceTopic;
 pub use undelete_and_purge::{PurgeReason, REPLACES, TrashEntry};
@@ -236,7 +236,7 @@ pub enum Command {
         /// Check the command without carrying it out.
         validate_only: bool,
     },
-    /// Delete topics permanently.
+    /// As [`Self::TrashTopics`], from a node that knows of no trash. The metadata of the controller may know of one.
     DeleteTopics {
         /// The topics to delete.
         topics: Vec<TopicRef>,
@@ -640,8 +640,8 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         Command::CreateTopics { topics, validate_only } => {
             create_topics::create_topics(image, topics, *validate_only, context)
         }
-        Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, None, context),
-        Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, Some(*rule), context),
+        Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, TrashRule::default(), context),
+        Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, *rule, context),
         Command::UndeleteTopics { topics, settings, accept_loss, validate_only } => {
             undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only, context)
         }

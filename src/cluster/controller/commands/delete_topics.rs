@@ -18,12 +18,18 @@ use std::sync::Arc;
 const FORMER_NAMES_MAX: usize = 16;
 
 /// What decides whether deleted topics go into the trash, besides their own settings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrashRule {
     /// The time of the request, in milliseconds since the Unix epoch.
     pub now_ms: i64,
-    /// `coreline.topic.trash.ms`, for topics without a value of their own.
+    /// `coreline.topic.trash.ms` on the node that asks, for topics without a value of their own.
     pub default_ms: i64,
+}
+
+/// Returns the longest `coreline.topic.trash.ms` that is stored for the cluster or for any broker.
+#[must_use]
+pub fn stored_trash_ms(image: &ClusterImage) -> i64 {
+    image.broker_configs.values().filter_map(trash_ms).max().unwrap_or(0)
 }
 
 /// Returns the topic that a request names.
@@ -49,11 +55,15 @@ pub(super) fn unknown_topic(name: &str) -> CommandError {
 pub(super) fn delete_topics(
     image: &ClusterImage,
     topics: &[TopicRef],
-    rule: Option<TrashRule>,
+    rule: TrashRule,
     context: &Context<'_>,
 ) -> Evaluated {
-    // The command may have waited for a controller, while transactions began to write to its topics.
-    let rule = rule.map(|rule| TrashRule { now_ms: rule.now_ms.max(context.now_ms), ..rule });
+    let rule = TrashRule {
+        // The command may have waited for a controller, while transactions began to write to its topics.
+        now_ms: rule.now_ms.max(context.now_ms),
+        // The metadata of the node that asks may lag behind.
+        default_ms: rule.default_ms.max(stored_trash_ms(image)),
+    };
     let mut records = Vec::new();
     let mut outcomes = Vec::new();
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
@@ -73,7 +83,7 @@ pub(super) fn delete_topics(
             Err(e) => Err(e),
             Ok(t) => check_deletable(t).map(|()| {
                 if gone.insert(t.id) {
-                    match rule.and_then(|rule| into_trash(image, t, rule)) {
+                    match into_trash(image, t, rule) {
                         Some(hiding) => records.extend(hiding),
                         None => records.extend(permanently(image, t)),
                     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
 use crate::controller::records::{decode_records, encode_image};
-use coreline_config::deletion::{PROTECTION, TRASH_MS};
+use coreline_config::deletion::{MIN_FREE_PERCENT, PROTECTION, TRASH_MS};
 use coreline_formats::ids::PartitionIndex;
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -107,6 +107,41 @@ fn a_loss_in_the_trash_must_be_accepted() {
     image.apply(&MetadataRecord::PartitionsChanged { topic: id, partitions: vec![(PartitionIndex(0), elected)] });
     assert_eq!(undelete(&mut image, id, "t", false), Err(ErrorCode::PolicyViolation));
     assert_eq!(undelete(&mut image, id, "t", true), Ok(()));
+}
+
+#[test]
+fn a_node_with_stale_metadata_does_not_bypass_the_trash() {
+    for (own, of_cluster, of_node, expected) in [
+        (Some("7"), None, None, Some(7)),
+        (None, Some("8"), None, Some(8)),
+        (None, Some("8"), Some(0), Some(8)),
+        (None, Some("8"), Some(9), Some(9)),
+        (Some("0"), Some("8"), Some(9), None),
+        (None, None, None, None),
+    ] {
+        let (mut image, id) = with_topic(own.map(|ms| (TRASH_MS, ms)).as_slice());
+        image.broker_configs.insert(None, of_cluster.iter().map(|ms| (TRASH_MS.into(), (*ms).into())).collect());
+        let topics = vec![TopicRef::Id(id)];
+        let command = match of_node {
+            Some(default_ms) => Command::TrashTopics { topics, rule: TrashRule { now_ms: 0, default_ms } },
+            None => Command::DeleteTopics { topics },
+        };
+        assert!(codes(run(&mut image, &command))[0].is_ok());
+        let kept_ms = image.trash().next().map(|(_, kept)| kept.until_ms - kept.at_ms);
+        assert_eq!(kept_ms, expected, "{own:?}, {of_cluster:?}, {of_node:?}");
+    }
+}
+
+#[test]
+fn a_node_with_stale_metadata_does_not_purge_for_space() {
+    let (mut image, id) = with_topic(&[]);
+    assert_eq!(delete(&mut image, "t", 5), Ok(()));
+    let topics = vec![TrashEntry { id, at_ms: 5 }];
+    let purge = Command::PurgeTopics { topics, reason: PurgeReason::DiskSpace("a disk".into()) };
+    for (percent, expected) in [("0", Err(ErrorCode::PolicyViolation)), ("1", Ok(()))] {
+        image.broker_configs.insert(None, [(MIN_FREE_PERCENT.into(), percent.into())].into());
+        assert_eq!(decided(&mut image, &purge), expected);
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::controller::image::{ClusterImage, INTERNAL_TOPICS, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
 use coreline_config::AlterOperation;
-use coreline_config::deletion::trash_ms;
+use coreline_config::deletion::{MIN_FREE_PERCENT, trash_ms};
 use coreline_config::policy::Shape;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
@@ -166,7 +166,12 @@ pub(super) fn purge(image: &ClusterImage, topics: &[TrashEntry], reason: &PurgeR
         PurgeReason::Expired => "because it has expired".to_owned(),
         PurgeReason::DiskSpace(disk) => format!("early, because {disk} is nearly full"),
     };
+    let percent = image.broker_configs.get(&None).and_then(|values| values.get(MIN_FREE_PERCENT));
     let decide = || -> Decided {
+        // The metadata of the broker that asks may lag behind.
+        if matches!(reason, PurgeReason::DiskSpace(_)) && percent.is_some_and(|text| text.trim().parse() == Ok(0)) {
+            return Err(CommandError::new(ErrorCode::PolicyViolation, format!("{MIN_FREE_PERCENT} is 0.")));
+        }
         let (mut records, mut texts) = (Vec::new(), Vec::new());
         for entry in topics.iter().collect::<BTreeSet<_>>() {
             let (topic, trashed) = entry.find(image)?;
