@@ -5,7 +5,7 @@ use crate::Shard;
 use coreline_cluster::controller::commands::RefusedTruncation;
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
-use coreline_cluster::replication::truncation::{LeaderLog, Verdict};
+use coreline_cluster::replication::truncation::{LeaderLog, Relief, Verdict};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaNews;
@@ -92,14 +92,12 @@ impl TruncationGuard {
             }
             Verdict::Truncate => {
                 let mut diverged = diverged;
-                // A truncation needs space, so a full disk is first freed of what the leader has deleted.
-                if store.log(id).disk_is_full() {
-                    if plan.to > leader.log_start {
+                match plan.relief(leader, may_lead).filter(|_| store.log(id).disk_is_full()) {
+                    Some(Relief::FollowLogStart) => {
                         store.log(id).follow_log_start(leader_epoch, leader.log_start).await?;
-                    } else if !may_lead {
-                        // No record would stay, and dropping the whole log needs no space.
-                        diverged.end = Offset(plan.log_start.0 - 1);
                     }
+                    Some(Relief::DropLog) => diverged.end = Offset(plan.log_start.0 - 1),
+                    None => {}
                 }
                 store.log(id).truncate_to(leader_epoch, diverged).await.map(drop)
             }

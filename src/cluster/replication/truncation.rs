@@ -46,7 +46,23 @@ pub enum Verdict {
     SetAside(Offset),
 }
 
+/// How a follower frees a full disk for a truncation, which needs space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relief {
+    /// It first deletes what the leader has deleted.
+    FollowLogStart,
+    /// It drops its whole log, which needs no space. No record would stay anyway.
+    DropLog,
+}
+
 impl PlannedTruncation {
+    /// Returns how a follower that may [truncate](Verdict::Truncate) frees its full disk. One that may still be elected
+    /// never drops its log.
+    #[must_use]
+    pub fn relief(&self, leader: LeaderLog, may_lead: bool) -> Option<Relief> {
+        if self.to > leader.log_start { Some(Relief::FollowLogStart) } else { (!may_lead).then_some(Relief::DropLog) }
+    }
+
     /// Returns what the follower `me` does.
     #[must_use]
     pub fn judge(&self, leader: LeaderLog, image: &ClusterImage, partition: &PartitionImage, me: BrokerId) -> Verdict {
@@ -141,6 +157,18 @@ mod tests {
             assert_eq!([ELIGIBLE, OUT_OF_SYNC].map(|me| judge(plan, leader, me, Some(0))), expected, "{what}");
         }
         assert_eq!(judge(to(20), (0, 20), OUT_OF_SYNC, Some(5)), SetAside(Offset(50)), "the whole log");
+    }
+
+    #[test]
+    fn a_full_disk_loses_only_what_the_leader_has_deleted() {
+        for (what, log_start, expected) in [
+            ("a record stays", 99, [Some(Relief::FollowLogStart); 2]),
+            ("the leader has not told its start", -1, [Some(Relief::FollowLogStart); 2]),
+            ("none would stay", 100, [None, Some(Relief::DropLog)]),
+        ] {
+            let leader = LeaderLog { log_start: Offset(log_start), diverged_end: Offset(100) };
+            assert_eq!([true, false].map(|may_lead| PLAN.relief(leader, may_lead)), expected, "{what}");
+        }
     }
 
     #[test]
