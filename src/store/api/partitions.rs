@@ -109,8 +109,9 @@ impl<R: Runtime> LogStore<R> {
             self.cleaner_queue.configured(id, config.compacted);
             let before = std::mem::replace(&mut partition.spec.borrow_mut().config, Arc::clone(&config));
             // A follower with a full disk is out of sync, and waits for the deletions of this leader, which may have space.
-            if before != config && !partition.spec.borrow().all_in_sync {
-                self.retention.is_urgent.set(true);
+            let limits = |config: &LogConfig| (config.retention_ms, config.retention_bytes, config.tiering);
+            if limits(&before) != limits(&config) && !partition.spec.borrow().all_in_sync {
+                self.retention.hurry();
             }
             partition.retention_due_ms.set(i64::MIN);
             self.commits.sync_if_durable(id);

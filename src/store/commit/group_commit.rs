@@ -61,7 +61,7 @@ impl<R: Runtime> Committer<R> {
         match error {
             WriteSyncError::Write(error) if error.kind == IoErrorKind::StorageFull => {
                 // It is tried again after each group commit.
-                if !self.lifecycle.needs_space() {
+                if !self.has_warned_of_fill.replace(true) {
                     tracing::warn!(%error, "failed to preallocate the journal: no disk space");
                 }
             }

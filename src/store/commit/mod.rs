@@ -79,6 +79,8 @@ pub(crate) struct Committer<R: Runtime> {
     last_commit: Cell<Option<Monotonic>>,
     /// A timer for the flush of quiet partitions is running.
     age_armed: Cell<bool>,
+    /// The log has said that the journal could not be preallocated.
+    has_warned_of_fill: Cell<bool>,
 }
 
 impl<R: Runtime> Committer<R> {
@@ -118,6 +120,7 @@ impl<R: Runtime> Committer<R> {
             write_times: WriteTimes::default(),
             last_commit: Cell::default(),
             age_armed: Cell::default(),
+            has_warned_of_fill: Cell::default(),
         })
     }
 

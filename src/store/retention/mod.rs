@@ -55,7 +55,7 @@ use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
+use coreline_io::{IoError, IoErrorKind, IoResult, Monotonic, Runtime, TaskGroup};
 use coreline_jobs::Kind;
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -65,6 +65,8 @@ use std::time::Duration;
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(30);
 /// The longest time between 2 passes while the disk needs space.
 const INTERVAL_WITHOUT_SPACE: Duration = Duration::from_secs(5);
+/// One pass is too few: it may only close the active segment, which a later one deletes.
+const URGENT_FOR: Duration = Duration::from_secs(30);
 
 /// Deletes the old segments of a shard, and moves log start offsets.
 pub(crate) struct Retention<R: Runtime> {
@@ -86,8 +88,8 @@ pub(crate) struct Retention<R: Runtime> {
     untimed: UntimedSegments,
     failing: FailingPartitions,
     is_in_doubt: OnceCell<DoubtHook>,
-    /// The next pass does not wait for the check interval.
-    pub(crate) is_urgent: Cell<bool>,
+    /// Until this time, passes follow each other as on a disk that needs space.
+    urgent_until: Cell<Monotonic>,
     /// `producer.id.expiration.check.interval.ms`
     pub(crate) producer_check_interval: Cell<Duration>,
 }
@@ -126,7 +128,7 @@ impl<R: Runtime> Retention<R> {
             untimed: UntimedSegments::default(),
             failing: FailingPartitions::new(&common.options.jobs, Kind::Retention),
             is_in_doubt: OnceCell::new(),
-            is_urgent: Cell::new(false),
+            urgent_until: Cell::default(),
             producer_check_interval: Cell::new(producer_expiration::CHECK_INTERVAL),
         })
     }
@@ -134,6 +136,11 @@ impl<R: Runtime> Retention<R> {
     /// See [`crate::LogStore::pause_retention_in_doubt`].
     pub(crate) fn pause_in_doubt(&self, hook: DoubtHook) {
         self.is_in_doubt.get_or_init(|| hook);
+    }
+
+    /// Makes the next passes without waiting for the check interval.
+    pub(crate) fn hurry(&self) {
+        self.urgent_until.set(self.rt.now().plus(URGENT_FOR));
     }
 
     /// Runs the retention task of this shard until the store has stopped.
@@ -148,7 +155,8 @@ impl<R: Runtime> Retention<R> {
             if !self.lifecycle.is_running() {
                 return;
             }
-            if self.is_urgent.take() || self.rt.now() >= segments_at || self.lifecycle.needs_space() {
+            let is_urgent = self.rt.now() < self.urgent_until.get() || self.lifecycle.needs_space();
+            if is_urgent || self.rt.now() >= segments_at {
                 self.retain_all().await;
                 segments_at = self.rt.now().plus(interval);
             }
