@@ -8,7 +8,7 @@ use crate::links::Links;
 use crate::oracle::PartitionNumber;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records;
-use crate::replicas::{CONSUMER, TOOL};
+use crate::replicas::{CONSUMER, TOOL, list_offset};
 use crate::topics::ServerNumber;
 use crate::world::{Teller, World, fail, server_name};
 use coreline_formats::error_code::ErrorCode;
@@ -16,9 +16,8 @@ use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
-use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, TopicName};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::rc::Rc;
 use std::time::Duration;
@@ -498,16 +497,8 @@ async fn earliest(
     position: &Position,
     asker: BrokerId,
 ) -> Result<ListOffsetsPartitionResponse, Lost> {
-    let wanted = ListOffsetsPartition::default()
-        .with_partition_index(position.index)
-        .with_timestamp(EARLIEST)
-        .with_current_leader_epoch(-1);
-    let name = TopicName(StrBytes::from_string(position.topic.clone()));
-    let topic = ListOffsetsTopic::default().with_name(name).with_partitions(vec![wanted]);
-    let request = ListOffsetsRequest::default().with_replica_id(asker).with_topics(vec![topic]);
-    let answer = connection.call(7, &request, REQUEST_TIMEOUT).await?;
-    let found = answer.topics.first().and_then(|t| t.partitions.first()).cloned();
-    Ok(found.unwrap_or_else(|| fail(format!("requested one partition, got {answer:?}"))))
+    let topic = TopicName(StrBytes::from_string(position.topic.clone()));
+    list_offset(asker, connection, (topic, position.index), EARLIEST).await
 }
 
 fn may_be_before_start(world: &World, position: &Position) -> bool {

@@ -22,6 +22,7 @@ use coreline_io::Clock;
 use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, MetadataRequest, TopicName};
 use std::collections::BTreeMap;
@@ -373,15 +374,24 @@ pub(crate) async fn offset_for(
     partition: &Partition,
     time: i64,
 ) -> Result<Result<i64, Option<ErrorCode>>, Lost> {
-    let wanted = ListOffsetsPartition::default()
-        .with_partition_index(partition.index)
-        .with_timestamp(time)
-        .with_current_leader_epoch(-1);
-    let topic = ListOffsetsTopic::default().with_name(partition.topic.clone()).with_partitions(vec![wanted]);
+    let found = list_offset(asker, connection, (partition.topic.clone(), partition.index), time).await?;
+    Ok(if found.error_code == 0 { Ok(found.offset) } else { Err(ErrorCode::from_code(found.error_code)) })
+}
+
+/// As [`offset_for`], for a partition that is known only by its name.
+pub(crate) async fn list_offset(
+    asker: BrokerId,
+    connection: &Connection,
+    (topic, index): (TopicName, i32),
+    time: i64,
+) -> Result<ListOffsetsPartitionResponse, Lost> {
+    let wanted =
+        ListOffsetsPartition::default().with_partition_index(index).with_timestamp(time).with_current_leader_epoch(-1);
+    let topic = ListOffsetsTopic::default().with_name(topic).with_partitions(vec![wanted]);
     let request = ListOffsetsRequest::default().with_replica_id(asker).with_topics(vec![topic]);
     let answer = connection.call(8, &request, REQUEST_TIMEOUT).await?;
-    let found = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or(Lost)?;
-    Ok(if found.error_code == 0 { Ok(found.offset) } else { Err(ErrorCode::from_code(found.error_code)) })
+    let found = answer.topics.first().and_then(|topic| topic.partitions.first()).cloned();
+    Ok(found.unwrap_or_else(|| fail(format!("requested one partition, got {answer:?}"))))
 }
 
 #[cfg(test)]
