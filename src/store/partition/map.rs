@@ -124,8 +124,12 @@ impl Partitions {
         self.generation.get()
     }
 
-    /// Returns the error for a partition that this shard does not have.
+    /// Returns the error for a partition that this shard does not have, or no longer has as a request has found it.
     pub(crate) fn unknown_partition(&self, id: PartitionId) -> AppendError {
+        if self.get_active(id).is_some() {
+            // The request has waited. Meanwhile a move has failed, or a follower has begun its log again.
+            return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} is being loaded again"));
+        }
         if self.has_moved_away(id) || self.has_left(id) {
             return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"));
         }
@@ -150,14 +154,7 @@ impl Partitions {
         f: impl FnOnce(&mut Log, LeaderEpoch) -> T,
     ) -> Result<T, ReadError> {
         let epoch = partition.spec.borrow().leader_epoch;
-        partition.with(|log| f(log, epoch)).ok_or_else(|| match self.get_active(partition.id) {
-            // The request has waited, and meanwhile this broker has become a follower that begins its log again.
-            Some(_) => ReadError::new(
-                ErrorCode::NotLeaderOrFollower,
-                format!("partition {} is being loaded again", partition.id),
-            ),
-            None => self.unknown_partition(partition.id).into(),
-        })
+        partition.with(|log| f(log, epoch)).ok_or_else(|| self.unknown_partition(partition.id).into())
     }
 
     pub(crate) fn moves_away(&self, id: PartitionId, now: Monotonic) {

@@ -452,6 +452,19 @@ fn clients_of_a_partition_that_has_moved_away_are_sent_to_other_brokers() {
 }
 
 #[test]
+fn a_request_that_has_waited_through_a_failed_move_is_not_told_that_the_partition_is_unknown() {
+    let (world, node) = world(11);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 0, 0).await;
+        store.hold_arrival(spec(0, 0, small_config()));
+        let mut waiting = std::pin::pin!(store.log(id(0)).load_local_offsets());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        store.hold_arrival(store.cancel_arrival(id(0)).expect("it is held"));
+        assert_eq!(waiting.await.map(drop).map_err(|error| error.code), Err(ErrorCode::NotLeaderOrFollower));
+    });
+}
+
+#[test]
 fn a_deleted_partition_stays_deleted() {
     let (world, node) = world(11);
     let fatals = Fatals::default();
