@@ -91,8 +91,15 @@ impl TruncationGuard {
                 Ok(())
             }
             Verdict::Truncate => {
+                if !store.log(id).disk_is_full() {
+                    match store.log(id).truncate_to(leader_epoch, diverged).await {
+                        // A disk can lack the space for a truncation although no append has found it full.
+                        Err(error) if error.code == ErrorCode::KafkaStorageError => {}
+                        truncated => return truncated.map(drop),
+                    }
+                }
                 let mut diverged = diverged;
-                match plan.relief(leader, may_lead).filter(|_| store.log(id).disk_is_full()) {
+                match plan.relief(leader, may_lead) {
                     Some(Relief::FollowLogStart) => {
                         store.log(id).follow_log_start(leader_epoch, leader.log_start).await?;
                     }
