@@ -57,7 +57,9 @@ async fn is_erased(world: &World, on_request: bool) -> Result<(), String> {
     Ok(())
 }
 
+/// Asks all partitions each time: the producers of replayed batches begin to expire only when a request loads their partition.
 async fn has_no_producer(world: &World) -> Result<(), String> {
+    let mut outcome = Ok(());
     for partition in side_topic::partitions(world).await?.into_iter().filter(|found| found.topic.starts_with("topic-"))
     {
         let topic = TopicRequest::default().with_name(partition.topic).with_partition_indexes(vec![partition.index]);
@@ -67,10 +69,10 @@ async fn has_no_producer(world: &World) -> Result<(), String> {
         let response = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
         let found = &response.topics[0].partitions[0];
         if found.error_code != 0 || !found.active_producers.is_empty() {
-            return Err(format!("{response:?}"));
+            outcome = Err(format!("{response:?}"));
         }
     }
-    Ok(())
+    outcome
 }
 
 #[test]
