@@ -255,7 +255,8 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
         // One that has led before may have deleted more.
         let range = (range.0.max(offset(&of_other, partition, EARLIEST_LOCAL).await?), range.1);
         let from = async |server| read_in_parts(world, server, partition, range).await;
-        let (mut first, mut second) = (from(leader).await?, from(other).await?);
+        let (first, second) = futures_util::join!(from(leader), from(other));
+        let (mut first, mut second) = (first?, second?);
         let (first_newer, second_newer) = (first.split_off(&range.1), second.split_off(&range.1));
         if let Some(what) = difference(&first, &second, is_compacted) {
             let (one, other) = (server_name(leader), server_name(other));
