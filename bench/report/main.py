@@ -23,6 +23,8 @@ from bench.report.markdown import has_block, with_block
 TOP = Path(__file__).resolve().parents[2]
 RESULTS = TOP / "target/bench"
 MANUAL, FIGURE = "src/docs/performance.md", "src/docs/figures/latency.svg"
+# Not in the manual: 3 JVMs that share a core mostly measure their wait for it.
+THREE_NODES = "target/bench/three-nodes.md"
 # The script that measures each part, its arguments, and its file of results.
 PARTS = {
     "three-nodes": ("cluster", ["--headline"], "cluster.json"),
@@ -74,7 +76,7 @@ def measure(arguments: argparse.Namespace, saved: Path) -> None:
     """Writes everything that `render` needs to `saved`. Whatever can fail early does so before the benchmark starts."""
     is_single = arguments.part == "single-node"
     with_kafka = arguments.part != "stalls" or arguments.with_kafka
-    if not has_block((TOP / MANUAL).read_text(), arguments.part):
+    if arguments.part != "three-nodes" and not has_block((TOP / MANUAL).read_text(), arguments.part):
         raise ValueError(f"cannot find the markers of the block {arguments.part} in {MANUAL}")
     data = prepare_environment(with_kafka)
     free_bytes = shutil.disk_usage(data).free
@@ -119,7 +121,7 @@ def render(part: str, run: dict[str, Any], top: Path) -> dict[str, str]:
         return {MANUAL: with_block(page(MANUAL), part, stalled_node.section(conditions, run["results"]))}
     if part == "three-nodes":
         cluster = three_nodes.Results(conditions, run["results"], run["file_systems"])
-        return {MANUAL: with_block(page(MANUAL), part, cluster.section())}
+        return {THREE_NODES: cluster.section() + "\n"}
     results = single_node.Results(conditions, run["results"])
     return {MANUAL: with_block(page(MANUAL), part, results.section(run["notes"])), FIGURE: figure(results.panels(), conditions.caption())}
 

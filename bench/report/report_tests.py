@@ -133,7 +133,7 @@ class ReportTests(unittest.TestCase):
 
     def test_the_manual_has_the_markers_and_the_benchmark_has_the_labels(self):
         manual, script = ((REPOSITORY / path).read_text() for path in ("src/docs/performance.md", "scripts/bench/kafka"))
-        self.assertTrue(all(has_block(manual, name) for name in ("three-nodes", "single-node", "stalls")))
+        self.assertTrue(all(has_block(manual, name) for name in ("single-node", "stalls")))
         for label in single_node.TITLES:
             self.assertIn(f'load "{label}"', script)
 

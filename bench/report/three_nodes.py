@@ -57,7 +57,7 @@ class Results:
         return "One run" if runs == 1 else f"Medians of {runs} runs"
 
     def section(self) -> str:
-        """Returns the block of the manual."""
+        """Returns the tables and their conditions as Markdown."""
         blocks = [
             f"With the data on the disk ({self._file_systems[ON_DISK]}):",
             self._table(ON_DISK),
