@@ -6,8 +6,6 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-import pytest
-
 from harness import clients, tools
 from harness.clients import KAFKA
 from harness.nodes import Failure, reserve_ports
@@ -102,13 +100,7 @@ class Brokers:
         self.programs.run(NODES, "stop")
 
     def _directories(self) -> list[Path]:
-        """Returns the data directories. Skips the rest of the test if a node reports that it had no time to complete its files."""
-        nodes = [self.home / f"coreline/node-{n + 1}" for n in range(self.count)]
-        for node in nodes:
-            last_shutdown = (node / "log").read_text(errors="replace").rpartition("stopping signal=")[2]
-            if "failed to flush all partitions in time" in last_shutdown:
-                pytest.skip("the comparison of the files: the machine was so busy that a shutdown reached its time limit")
-        return [node / "data" for node in nodes]
+        return [self.home / f"coreline/node-{n + 1}/data" for n in range(self.count)]
 
     def compare_files(self) -> None:
         """Runs Kafka's reader and ours over every file that our nodes have written."""
