@@ -134,11 +134,13 @@ mod tests {
             (None, None, Some(750), (0.0, None)),
         ];
         for (retention_ms, retention_bytes, age_ms, expected) in table {
-            let outlook = Outlook { retention_ms, retention_bytes, later_bytes: 500, ..Outlook::default() };
+            let mut outlook = Outlook::default();
+            (outlook.retention_ms, outlook.retention_bytes, outlook.later_bytes) = (retention_ms, retention_bytes, 500);
             assert_eq!(expiry(&outlook, age_ms), expected, "{outlook:?}");
         }
         // The limit is a tenth of a segment: the record goes when 1,000 + 100 bytes have followed.
-        let small = Outlook { retention_bytes: Some(100), own_bytes: 550, room_bytes: 450, ..Outlook::default() };
+        let mut small = Outlook::default();
+        (small.retention_bytes, small.own_bytes, small.room_bytes) = (Some(100), 550, 450);
         assert_eq!(expiry(&small, Some(400)), (0.5, Some(400)));
     }
 }

@@ -80,10 +80,10 @@ impl<R: Runtime> UsageHost for ShardHost<R> {
 
     fn outlook(&self, id: PartitionId, offset: i64) -> Option<Outlook> {
         let log = self.shard.store.log(id);
-        let local = log.local_outlook(Offset(offset))?;
+        let mut local = log.local_outlook(Offset(offset))?;
         let manifest = (offset < local.local_start).then(|| log.known_manifest()).flatten();
-        let remote_bytes = manifest.map_or(0, |manifest| manifest.bytes_within(offset..local.local_start));
-        Some(Outlook { later_bytes: local.later_bytes + remote_bytes, ..local })
+        local.later_bytes += manifest.map_or(0, |manifest| manifest.bytes_within(offset..local.local_start));
+        Some(local)
     }
 
     fn coordinators(&self) -> Vec<PartitionId> {

@@ -104,7 +104,7 @@ impl TruncationGuard {
                         store.log(id).follow_log_start(leader_epoch, leader.log_start).await?;
                     }
                     Some(Relief::DropLog) => diverged.end = Offset(plan.log_start.0 - 1),
-                    None => {}
+                    _ => {}
                 }
                 store.log(id).truncate_to(leader_epoch, diverged).await.map(drop)
             }
