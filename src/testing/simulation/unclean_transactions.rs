@@ -25,12 +25,13 @@ use coreline_formats::protocol::describe_health::DescribeHealthRequest;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest, ProducerId,
-    TopicName, TransactionalId, WriteTxnMarkersRequest,
+    AddPartitionsToTxnRequest, DescribeProducersRequest, EndTxnRequest, InitProducerIdRequest, ListOffsetsRequest,
+    ProduceRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersRequest,
 };
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -120,10 +121,19 @@ impl Transaction {
     }
 }
 
-/// Does what `coreline transaction abort` does.
+/// Does what `coreline transaction abort` does. The leader may know the coordinator epoch of a marker that it lacks: a new replica
+/// gets the producers' state before it has fetched the log.
 async fn abort(connection: &Connection, (id, epoch): (ProducerId, i16)) -> Result<(), String> {
+    let topic = TopicRequest::default().with_name(TopicName(text(TOPIC))).with_partition_indexes(vec![0]);
+    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+    let answer = connection.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    let described = &answer.topics[0].partitions[0];
+    check(described.error_code)?;
+    let producer = described.active_producers.iter().find(|producer| producer.producer_id == id);
+    let coordinator_epoch = producer.ok_or(format!("the leader does not know producer {}", id.0))?.coordinator_epoch;
     let topic = WritableTxnMarkerTopic::default().with_name(TopicName(text(TOPIC))).with_partition_indexes(vec![0]);
     let marker = WritableTxnMarker::default().with_producer_id(id).with_producer_epoch(epoch).with_topics(vec![topic]);
+    let marker = marker.with_coordinator_epoch(coordinator_epoch.max(0));
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
     let answer = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
     check(answer.markers[0].topics[0].partitions[0].error_code)
