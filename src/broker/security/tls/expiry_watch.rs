@@ -84,11 +84,7 @@ pub(crate) fn expiry_warnings(expiries: &Expiries, now: i64) -> Vec<String> {
         }
     }
     let message = |(expiry, listeners): (&Expiry, Vec<&str>)| {
-        let when = match expiry.not_after - now {
-            ..0 => "has expired".to_owned(),
-            0..DAY_SECONDS => "expires within 1 day".to_owned(),
-            left => format!("expires within {} days", left / DAY_SECONDS + 1),
-        };
+        let when = describe_time_left(expiry.not_after - now);
         let (kind, next_step) = if expiry.is_authority {
             (
                 "CA certificate",
@@ -100,4 +96,32 @@ pub(crate) fn expiry_warnings(expiries: &Expiries, now: i64) -> Vec<String> {
         format!("the {kind} {} (listener {}) {when}; {next_step}", expiry.subject, listeners.join(", "))
     };
     listeners.into_iter().map(message).collect()
+}
+
+/// Rounds up to whole days.
+fn describe_time_left(seconds: i64) -> String {
+    match seconds {
+        ..0 => "has expired".to_owned(),
+        0..=DAY_SECONDS => "expires within 1 day".to_owned(),
+        _ => format!("expires within {} days", (seconds - 1) / DAY_SECONDS + 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_days_are_not_rounded_up() {
+        for (seconds, expected) in [
+            (-1, "has expired"),
+            (0, "expires within 1 day"),
+            (DAY_SECONDS, "expires within 1 day"),
+            (DAY_SECONDS + 1, "expires within 2 days"),
+            (29 * DAY_SECONDS, "expires within 29 days"),
+            (29 * DAY_SECONDS + 1, "expires within 30 days"),
+        ] {
+            assert_eq!(describe_time_left(seconds), expected, "{seconds} s");
+        }
+    }
 }
