@@ -5,7 +5,7 @@
 //! | a core answers with older metadata than another one has told | [`CORES_CATCH_UP`] after the fault |
 //! | compaction gives a partition up, as in Kafka | the process that has met the fault ends |
 //! | a replica is set aside as corrupt | the same. Its directory stays |
-//! | a compacted replica is set aside as outdated | the end, if it was removed once, or its server has lost files or got old ones back |
+//! | a compacted replica is set aside as outdated | the end, if it was removed once, or its leader epoch changed during its first copy, or its server has lost files or got old ones back |
 
 use crate::topics::ServerNumber;
 use coreline_io::Monotonic;
@@ -60,7 +60,8 @@ impl Excuses {
     }
 
     pub(crate) fn may_be_outdated(&self, server: ServerNumber, directory: &str) -> bool {
-        self.outdated.iter().any(|(at, partition)| *at == server && directory.contains(partition))
+        let is_named = |partition: &str| partition.is_empty() || directory.contains(&format!("/{partition}."));
+        self.outdated.iter().any(|(at, partition)| *at == server && is_named(partition))
     }
 
     pub(crate) fn disk_is_sick(&mut self, server: ServerNumber) {
