@@ -12,6 +12,7 @@ from functools import partial
 
 from system.security.group_members import SOURCE, Table, rights, secured
 from harness.cases.three_nodes import finish
+from harness.nodes.commands import until
 
 NAME, GONE = f"{rights.PREFIX}there", f"{rights.PREFIX}gone"
 PERMISSIONS = [
@@ -89,6 +90,17 @@ def ask_proxy(user, method, route):
     return answer[0] if route.endswith("{instance}/records") else answer
 
 
+def let_traffic_pass(admin):
+    """The overview lists a topic among the busiest for one sample after a write. Equal users must not be asked at both sides of its end."""
+
+    def is_listed():
+        return NAME in admin.http("GET", "/console/").text
+
+    # The first record may or may not have been sampled yet, so its absence from the page shows nothing.
+    until("the overview lists the topic", lambda: ask_proxy(admin, "POST", "/topics/{topic}")[0] == 200 and is_listed(), pause=0.5)
+    until("the overview omits the topic", lambda: not is_listed(), seconds=120)
+
+
 with secured() as cluster:
     cluster.begin()
     table = Table(cluster, PERMISSIONS)
@@ -114,6 +126,7 @@ with secured() as cluster:
     for route, item in table.admin.http("GET", "/openapi.json").json()["paths"].items():
         for method in sorted(item.keys() - {"parameters"}):
             questions[f"{method.upper()} {route}"] = partial(ask_proxy, method=method.upper(), route=route)
+    let_traffic_pass(table.admin)
     results = {title: table.compare(title, permissions_of(title), question) for title, question in questions.items()}
 wrong, unaffected = [line for lines, _ in results.values() for line in lines], {title for title, (_, matter) in results.items() if not matter}
 finish(not wrong and unaffected == RIGHTS_DO_NOT_MATTER, "\n".join([f"{len(results)} routes; rights made no difference for {sorted(unaffected)}", *wrong]))
