@@ -32,7 +32,8 @@ SETTINGS = {
 LEDGERS = [PLAIN, TIERED, TRIMMED, TRANSACTIONAL, COMPACTED_TRANSACTIONS]
 # No topic with a short delete.retention.ms: a mirror that is further behind than that may miss tombstones.
 MIRRORED_LEDGERS = [PLAIN, TIERED, TRANSACTIONAL]
-MIRRORED = [*MIRRORED_LEDGERS, JOBS, f"{STREAMS_PREFIX}app-counts-changelog"]
+# Without its dead-letter topic, the share group could not work on the standby cluster, and `coreline status` says so.
+MIRRORED = [*MIRRORED_LEDGERS, JOBS, DEAD_LETTERS, f"{STREAMS_PREFIX}app-counts-changelog"]
 
 
 def create(deployment: Deployment) -> None:
