@@ -24,7 +24,7 @@ use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList,
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -323,10 +323,10 @@ impl<R: Runtime> SegmentLists<R> {
 /// The lists in the files of all shards.
 #[derive(Debug, Default)]
 struct ListsInFiles {
-    /// For each partition, the list with the highest rank, and the lowest shard whose file has it.
-    best: IdMap<(u16, SegmentList)>,
-    /// The lists in other files, by their shard.
-    others: BTreeMap<(PartitionId, u16), SegmentList>,
+    /// For each partition, the first list with the highest rank.
+    best: IdMap<SegmentList>,
+    /// Lists that had the same rank as an earlier one, with the shard of their file.
+    ties: BTreeMap<(PartitionId, u16), SegmentList>,
 }
 
 impl ListsInFiles {
@@ -358,23 +358,17 @@ impl ListsInFiles {
     }
 
     fn add(&mut self, id: PartitionId, shard: u16, list: SegmentList) {
-        match self.best.get_mut(&id) {
-            Some(best) if best.0 != shard => {
-                let is_better = (list.rank(), Reverse(shard)) > (best.1.rank(), Reverse(best.0));
-                let (shard, other) = if is_better { std::mem::replace(best, (shard, list)) } else { (shard, list) };
-                self.others.insert((id, shard), other);
-            }
-            // Within a file, a list replaces the entry with its epoch, which comes first.
-            _ => self.best.insert(id, (shard, list)),
+        match self.best.get(&id).map(|best| list.rank().cmp(&best.rank())) {
+            None | Some(Ordering::Greater) => self.best.insert(id, list),
+            Some(Ordering::Equal) => drop(self.ties.insert((id, shard), list)),
+            Some(Ordering::Less) => {}
         }
     }
 
-    /// Returns the list that counts for a shard.
+    /// Returns the list that counts for a shard. Of two lists with the same rank, its own is newer.
     fn of(&self, id: PartitionId, shard: u16) -> Option<&SegmentList> {
-        let (best_shard, best) = self.best.get(&id)?;
-        // If the own list is the best one, `others` has at most the entry with its epoch.
-        let own = self.others.get(&(id, shard)).filter(|_| *best_shard != shard);
-        Some(own.filter(|own| own.is_preferred_to(shard, (*best_shard, best))).unwrap_or(best))
+        let best = self.best.get(&id)?;
+        Some(self.ties.get(&(id, shard)).filter(|own| own.rank() == best.rank()).unwrap_or(best))
     }
 }
 
@@ -389,8 +383,6 @@ pub(crate) async fn remove_lists<R: Runtime>(rt: &R, data_dir: &Path) -> IoResul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_formats::ids::LeaderEpoch;
-    use coreline_formats::log::partition_state::segment_list::encode;
 
     #[test]
     fn the_highest_rank_counts_and_then_the_own_file() {
@@ -399,30 +391,5 @@ mod tests {
             files.add(id, shard, SegmentList { end, rewrite: shard.into(), ..SegmentList::default() });
         }
         assert_eq!([0, 1, 2, 3, 4].map(|shard| files.of(id, shard).expect("listed").rewrite), [2, 2, 2, 3, 2]);
-    }
-
-    #[test]
-    fn within_an_epoch_the_own_file_counts_before_those_of_later_cores() {
-        let id = PartitionId::default();
-        // The epoch and the end in the files of shards 0 and 1, and the end that counts for shards 0, 1 and 2.
-        for (listed, expected) in [
-            ([(3, 5), (3, 9)], [5, 9, 9]),
-            ([(3, 0), (3, 9)], [0, 9, 9]),
-            ([(3, 9), (3, 5)], [9, 9, 9]),
-            ([(3, 5), (4, 9)], [9, 9, 9]),
-            ([(4, 5), (3, 9)], [5, 5, 5]),
-        ] {
-            for order in [[0, 1], [1, 0]] {
-                let mut files = ListsInFiles::default();
-                for shard in order {
-                    let (epoch, end) = listed[usize::from(shard)];
-                    let list = SegmentList { epoch: Some(LeaderEpoch(epoch)), end, ..SegmentList::default() };
-                    let file = encode([(id, &list)].into_iter());
-                    decode(&file).expect("whole").for_each(|(id, list)| files.add(id, shard, list));
-                }
-                let ends = [0, 1, 2].map(|shard| files.of(id, shard).expect("listed").end);
-                assert_eq!(ends, expected, "{listed:?}, read in the order {order:?}");
-            }
-        }
     }
 }

@@ -17,8 +17,6 @@ struct State {
     history: Vec<(PartitionImage, bool)>,
     /// See [`NewestMetadata::take_removed_replicas`].
     removed_replicas: Vec<(String, BrokerId, bool)>,
-    /// See [`NewestMetadata::take_interrupted_copies`].
-    interrupted_copies: Vec<(String, BrokerId)>,
 }
 
 /// Behind a lock only because a server wants a hook that it could call from other threads.
@@ -53,10 +51,6 @@ impl NewestMetadata {
                         let added = old.adding.iter().filter(|id| new.isr.contains(id) && !old.isr.contains(id));
                         let named = |id: &BrokerId| (format!("{}-{index}", after.name), *id, new.is_on(*id));
                         state.removed_replicas.extend(removed.chain(added).map(named));
-                        if new.leader_epoch != old.leader_epoch {
-                            let copying = old.adding.iter().filter(|id| !old.isr.contains(id));
-                            state.interrupted_copies.extend(copying.map(|id| (format!("{}-{index}", after.name), *id)));
-                        }
                     }
                     if let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
                         && *after.name == *unclean_topic::TOPIC
@@ -84,11 +78,6 @@ impl NewestMetadata {
     /// Returns the partitions that brokers have lost since the last call, by their names; with true, those that they have gained.
     pub(crate) fn take_removed_replicas(&self) -> Vec<(String, BrokerId, bool)> {
         std::mem::take(&mut self.state().removed_replicas)
-    }
-
-    /// Returns the new replicas whose leader epoch has changed before they were in sync, since the last call.
-    pub(crate) fn take_interrupted_copies(&self) -> Vec<(String, BrokerId)> {
-        std::mem::take(&mut self.state().interrupted_copies)
     }
 
     pub(crate) fn unclean_history(&self) -> Vec<(PartitionImage, bool)> {

@@ -12,7 +12,6 @@ use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode};
 use coreline_formats::log::segment::FileKind;
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -68,26 +67,21 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
     findings
 }
 
-/// Reads the segment list that a load would use, for each partition.
+/// Reads the newest segment list of each partition. Of two lists with the same rank, that of the partition's core is newer.
 fn lists(directory: &Path, core_of: impl Fn(PartitionId) -> Option<u16>) -> BTreeMap<PartitionId, SegmentList> {
-    let mut by_core: BTreeMap<PartitionId, BTreeMap<u16, SegmentList>> = BTreeMap::new();
+    let mut lists: BTreeMap<PartitionId, (bool, SegmentList)> = BTreeMap::new();
     for file in fs::read_dir(directory.join("segment-lists")).into_iter().flatten().flatten() {
         let name = file.file_name();
         let core: Option<u16> = name.to_str().and_then(|name| name.strip_prefix("shard-")?.parse().ok());
-        let Some(core) = core else { continue };
         let bytes = fs::read(file.path()).unwrap_or_default();
         for (id, list) in decode(&bytes).into_iter().flatten() {
-            // A list replaces the entry with its epoch, which comes first.
-            by_core.entry(id).or_default().insert(core, list);
+            let is_own = core.is_some() && core == core_of(id);
+            if lists.get(&id).is_none_or(|(was_own, known)| (known.rank(), *was_own) <= (list.rank(), is_own)) {
+                lists.insert(id, (is_own, list));
+            }
         }
     }
-    let choose = |(id, lists): (PartitionId, BTreeMap<u16, SegmentList>)| {
-        let (best_core, best) = lists.iter().max_by_key(|(core, list)| (list.rank(), Reverse(**core)))?;
-        let own =
-            core_of(id).and_then(|core| lists.get(&core).filter(|own| own.is_preferred_to(core, (*best_core, best))));
-        Some((id, own.unwrap_or(best).clone()))
-    };
-    by_core.into_iter().filter_map(choose).collect()
+    lists.into_iter().map(|(id, (_, list))| (id, list)).collect()
 }
 
 fn interpret(
@@ -160,19 +154,6 @@ mod tests {
         for core in 0..3 {
             assert_eq!(lists(directory.path(), |_| Some(core))[&id].end, 2, "core {core}");
         }
-    }
-
-    #[test]
-    fn within_an_epoch_the_own_list_counts_before_those_of_later_cores() {
-        let directory = tempfile::tempdir().expect("a directory");
-        fs::create_dir(directory.path().join("segment-lists")).expect("made");
-        let id = PartitionId::default();
-        for (core, end) in [2, 9, 5, 9].into_iter().enumerate() {
-            let list = SegmentList { epoch: Some(LeaderEpoch(5)), end, bases: vec![0], ..SegmentList::default() };
-            let file = directory.path().join(format!("segment-lists/shard-{core:04}"));
-            fs::write(file, encode([(id, &list)].into_iter())).expect("written");
-        }
-        assert_eq!([0, 1, 2, 3].map(|core| lists(directory.path(), |_| Some(core))[&id].end), [2, 9, 9, 9]);
     }
 
     /// Returns the directory of node 1, whose list of `t-0` has segments at 0 and 10. `files` are in it, too.

@@ -13,7 +13,7 @@
 //! A replica may leave the node and come back on another shard, while the file of the first shard still has its list. A
 //! new leader epoch begins whenever a replica leaves, so of several lists, the one with the highest epoch counts. The
 //! epoch is in an entry of its own before the list: end 0, rewrite number 2⁶⁴ − 1, and the epoch as the only base offset.
-//! Older versions take it for an empty list. For lists with the same epoch, see [`SegmentList::is_preferred_to`].
+//! Older versions take it for an empty list.
 
 use crate::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use crate::log::crc_combine;
@@ -54,22 +54,10 @@ pub struct Found<'a> {
 }
 
 impl SegmentList {
-    /// Of several lists of a partition, the one with the highest rank counts, unless the own one
-    /// [is preferred](Self::is_preferred_to).
+    /// Of several lists of a partition, the one with the highest rank counts.
     #[must_use]
     pub fn rank(&self) -> (Option<LeaderEpoch>, i64) {
         (self.epoch, self.end)
-    }
-
-    /// Returns true if this list counts instead of the one with the highest rank. It is from the file of `own_shard`, which
-    /// has the partition.
-    ///
-    /// A replica can be recreated within a leader epoch, as after the loss of its disk. The file of a removed core is never
-    /// written again, and may list more than the new replica has. Such a file has a higher number. One with a lower number
-    /// keeps its rank: it is the newer one if the own core was removed and has returned.
-    #[must_use]
-    pub fn is_preferred_to(&self, own_shard: u16, (best_shard, best): (u16, &Self)) -> bool {
-        self.rank() == best.rank() || best_shard > own_shard && self.epoch.is_some() && self.epoch == best.epoch
     }
 
     /// The base offset of the first missing segment.

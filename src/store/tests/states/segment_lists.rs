@@ -639,18 +639,3 @@ fn the_list_with_the_highest_leader_epoch_counts_on_each_core() {
         refused(&world, &node, "the newest list has more");
     }
 }
-
-/// A replica is recreated without an election, as after the loss of its disk. The file of a removed core still lists the earlier one.
-#[test]
-fn the_list_of_a_removed_core_does_not_outlive_its_replica() {
-    let (world, node) = filled(76);
-    let epoch = Some(LeaderEpoch(9));
-    let now = SegmentList { epoch, end: RECORDS as i64, bases: vec![0], ..SegmentList::default() };
-    let earlier = SegmentList { epoch, ..list_of_earlier_replica() };
-    put_list(&node, 0, &now);
-    put_list(&node, 1, &earlier);
-    served(&world, &node, 0, RECORDS as i64);
-    put_list(&node, 0, &earlier);
-    put_list(&node, 1, &now);
-    refused(&world, &node, "the own list has more");
-}
