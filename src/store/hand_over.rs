@@ -217,7 +217,7 @@ impl<R: Runtime> HandOver<R> {
         // Without a list, that of an earlier replica could count.
         let empty = || SegmentList { epoch: Some(spec.leader_epoch), ..SegmentList::default() };
         let segments = self.lists.current_list(partition).or_else(|| (spec.role != Role::Alone).then(empty));
-        let (runs, departed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
+        let (runs, mut departed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
             Phase::Ready(log) => {
                 let mut log = log.into_log();
                 log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
@@ -235,6 +235,8 @@ impl<R: Runtime> HandOver<R> {
         partition.changed.notify_all();
         self.cleaner_queue.has_left(partition.id).await;
         self.partitions.has_departed(Rc::clone(partition));
+        // Not earlier: until now, a write of the lists took the partition for one of this shard.
+        departed.handed.list_generation = self.lists.generation();
         self.lifecycle.progressed();
         Ok(departed)
     }
@@ -336,6 +338,7 @@ impl<R: Runtime> HandOver<R> {
     /// See [`crate::LogStore::expect`].
     pub(crate) fn expect(&self, id: PartitionId, handed: Handed) {
         self.lists.insert(id, handed.segments());
+        self.lists.has_seen(handed.list_generation);
         if let Some(high_watermark) = handed.high_watermark() {
             // All its records are synced, so no earlier limit of the proof applies.
             self.high_watermarks.take(id);

@@ -9,7 +9,10 @@
 //!
 //! A replica may leave the node and come back on another shard, while the file of the first one still has its old list.
 //! So a shard that gets a replica from other brokers first writes an empty list of it into its own file. On any shard,
-//! that one counts then, because it has a higher leader epoch.
+//! that one counts then, because it has a higher leader epoch or generation.
+//!
+//! The generation is a logical clock. Each write has a higher one than all files had when the shard read them, and than the
+//! shards had that handed partitions over to it.
 
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::common::Common;
@@ -20,7 +23,7 @@ use crate::shared::startup_reads::Unclaimed;
 use crate::types::{StoreError, StoreOptions};
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
-use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode};
+use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode_with_generations};
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
@@ -51,6 +54,8 @@ pub(crate) struct SegmentLists<R: Runtime> {
     /// Held by the task that reads or writes the files.
     turn: Rc<Semaphore>,
     written: Cell<Monotonic>,
+    /// The highest generation that this shard has written or seen.
+    generation: Cell<i64>,
     /// The last write has failed, which is in the log.
     has_failed: Cell<bool>,
     /// The rewrite numbers of loaded partitions that have one, as far as they are known.
@@ -75,6 +80,7 @@ impl<R: Runtime> SegmentLists<R> {
             is_complete: Cell::default(),
             turn: Semaphore::new(1),
             written: Cell::default(),
+            generation: Cell::default(),
             has_failed: Cell::default(),
             rewrites: RefCell::default(),
             reset: RefCell::default(),
@@ -151,6 +157,7 @@ impl<R: Runtime> SegmentLists<R> {
         let dir = self.dir();
         let read = ListsInFiles::read(&self.rt, &dir);
         let in_files = self.options.startup_reads.get(&self.rt, (&dir, self.options.shard), read).await;
+        self.has_seen(in_files.generation);
         self.in_files.replace(Some(Unclaimed::new(in_files)));
         for id in self.partitions.ids() {
             self.claim(id);
@@ -181,6 +188,16 @@ impl<R: Runtime> SegmentLists<R> {
         if let Some(list) = list {
             self.lists.borrow_mut().insert(id, list);
         }
+    }
+
+    /// Returns the highest generation that this shard's file may have.
+    pub(crate) fn generation(&self) -> i64 {
+        self.generation.get()
+    }
+
+    /// Makes the following writes outrank the lists of a generation.
+    pub(crate) fn has_seen(&self, generation: i64) {
+        self.generation.set(self.generation.get().max(generation));
     }
 
     /// Writes the lists if the last write is long enough ago.
@@ -228,12 +245,15 @@ impl<R: Runtime> SegmentLists<R> {
         }
     }
 
-    /// Returns what the file is to say about a partition.
-    fn list_to_write(&self, id: PartitionId) -> Option<SegmentList> {
+    /// Returns what the file is to say about a partition, and with which generation.
+    fn list_to_write(&self, id: PartitionId) -> Option<(i64, SegmentList)> {
         let older = || self.saved(id);
         let Some(partition) = self.partitions.get(id) else {
-            // Partitions that are not assigned yet keep their lists.
-            return older().filter(|_| !self.is_complete.get());
+            // Partitions that are not assigned yet keep their lists. They keep their generations, too: another shard may
+            // have the partition, and a newer list.
+            let list = older().filter(|_| !self.is_complete.get())?;
+            let in_files = self.in_files.borrow().as_ref().map(Unclaimed::contents);
+            return Some((in_files.and_then(|files| Some(files.best.get(&id)?.0)).unwrap_or(0), list));
         };
         // If the log is held, it may be about to be truncated. Its older list is used. So is that of a topic that was
         // unknown at startup: its newest segments are in another directory.
@@ -241,7 +261,8 @@ impl<R: Runtime> SegmentLists<R> {
         let now = if is_current { self.current_list(&partition) } else { None };
         // Without a list, another shard's of an earlier replica would count.
         let epoch = Some(partition.spec.borrow().leader_epoch);
-        Some(now.or_else(older).unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() }))
+        let list = now.or_else(older).unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() });
+        Some((self.generation.get(), list))
     }
 
     /// See [`Self::try_write`]. The caller has the turn.
@@ -257,6 +278,7 @@ impl<R: Runtime> SegmentLists<R> {
         }
         let written = async {
             self.read_locked().await;
+            self.generation.set(self.generation.get().saturating_add(1));
             // While partitions are being assigned, any list may be one that this shard's file must keep.
             let in_files = self.in_files.borrow().as_ref().map(Unclaimed::contents);
             if let Some(in_files) = in_files {
@@ -269,8 +291,8 @@ impl<R: Runtime> SegmentLists<R> {
             // One walk through both, because partitions may be assigned during its pauses.
             let after = |last| self.partitions.after(last).into_iter().chain(self.after(last)).min();
             for id in walk(after) {
-                if let Some(list) = self.list_to_write(id) {
-                    lists.push(id, &list);
+                if let Some((generation, list)) = self.list_to_write(id) {
+                    lists.push_in(generation, id, &list);
                 }
                 self.rt.yield_if_due().await;
             }
@@ -323,10 +345,12 @@ impl<R: Runtime> SegmentLists<R> {
 /// The lists in the files of all shards.
 #[derive(Debug, Default)]
 struct ListsInFiles {
-    /// For each partition, the first list with the highest rank.
-    best: IdMap<SegmentList>,
+    /// For each partition, the first list with the highest rank, and its generation.
+    best: IdMap<(i64, SegmentList)>,
     /// Lists that had the same rank as an earlier one, with the shard of their file.
-    ties: BTreeMap<(PartitionId, u16), SegmentList>,
+    ties: BTreeMap<(PartitionId, u16), (i64, SegmentList)>,
+    /// The highest generation of all lists.
+    generation: i64,
 }
 
 impl ListsInFiles {
@@ -344,31 +368,32 @@ impl ListsInFiles {
             let Some(shard) = entry.name.strip_prefix("shard-").and_then(|n| n.parse().ok()) else { continue };
             let path = dir.join(&entry.name);
             let file = rt.read_file(&path).await;
-            let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
+            let Some(lists) = file.as_ref().ok().and_then(|file| decode_with_generations(file)) else {
                 let why = file.err().map_or_else(|| "checksum mismatch".to_owned(), |error| error.to_string());
                 tracing::warn!(path = %path.display(), why, "failed to read a segment list; its partitions will not be checked for missing segments");
                 continue;
             };
-            for (id, list) in lists {
-                found.add(id, shard, list);
+            for (generation, id, list) in lists {
+                found.add(id, shard, generation, list);
                 rt.yield_if_due().await;
             }
         }
         found
     }
 
-    fn add(&mut self, id: PartitionId, shard: u16, list: SegmentList) {
-        match self.best.get(&id).map(|best| list.rank().cmp(&best.rank())) {
-            None | Some(Ordering::Greater) => self.best.insert(id, list),
-            Some(Ordering::Equal) => drop(self.ties.insert((id, shard), list)),
+    fn add(&mut self, id: PartitionId, shard: u16, generation: i64, list: SegmentList) {
+        self.generation = self.generation.max(generation);
+        match self.best.get(&id).map(|(of_best, best)| list.rank_in(generation).cmp(&best.rank_in(*of_best))) {
+            None | Some(Ordering::Greater) => self.best.insert(id, (generation, list)),
+            Some(Ordering::Equal) => drop(self.ties.insert((id, shard), (generation, list))),
             Some(Ordering::Less) => {}
         }
     }
 
     /// Returns the list that counts for a shard. Of two lists with the same rank, its own is newer.
     fn of(&self, id: PartitionId, shard: u16) -> Option<&SegmentList> {
-        let best = self.best.get(&id)?;
-        Some(self.ties.get(&(id, shard)).filter(|own| own.rank() == best.rank()).unwrap_or(best))
+        let (best, rank) = (self.best.get(&id)?, |(generation, list): &(i64, SegmentList)| list.rank_in(*generation));
+        Some(&self.ties.get(&(id, shard)).filter(|own| rank(own) == rank(best)).unwrap_or(best).1)
     }
 }
 
@@ -388,7 +413,7 @@ mod tests {
     fn the_highest_rank_counts_and_then_the_own_file() {
         let (id, mut files) = (PartitionId::default(), ListsInFiles::default());
         for (shard, end) in [(0, 5), (1, 5), (2, 9), (3, 9), (4, 7)] {
-            files.add(id, shard, SegmentList { end, rewrite: shard.into(), ..SegmentList::default() });
+            files.add(id, shard, 0, SegmentList { end, rewrite: shard.into(), ..SegmentList::default() });
         }
         assert_eq!([0, 1, 2, 3, 4].map(|shard| files.of(id, shard).expect("listed").rewrite), [2, 2, 2, 3, 2]);
     }

@@ -18,6 +18,8 @@ pub struct Handed {
     verifications: Verifications,
     /// The log's segments, for the other shard's file of segment lists: it may never load the log.
     segments: Option<SegmentList>,
+    /// The highest generation that a list of the partition has in the file of the shard that it has left.
+    pub(crate) list_generation: i64,
     /// The offset that a requested compaction must reach.
     pub(crate) compaction_target: Option<i64>,
 }
@@ -31,7 +33,16 @@ impl Handed {
     ) -> Self {
         let (high_watermark, leadership) = (log.high_watermark, (spec.role, spec.leader_epoch));
         let (producers, verifications) = log.producers.into_carried();
-        Self { end: log.log_end, high_watermark, leadership, producers, verifications, segments, compaction_target }
+        Self {
+            end: log.log_end,
+            high_watermark,
+            leadership,
+            producers,
+            verifications,
+            segments,
+            list_generation: 0,
+            compaction_target,
+        }
     }
 
     /// Returns the role and the leader epoch that the log had.

@@ -10,7 +10,7 @@ use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
-use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode};
+use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode_with_generations};
 use coreline_formats::log::segment::FileKind;
 use std::collections::BTreeMap;
 use std::fs;
@@ -69,15 +69,15 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
 
 /// Reads the newest segment list of each partition. Of two lists with the same rank, that of the partition's core is newer.
 fn lists(directory: &Path, core_of: impl Fn(PartitionId) -> Option<u16>) -> BTreeMap<PartitionId, SegmentList> {
-    let mut lists: BTreeMap<PartitionId, (bool, SegmentList)> = BTreeMap::new();
+    let mut lists: BTreeMap<PartitionId, (_, SegmentList)> = BTreeMap::new();
     for file in fs::read_dir(directory.join("segment-lists")).into_iter().flatten().flatten() {
         let name = file.file_name();
         let core: Option<u16> = name.to_str().and_then(|name| name.strip_prefix("shard-")?.parse().ok());
         let bytes = fs::read(file.path()).unwrap_or_default();
-        for (id, list) in decode(&bytes).into_iter().flatten() {
-            let is_own = core.is_some() && core == core_of(id);
-            if lists.get(&id).is_none_or(|(was_own, known)| (known.rank(), *was_own) <= (list.rank(), is_own)) {
-                lists.insert(id, (is_own, list));
+        for (generation, id, list) in decode_with_generations(&bytes).into_iter().flatten() {
+            let rank = (list.rank_in(generation), core.is_some() && core == core_of(id));
+            if lists.get(&id).is_none_or(|(known, _)| *known <= rank) {
+                lists.insert(id, (rank, list));
             }
         }
     }
@@ -137,21 +137,24 @@ mod tests {
     use coreline_cluster::controller::records::encode_records;
     use coreline_cluster::controller::{MetadataRecord, PartitionImage};
     use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
-    use coreline_formats::log::partition_state::segment_list::encode;
+    use coreline_formats::log::partition_state::segment_list::{Encoder, encode};
     use uuid::Uuid;
 
     #[test]
-    fn the_list_with_the_highest_leader_epoch_counts() {
+    fn the_last_list_of_the_highest_leader_epoch_counts() {
         let directory = tempfile::tempdir().expect("a directory");
         fs::create_dir(directory.path().join("segment-lists")).expect("made");
         let id = PartitionId::default();
-        for (core, (epoch, end)) in [(Some(5), 9), (Some(6), 2), (None, 70)].into_iter().enumerate() {
+        let in_files = [(Some(5), 7, 9), (Some(6), 4, 2), (None, 0, 70), (Some(6), 3, 80)];
+        for (core, (epoch, generation, end)) in in_files.into_iter().enumerate() {
             let epoch = epoch.map(LeaderEpoch);
             let list = SegmentList { epoch, end, bases: vec![0], ..SegmentList::default() };
             let file = directory.path().join(format!("segment-lists/shard-{core:04}"));
-            fs::write(file, encode([(id, &list)].into_iter())).expect("written");
+            let mut encoder = Encoder::with_capacity(1);
+            encoder.push_in(generation, id, &list);
+            fs::write(file, encoder.finish()).expect("written");
         }
-        for core in 0..3 {
+        for core in 0..4 {
             assert_eq!(lists(directory.path(), |_| Some(core))[&id].end, 2, "core {core}");
         }
     }

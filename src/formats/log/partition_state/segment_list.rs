@@ -12,8 +12,12 @@
 //!
 //! A replica may leave the node and come back on another shard, while the file of the first shard still has its list. A
 //! new leader epoch begins whenever a replica leaves, so of several lists, the one with the highest epoch counts. The
-//! epoch is in an entry of its own before the list: end 0, rewrite number 2⁶⁴ − 1, and the epoch as the only base offset.
+//! epoch is in an entry of its own before the list: end 0, rewrite number 2⁶⁴ − 1, and the epoch as the first base offset.
 //! Older versions take it for an empty list.
+//!
+//! A replica can also be recreated within a leader epoch, as after the loss of its disk. So among lists of one epoch, the one
+//! that was written last counts: it has the highest *generation*. That is the second base offset of the same entry, or 0 if
+//! there is none. Older versions ignore it.
 
 use crate::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use crate::log::crc_combine;
@@ -55,6 +59,12 @@ pub struct Found<'a> {
 
 impl SegmentList {
     /// Of several lists of a partition, the one with the highest rank counts.
+    #[must_use]
+    pub fn rank_in(&self, generation: i64) -> (Option<LeaderEpoch>, i64, i64) {
+        (self.epoch, generation, self.end)
+    }
+
+    /// The [rank](Self::rank_in) among lists of one generation.
     #[must_use]
     pub fn rank(&self) -> (Option<LeaderEpoch>, i64) {
         (self.epoch, self.end)
@@ -105,10 +115,17 @@ impl Encoder {
         Self { out, entries: 0, crc: 0 }
     }
 
-    /// Adds the list of a partition.
+    /// Adds the list of a partition, without a generation.
     pub fn push(&mut self, id: PartitionId, list: &SegmentList) {
-        if let Some(epoch) = list.epoch {
-            self.put(id, EPOCH, &[i64::from(epoch.0)]);
+        self.push_in(0, id, list);
+    }
+
+    /// Adds the list of a partition. Only a list with a leader epoch can have a generation.
+    pub fn push_in(&mut self, generation: i64, id: PartitionId, list: &SegmentList) {
+        match list.epoch.map(|epoch| i64::from(epoch.0)) {
+            Some(epoch) if generation == 0 => self.put(id, EPOCH, &[epoch]),
+            Some(epoch) => self.put(id, EPOCH, &[epoch, generation]),
+            None => {}
         }
         self.put(id, (list.end, list.rewrite), &list.bases);
     }
@@ -147,7 +164,13 @@ pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -
 
 /// Decodes the file; `None` if it is damaged. An entry with a leader epoch counts as an empty list.
 #[must_use]
-pub fn decode(mut file: &[u8]) -> Option<impl Iterator<Item = (PartitionId, SegmentList)>> {
+pub fn decode(file: &[u8]) -> Option<impl Iterator<Item = (PartitionId, SegmentList)>> {
+    Some(decode_with_generations(file)?.map(|(_, id, list)| (id, list)))
+}
+
+/// As [`decode`], with the generation of each list.
+#[must_use]
+pub fn decode_with_generations(mut file: &[u8]) -> Option<impl Iterator<Item = (i64, PartitionId, SegmentList)>> {
     if file.len() < HEADER_LEN || file.get_u32() != MAGIC || file.get_u32() != crc32c(file) {
         return None;
     }
@@ -166,11 +189,15 @@ pub fn decode(mut file: &[u8]) -> Option<impl Iterator<Item = (PartitionId, Segm
         let mut bases = bases.chunks_exact(8).map(|mut base| base.get_i64());
         if (end, rewrite) == EPOCH {
             let epoch = bases.next().and_then(|epoch| i32::try_from(epoch).ok()).map_or(UNKNOWN_EPOCH, LeaderEpoch);
-            epoch_before = Some((id, epoch));
-            return Some((id, SegmentList { epoch: Some(epoch), ..SegmentList::default() }));
+            let generation = bases.next().unwrap_or(0);
+            epoch_before = Some((id, epoch, generation));
+            return Some((generation, id, SegmentList { epoch: Some(epoch), ..SegmentList::default() }));
         }
-        let epoch = epoch_before.take().filter(|(of, _)| *of == id).map(|(_, epoch)| epoch);
-        Some((id, SegmentList { epoch, end, rewrite, bases: bases.collect() }))
+        let (epoch, generation) = match epoch_before.take() {
+            Some((of, epoch, generation)) if of == id => (Some(epoch), generation),
+            _ => (None, 0),
+        };
+        Some((generation, id, SegmentList { epoch, end, rewrite, bases: bases.collect() }))
     };
     Some((0..count).map_while(entry))
 }
@@ -222,6 +249,18 @@ mod tests {
             let found = Found { start: 0, rewrite, bases: &[] };
             assert_eq!((epoch.missing(found), epoch.end_at_least(0, rewrite)), (None, None), "nothing is expected");
         }
+    }
+
+    #[test]
+    fn a_generation_follows_the_leader_epoch_in_its_entry() {
+        let (id, list, mut file) = (PartitionId::default(), list(&[0, 100], 150), Encoder::with_capacity(1));
+        let epoch = SegmentList { rewrite: u64::MAX, bases: vec![9, 4], ..SegmentList::default() };
+        let as_written = encode([(id, &epoch), (id, &list)].into_iter());
+        file.push_in(4, id, &SegmentList { epoch: Some(LeaderEpoch(9)), ..list });
+        assert_eq!(file.finish(), as_written);
+        let found = decode_with_generations(&as_written).expect("whole");
+        let ranks: Vec<_> = found.map(|(generation, _, list)| list.rank_in(generation)).collect();
+        assert_eq!(ranks, [(Some(LeaderEpoch(9)), 4, 0), (Some(LeaderEpoch(9)), 4, 150)]);
     }
 
     /// They had no epochs. Later, an entry without one stood before the lists of replicas that had come back.

@@ -592,7 +592,64 @@ fn a_replica_that_came_back_to_another_core_does_not_miss_its_old_segments() {
     });
 }
 
-/// As above, but then the number of cores changes, and a third one has the partition.
+/// The first core is gone, and so is the replica that its file lists. There was no election.
+#[test]
+fn a_replica_that_is_recreated_in_the_same_leader_epoch_has_its_own_list() {
+    let (world, node) = filled(76);
+    world.block_on(async {
+        let second = open_second(&node, 0, false).await;
+        second.delete(id(0)).await.expect("deleted");
+        second.begins_anew(id(0)).await;
+        second.assign(PartitionSpec { role: Role::Follower, ..spec(0, 0, small_config()) });
+        assert_eq!(second.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
+        let mut records = batch_of(&[0], 100);
+        batch::assign(&mut records, Offset(0), LeaderEpoch(0), None);
+        second.append_fetched(id(0), LeaderEpoch(0), records.freeze()).await.expect("committed");
+    });
+    restart(&node);
+    world.block_on(async {
+        let second = open_second(&node, 0, false).await;
+        assert_eq!(second.log(id(0)).load_local_offsets().await.expect("loads").log_end, Offset(1));
+        second.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    assert!(node.remove_path(&files(&node, ".log")[0].0));
+    world.block_on(async {
+        let second = open_second(&node, 0, false).await;
+        second.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
+    });
+}
+
+/// The first core has written its file more often than the second one, and does not write it again after the move.
+#[test]
+fn the_lists_of_a_core_outrank_those_of_the_core_that_has_handed_the_partition_over() {
+    let (world, node) = filled(77);
+    world.block_on(async {
+        let from = open(&node, &Fatals::default(), 2, 0).await;
+        let to = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
+        to.assignments_complete();
+        for store in [&to, &from, &from, &from, &from] {
+            assert!(store.lists.try_write().await);
+        }
+        let handed = from.hand_over(from.withdraw(id(0)).expect("there")).await.expect("handed over");
+        to.expect(id(0), handed);
+        to.assign(spec(0, 0, small_config()));
+        for n in RECORDS..2 * RECORDS {
+            to.append(id(0), batch_of(&[n], 4_000), LOCAL).await.expect("acked");
+        }
+        to.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    let segments = files(&node, ".log");
+    assert!(node.remove_path(&segments[segments.len() - 2].0));
+    world.block_on(async {
+        let second = open_second(&node, 0, false).await;
+        let refused = second.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
+        assert_eq!(refused.code, ErrorCode::KafkaStorageError);
+    });
+}
+
+/// A replica comes back to another core. Then the number of cores changes, and a third one has the partition.
 #[test]
 fn a_third_core_does_not_miss_the_segments_of_an_earlier_replica() {
     let (world, node) = filled(73);
