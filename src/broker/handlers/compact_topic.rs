@@ -10,7 +10,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use coreline_formats::protocol::topic_name::{
-    DAMAGED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory, parse_directory_aside,
+    DAMAGED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory, parse_directory_aside,
 };
 use coreline_io::{Runtime, within};
 use coreline_security::Resource;
@@ -103,7 +103,7 @@ async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes:
     let me = shard.node_id();
     let is_copy = |name: &str| {
         let has_left = |(_, index): &(&str, i32)| topic.partition(*index).is_none_or(|partition| !partition.is_on(me));
-        let aside = [DAMAGED_SUFFIX, TRUNCATED_SUFFIX, STRAY_SUFFIX]
+        let aside = [DAMAGED_SUFFIX, OUTDATED_SUFFIX, TRUNCATED_SUFFIX, STRAY_SUFFIX]
             .into_iter()
             .find_map(|suffix| parse_directory_aside(name, suffix));
         let found = aside.or_else(|| parse_directory(name).filter(has_left));

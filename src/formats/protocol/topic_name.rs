@@ -39,6 +39,9 @@ pub const STRAY_SUFFIX: &str = "-stray";
 /// Suffix of the directory with the damaged files of a partition that was fetched again from another replica.
 pub const DAMAGED_SUFFIX: &str = "-damaged";
 
+/// Suffix of the directory with the files of a replica that may have missed tombstones, and was fetched again.
+pub const OUTDATED_SUFFIX: &str = "-outdated";
+
 /// Suffix of a directory with records that a follower removed after an unclean election.
 pub const TRUNCATED_SUFFIX: &str = "-truncated";
 

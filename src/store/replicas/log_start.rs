@@ -19,7 +19,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::segment::FileKind;
-use coreline_formats::protocol::topic_name::DAMAGED_SUFFIX;
+use coreline_formats::protocol::topic_name::OUTDATED_SUFFIX;
 use coreline_io::{Runtime, TaskGroup};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ use std::rc::Rc;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OldFiles {
     Remove,
-    /// They are kept like those of a [corrupt replica](super::corrupt_replica_replacement).
+    /// They are kept like those of a [corrupt replica](super::corrupt_replica_replacement), but with a suffix of their own.
     SetAside,
 }
 
@@ -202,7 +202,7 @@ impl<R: Runtime> Replicas<R> {
     }
 
     async fn set_dir_aside(&self, partition: &Partition, proof: &Invalidated) -> Result<Option<PathBuf>, StoreError> {
-        let aside = self.directories.rename_away(partition, partition.id.topic, DAMAGED_SUFFIX, proof).await;
+        let aside = self.directories.rename_away(partition, partition.id.topic, OUTDATED_SUFFIX, proof).await;
         self.files.forget_dir(&self.files.dir(partition));
         self.files.sync_names().await?;
         aside

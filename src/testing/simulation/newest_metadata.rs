@@ -17,6 +17,8 @@ struct State {
     history: Vec<(PartitionImage, bool)>,
     /// See [`NewestMetadata::take_removed_replicas`].
     removed_replicas: Vec<(String, BrokerId, bool)>,
+    /// See [`NewestMetadata::take_interrupted_copies`].
+    interrupted_copies: Vec<(String, BrokerId)>,
 }
 
 /// Behind a lock only because a server wants a hook that it could call from other threads.
@@ -34,6 +36,11 @@ fn is_unclean(old: &PartitionImage, new: &PartitionImage) -> bool {
     new.unclean_epoch > old.unclean_epoch || new.leader.0 >= 0 && !old.is_candidate(new.leader)
 }
 
+/// Returns the replicas that a reassignment adds, and that are not in sync yet.
+fn first_copies(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+    partition.adding.iter().copied().filter(|id| !partition.isr.contains(id))
+}
+
 impl NewestMetadata {
     pub(crate) fn hook(&self) -> MetadataHook {
         let state = Arc::clone(&self.0);
@@ -44,6 +51,18 @@ impl NewestMetadata {
                     state.coordinator_elected_at = polled_node().map(|(_, now)| now);
                 }
                 let old = std::mem::replace(&mut state.image, Arc::clone(&image));
+                for broker in old.brokers.keys().filter(|id| image.last_epoch_of(**id) != old.last_epoch_of(**id)) {
+                    for topic in old.topics() {
+                        let copied = topic
+                            .partitions
+                            .iter()
+                            .enumerate()
+                            .filter(|(_, p)| first_copies(p).any(|id| id == *broker));
+                        state
+                            .interrupted_copies
+                            .extend(copied.map(|(index, _)| (format!("{}-{index}", topic.name), *broker)));
+                    }
+                }
                 for (before, after) in image.changed_topics(&old) {
                     let Some((before, after)) = before.zip(after) else { continue };
                     for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
@@ -51,6 +70,11 @@ impl NewestMetadata {
                         let added = old.adding.iter().filter(|id| new.isr.contains(id) && !old.isr.contains(id));
                         let named = |id: &BrokerId| (format!("{}-{index}", after.name), *id, new.is_on(*id));
                         state.removed_replicas.extend(removed.chain(added).map(named));
+                        if new.leader_epoch != old.leader_epoch {
+                            state
+                                .interrupted_copies
+                                .extend(first_copies(old).map(|id| (format!("{}-{index}", after.name), id)));
+                        }
                     }
                     if let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
                         && *after.name == *unclean_topic::TOPIC
@@ -78,6 +102,11 @@ impl NewestMetadata {
     /// Returns the partitions that brokers have lost since the last call, by their names; with true, those that they have gained.
     pub(crate) fn take_removed_replicas(&self) -> Vec<(String, BrokerId, bool)> {
         std::mem::take(&mut self.state().removed_replicas)
+    }
+
+    /// Returns the new replicas whose leader epoch has changed, or whose broker has restarted, before they were in sync, since the last call.
+    pub(crate) fn take_interrupted_copies(&self) -> Vec<(String, BrokerId)> {
+        std::mem::take(&mut self.state().interrupted_copies)
     }
 
     pub(crate) fn unclean_history(&self) -> Vec<(PartitionImage, bool)> {

@@ -337,7 +337,7 @@ fn values(world: &World, partition: &Partition, log: &Batches, start: i64) -> BT
 }
 
 /// Checks that no broker has set the files of a partition aside as damaged, to fetch them again from others. Nobody else
-/// would notice that crashes and full disks have damaged them.
+/// would notice that crashes and full disks have damaged them. Nor may it take a replica for outdated without a reason.
 pub(crate) fn none_is_damaged(world: &World) {
     // Against the manual, it has started with the metadata of its copy. If nobody has noticed that, it has dropped what its
     // journals had of partitions that have moved to other cores since.
@@ -346,16 +346,21 @@ pub(crate) fn none_is_damaged(world: &World) {
         let files = world.servers[server].machine.files();
         let is_damaged = |path: &str| {
             let is_excused = |directory| world.excuses.borrow().may_have_set_aside(server, directory);
-            damaged_directory(path)
-                .is_some_and(|directory| !is_excused(directory) && !may_be_outdated(world, server, directory))
+            damaged_directory(path).is_some_and(|directory| !is_excused(directory))
         };
         if let Some((path, _)) = files.iter().find(|(path, _)| is_damaged(&path.to_string_lossy())) {
             fail(format!("{} took {} for damaged, but its disk has never failed", server_name(server), path.display()));
         }
+        let is_unexplained = |path: &str| {
+            path.split_once("-outdated/").is_some_and(|(directory, _)| !may_be_outdated(world, server, directory))
+        };
+        if let Some((path, _)) = files.iter().find(|(path, _)| is_unexplained(&path.to_string_lossy())) {
+            fail(format!("{} took {} for outdated, but it has missed nothing", server_name(server), path.display()));
+        }
     }
 }
 
-/// Returns true for a directory of a compacted topic whose replica may have missed tombstones. Such a replica is set aside, too.
+/// Returns true for a directory of a compacted topic whose replica may have missed tombstones.
 fn may_be_outdated(world: &World, server: ServerNumber, directory: &str) -> bool {
     let compacted = world.scenario.topics.iter().filter(|plan| plan.intent().cleanup.compacted);
     let mut names = compacted.map(|plan| plan.name.as_str()).chain([deleted_keys::TOPIC]);

@@ -163,6 +163,10 @@ impl World {
 
     /// Tells the oracle of the replicas that were removed, also by the balancer, which announces nothing.
     pub(crate) fn note_removed_replicas(&self) {
+        // The leader may have removed tombstones that the partial copy has yet to receive. It must begin again then.
+        for (partition, broker) in self.metadata.take_interrupted_copies() {
+            self.excuses.borrow_mut().directory_may_return(self.server_with_id(broker.0, None), &partition);
+        }
         for (partition, broker, is_back) in self.metadata.take_removed_replicas() {
             let server = self.server_with_id(broker.0, None);
             if !is_back {

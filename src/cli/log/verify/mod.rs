@@ -17,7 +17,7 @@ use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::protocol::topic_name::{
-    DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
+    DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
 };
 use files::{Checked, Finding};
 use serde_json::json;
@@ -153,7 +153,7 @@ fn units(directory: &Path) -> std::io::Result<Vec<Unit>> {
         for entry in fs::read_dir(&dir)? {
             let (entry, name) = entry.map(|e| (e.path(), e.file_name()))?;
             // Nothing reads these directories any more. A move between disks begins again after a restart.
-            let is_unused = [DELETED_SUFFIX, DAMAGED_SUFFIX, TRUNCATED_SUFFIX, FUTURE_DIRECTORY]
+            let is_unused = [DELETED_SUFFIX, DAMAGED_SUFFIX, OUTDATED_SUFFIX, TRUNCATED_SUFFIX, FUTURE_DIRECTORY]
                 .iter()
                 .any(|end| name.to_string_lossy().ends_with(end));
             let metadata = fs::symlink_metadata(&entry)?;

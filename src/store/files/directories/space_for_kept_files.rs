@@ -5,12 +5,12 @@ use crate::files::PartitionPath;
 use crate::types::{ReadError, read_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::{
-    DAMAGED_SUFFIX, DELETED_SUFFIX, DIRECTORY_NAME_LEN_MAX, parse_directory_aside,
+    DAMAGED_SUFFIX, DELETED_SUFFIX, DIRECTORY_NAME_LEN_MAX, OUTDATED_SUFFIX, parse_directory_aside,
 };
 use coreline_io::Runtime;
 use std::rc::Rc;
 
-/// The largest number of directories with corrupt files that a node keeps.
+/// The largest number of directories with corrupt or outdated files that a node keeps.
 const KEPT_MAX: usize = 16;
 
 impl<R: Runtime> Directories<R> {
@@ -32,8 +32,8 @@ impl<R: Runtime> Directories<R> {
         Ok(())
     }
 
-    /// Fails unless there is space for the corrupt files in `dir` beside the log that takes their place. Removes older
-    /// corrupt files that are not needed, if there are too many.
+    /// Fails unless there is space for the corrupt or outdated files in `dir` beside the log that takes their place. Removes
+    /// older ones that are not needed, if there are too many.
     pub(crate) async fn make_room_for_damaged(
         self: &Rc<Self>,
         dir: &PartitionPath,
@@ -43,8 +43,9 @@ impl<R: Runtime> Directories<R> {
         self.check_space_to_keep(dir, bytes).await?;
         let data_dir = &self.options.data_dir;
         let entries = self.rt.list_dir(data_dir).await.map_err(read_failed)?;
-        let kept: Vec<(&str, (&str, i32))> =
-            entries.iter().filter_map(|e| Some((&*e.name, parse_directory_aside(&e.name, DAMAGED_SUFFIX)?))).collect();
+        let parse =
+            |name| [DAMAGED_SUFFIX, OUTDATED_SUFFIX].into_iter().find_map(|end| parse_directory_aside(name, end));
+        let kept: Vec<(&str, (&str, i32))> = entries.iter().filter_map(|e| Some((&*e.name, parse(&e.name)?))).collect();
         if kept.len() < KEPT_MAX {
             return Ok(());
         }
@@ -54,14 +55,15 @@ impl<R: Runtime> Directories<R> {
             return Err(ReadError::new(
                 ErrorCode::KafkaStorageError,
                 format!(
-                    "{} directories in {} contain corrupt files and have the suffix {DAMAGED_SUFFIX}: remove those that \
-                 you do not need",
+                    "{} directories in {} contain corrupt files and have the suffix {DAMAGED_SUFFIX}, or outdated ones and \
+                     the suffix {OUTDATED_SUFFIX}: remove those that you do not need",
                     kept.len(),
                     data_dir.display()
                 ),
             ));
         };
-        let renamed = format!("{}{DELETED_SUFFIX}", name.trim_end_matches(DAMAGED_SUFFIX));
+        let renamed =
+            format!("{}{DELETED_SUFFIX}", name.trim_end_matches(DAMAGED_SUFFIX).trim_end_matches(OUTDATED_SUFFIX));
         let target = data_dir.join(renamed);
         self.rt.rename(&data_dir.join(name), &target).await.map_err(read_failed)?;
         self.remove_later(target);

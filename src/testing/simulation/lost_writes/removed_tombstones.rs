@@ -45,7 +45,7 @@ fn key_stays_deleted(restore: impl AsyncFnOnce(&mut Cluster, Order, Vec<NewFile>
         assert!(!found.contains(&value), "the deleted key is back");
         assert_eq!(found, newest(cluster.records(next).await));
         let files = cluster.machine(last).files();
-        keeps_files = files.iter().any(|(path, _)| path.to_string_lossy().contains("-damaged/"));
+        keeps_files = files.iter().any(|(path, _)| path.to_string_lossy().contains("-outdated/"));
     });
     keeps_files
 }
