@@ -12,6 +12,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 from harness.cases.three_nodes import CONTROL, ONE, Cluster, finish
+from harness.nodes import until
 
 MIB, RECORD = 1 << 20, 256 << 10
 # Without a helper there are 256, one for each page.
@@ -26,12 +27,15 @@ with Cluster(*ONE, "coreline.journal.bytes=33554432", count=1) as cluster:
     def produce(mib):
         node.run("bench", "produce", "--topic", "orders", "--record-size", RECORD, "--bytes", mib * MIB, "--warmup", 0)
 
+    def cached():
+        return int(cluster.metric(1, "coreline_cache_bytes")) // MIB
+
     def growth(work):
         """Returns the growth of the cache and of the process in MiB, and the minor faults of the shard."""
 
         def counts():
             faults = sum(int((thread / "stat").read_text().rpartition(")")[2].split()[7]) for thread in threads)
-            return int(cluster.metric(1, "coreline_cache_bytes")) // MIB, node.process_status("VmRSS") >> 10, faults
+            return cached(), node.process_status("VmRSS") >> 10, faults
 
         before = counts()
         work()
@@ -47,7 +51,7 @@ with Cluster(*ONE, "coreline.journal.bytes=33554432", count=1) as cluster:
         consumer.close()
 
     produce(160)
-    figures, is_right = [], True
+    figures, is_right, without_readers = [], True, cached()
     readers = {"a tailing consumer": "consume orders --offset=-1 --max-messages 1", "a backlog consumer": "bench consume --topic orders"}
     for reader, command in readers.items():
         if not CONTROL:
@@ -55,6 +59,8 @@ with Cluster(*ONE, "coreline.journal.bytes=33554432", count=1) as cluster:
         cache, resident, faults = growth(lambda: produce(256))
         figures.append(f"after {reader}, the cache grew by {cache} MiB and the process by {resident} MiB, with {faults} faults of the shard")
         is_right &= cache <= 24 and resident <= 96
+    # For some seconds, the earlier readers may return. Until then, the pieces that the next one reads are kept for them, too.
+    until("the pieces of the readers that have left are freed", lambda: cached() <= without_readers + 1)
     cache, _, faults = growth(fall_behind)
     figures.append(f"for a slow consumer, it grew by {cache} MiB, with {faults // max(cache, 1)} faults per MiB")
     finish(is_right and 0 < cache <= 64 and faults <= FAULTS_PER_MIB_MAX * cache, "; ".join(figures))
