@@ -182,7 +182,9 @@ mod tests {
     fn names_of_renamed_directories_are_never_too_long() {
         for len in [1, 210, 214, 249] {
             let topic = "n".repeat(len);
-            for (index, suffix) in [(0, DELETED_SUFFIX), (99_999, STRAY_SUFFIX), (9, DAMAGED_SUFFIX)] {
+            for (index, suffix) in
+                [(0, DELETED_SUFFIX), (99_999, STRAY_SUFFIX), (9, DAMAGED_SUFFIX), (9, OUTDATED_SUFFIX)]
+            {
                 let name = directory_aside(&topic, index, u128::MAX, suffix);
                 assert!(name.len() <= 255, "{} bytes", name.len());
                 let (kept, found) = parse_directory_aside(&name, suffix).expect("made here");

@@ -261,8 +261,11 @@ impl<R: Runtime> SegmentLists<R> {
         let now = if is_current { self.current_list(&partition) } else { None };
         // Without a list, another shard's of an earlier replica would count.
         let epoch = Some(partition.spec.borrow().leader_epoch);
-        let list = now.or_else(older).unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() });
-        Some((self.generation.get(), list))
+        let list = now.or_else(older);
+        // If this shard knows nothing about the replica, another file may still have its list.
+        let is_known = list.is_some() || partition.is_ready() || self.is_reset(id);
+        let generation = if is_known { self.generation.get() } else { 0 };
+        Some((generation, list.unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() })))
     }
 
     /// See [`Self::try_write`]. The caller has the turn.

@@ -71,9 +71,9 @@ impl NewestMetadata {
                         let named = |id: &BrokerId| (format!("{}-{index}", after.name), *id, new.is_on(*id));
                         state.removed_replicas.extend(removed.chain(added).map(named));
                         if new.leader_epoch != old.leader_epoch {
-                            state
-                                .interrupted_copies
-                                .extend(first_copies(old).map(|id| (format!("{}-{index}", after.name), id)));
+                            // The end of a reassignment begins an epoch, too.
+                            let copying = first_copies(old).filter(|id| !new.isr.contains(id));
+                            state.interrupted_copies.extend(copying.map(|id| (format!("{}-{index}", after.name), id)));
                         }
                     }
                     if let Some((old, new)) = before.partitions.first().zip(after.partitions.first())

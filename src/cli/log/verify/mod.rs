@@ -324,5 +324,10 @@ mod tests {
         // Without an interrupted swap, the same files are damaged.
         fs::remove_file(partition.join(Swap::FILE)).expect("removed");
         assert!(!verify(dir.path(), 1).expect("a log").is_whole());
+        // Nothing reads them after they were set aside.
+        fs::rename(&partition, dir.path().join("t-0.1f-outdated")).expect("renamed");
+        fs::create_dir(&partition).expect("a directory");
+        write("00000000000000000000.log", &batches(&[0]));
+        assert!(verify(dir.path(), 1).expect("a log").is_whole());
     }
 }

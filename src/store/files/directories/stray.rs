@@ -23,7 +23,7 @@ use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{
-    BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
+    BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
 };
 use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
 use std::path::{Path, PathBuf};
@@ -117,7 +117,9 @@ impl<R: Runtime> Directories<R> {
             }
             // A corrupt partition may have bad sectors here, too. Its directory is kept, so the topic need not be
             // known.
-            Err(error) if error.kind == IoErrorKind::Device && suffix == DAMAGED_SUFFIX => None,
+            Err(error) if error.kind == IoErrorKind::Device && [DAMAGED_SUFFIX, OUTDATED_SUFFIX].contains(&suffix) => {
+                None
+            }
             Err(error) => return Err(StoreError::io("read the topic's id")(error)),
         };
         if found.is_some_and(|found| found != topic) {

@@ -592,11 +592,16 @@ fn a_replica_that_came_back_to_another_core_does_not_miss_its_old_segments() {
     });
 }
 
-/// The first core is gone, and so is the replica that its file lists. There was no election.
+/// The first core is gone, and so is the replica that its file lists. There was no election. A third core does not know its
+/// partitions yet, so it goes on copying the old list.
 #[test]
 fn a_replica_that_is_recreated_in_the_same_leader_epoch_has_its_own_list() {
     let (world, node) = filled(76);
     world.block_on(async {
+        let third = LogStore::open(node.runtime(), dying_options(2, &Fatals::default())).await.expect("opens");
+        for _ in 0..9 {
+            assert!(third.lists.try_write().await);
+        }
         let second = open_second(&node, 0, false).await;
         second.delete(id(0)).await.expect("deleted");
         second.begins_anew(id(0)).await;
@@ -605,6 +610,9 @@ fn a_replica_that_is_recreated_in_the_same_leader_epoch_has_its_own_list() {
         let mut records = batch_of(&[0], 100);
         batch::assign(&mut records, Offset(0), LeaderEpoch(0), None);
         second.append_fetched(id(0), LeaderEpoch(0), records.freeze()).await.expect("committed");
+        for _ in 0..9 {
+            assert!(third.lists.try_write().await);
+        }
     });
     restart(&node);
     world.block_on(async {

@@ -13,7 +13,7 @@ from random import Random
 from harness.faults.faults import FileKind, Harm
 
 # The node never reads these again, or only their size matters.
-UNUSED = re.compile(r"^(set-aside/|\.lock$)|-(damaged|delete|stray|truncated)/|\.deleted$|/reserve$")
+UNUSED = re.compile(r"^(set-aside/|\.lock$)|-(damaged|delete|outdated|stray|truncated)/|\.deleted$|/reserve$")
 # The first match decides.
 KINDS = (
     (r"^__cluster_metadata-0/log-", FileKind.METADATA_LOG),

@@ -25,6 +25,7 @@ FILES = {
     ".lock": None,
     "set-aside/1/000001.journal": None,
     "t-0.1f-damaged/00000000000000000000.log": None,
+    "t-0.1f-outdated/00000000000000000000.log": None,
 }
 OLD, NEW, PADDING = b"old", b"old and new", bytes(4096)
 

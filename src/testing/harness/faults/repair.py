@@ -83,7 +83,7 @@ class Repairs:
             raise NotRepaired("; ".join(wrong.values()))
         self._await_whole()
         nodes.damaged = None
-        for kept in (*nodes.data(node).glob("*-damaged"), *nodes.data(node).glob("set-aside")):
+        for kept in (*nodes.data(node).glob("*-damaged"), *nodes.data(node).glob("*-outdated"), *nodes.data(node).glob("set-aside")):
             shutil.rmtree(kept)
         self._say("  over: all replicas are equal and in sync")
 
