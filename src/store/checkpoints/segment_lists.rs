@@ -262,9 +262,11 @@ impl<R: Runtime> SegmentLists<R> {
         // Without a list, another shard's of an earlier replica would count.
         let epoch = Some(partition.spec.borrow().leader_epoch);
         let list = now.or_else(older);
-        // If this shard knows nothing about the replica, another file may still have its list.
-        let is_known = list.is_some() || partition.is_ready() || self.is_reset(id);
-        let generation = if is_known { self.generation.get() } else { 0 };
+        if list.is_some() || partition.is_ready() || self.is_reset(id) {
+            partition.is_listed.set(true);
+        }
+        // While this shard knows nothing about the replica, another file may still have its list.
+        let generation = if partition.is_listed.get() { self.generation.get() } else { 0 };
         Some((generation, list.unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() })))
     }
 

@@ -105,6 +105,8 @@ pub(super) struct Partition {
     pub(super) leaving: Cell<bool>,
     /// True if the directory stays when the partition is removed from the store.
     pub(super) keeps_directory: Cell<bool>,
+    /// True once this shard has had something to say about the partition in its [segment lists](crate::checkpoints::segment_lists).
+    pub(super) is_listed: Cell<bool>,
 }
 
 /// A broker may have tens of thousands of partitions, most of them idle, so their state must be small. The test
@@ -149,6 +151,7 @@ impl Partition {
             has_checkpoint: Cell::new(false),
             leaving: Cell::new(false),
             keeps_directory: Cell::new(false),
+            is_listed: Cell::new(false),
         }
     }
 

@@ -55,8 +55,8 @@ impl<R: Runtime> Directories<R> {
             return Err(ReadError::new(
                 ErrorCode::KafkaStorageError,
                 format!(
-                    "{} directories in {} contain corrupt files and have the suffix {DAMAGED_SUFFIX}, or outdated ones and \
-                     the suffix {OUTDATED_SUFFIX}: remove those that you do not need",
+                    "{} directories in {} have the suffix {DAMAGED_SUFFIX} or {OUTDATED_SUFFIX}: remove those that you \
+                     do not need",
                     kept.len(),
                     data_dir.display()
                 ),

@@ -628,6 +628,31 @@ fn a_replica_that_is_recreated_in_the_same_leader_epoch_has_its_own_list() {
     });
 }
 
+/// It has dropped the lists of all other partitions before it gets this one, and does not load it.
+#[test]
+fn a_core_hides_the_list_in_another_file_only_if_it_has_reset_the_replica() {
+    for is_reset in [false, true] {
+        let (world, node) = filled(78);
+        world.block_on(async {
+            let second = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
+            second.assignments_complete();
+            second.lists.read_once().await;
+            if is_reset {
+                second.lists.forget(id(0));
+            }
+            second.assign(spec(0, 0, small_config()));
+            // After the first write, it no longer counts as reset.
+            assert!(second.lists.try_write().await && second.lists.try_write().await);
+        });
+        restart(&node);
+        world.block_on(async {
+            let second = open_second(&node, 0, false).await;
+            second.lists.read_once().await;
+            assert_eq!(second.lists.saved(id(0)).expect("listed").bases.is_empty(), is_reset);
+        });
+    }
+}
+
 /// The first core has written its file more often than the second one, and does not write it again after the move.
 #[test]
 fn the_lists_of_a_core_outrank_those_of_the_core_that_has_handed_the_partition_over() {

@@ -60,7 +60,7 @@ with Cluster(*ONE, "coreline.journal.bytes=33554432", count=1) as cluster:
         figures.append(f"after {reader}, the cache grew by {cache} MiB and the process by {resident} MiB, with {faults} faults of the shard")
         is_right &= cache <= 24 and resident <= 96
     # For some seconds, the earlier readers may return. Until then, the pieces that the next one reads are kept for them, too.
-    until("the pieces of the readers that have left are freed", lambda: cached() <= without_readers + 1)
+    until(f"the pieces of the readers that have left are freed: {figures}", lambda: cached() <= without_readers + 1)
     cache, _, faults = growth(fall_behind)
     figures.append(f"for a slow consumer, it grew by {cache} MiB, with {faults // max(cache, 1)} faults per MiB")
     finish(is_right and 0 < cache <= 64 and faults <= FAULTS_PER_MIB_MAX * cache, "; ".join(figures))
