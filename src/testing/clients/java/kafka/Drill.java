@@ -291,6 +291,8 @@ public class Drill {
         await("a deleted topic stops", () -> mirror(0, "describe", "drill").contains("the topic was deleted at the source"));
         check(readAll(target, "doomed", "read_committed").size() == 30, "the stopped topic keeps its records");
         here.deleteTopics(List.of("doomed")).all().get();
+        // The mirror's last listing of the source may still have it, and `verify` would miss it here.
+        await("the mirror forgets the topic", () -> !mirror(0, "describe", "drill", "--json").contains("\"doomed\""));
     }
 
     static String setting(Admin admin, String topic, String key) throws Exception {
