@@ -36,6 +36,8 @@ class Capped(unittest.TestCase):
         print(f"\npeak resident memory: {peak_mib} MiB")
         self.assertLess(peak_mib, RESIDENT_MIB_MAX)
 
+    # The requests create topics with tens of thousands of partitions, and the proxy waits only 10 s for each change.
+    @pytest.mark.alone
     @pytest.mark.long(minutes=5)
     def test_requests_generated_from_the_description(self):
         self.http.produce("t", [1, 2], 0)

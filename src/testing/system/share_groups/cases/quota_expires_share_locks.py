@@ -44,8 +44,8 @@ with Cluster("coreline.journal.preallocate=off", "default.replication.factor=1",
     for _ in range(16):
         threading.Thread(target=work, daemon=True).start()
     time.sleep(20 if CONTROL else 100)
-    times, errors = collections.Counter(delivered), len(failed)
+    times, errors = collections.Counter(delivered), [str(error) for error in failed]
 again = sum(count > 1 for count in times.values())
 is_right = len(times) >= 4000 and not again and not errors
-print(("RIGHT: " if is_right else "WRONG: ") + f"{again} of {len(times)} records came more than once, and {errors} commits failed", flush=True)
+print(("RIGHT: " if is_right else "WRONG: ") + f"{again} of {len(times)} records came more than once, and {len(errors)} commits failed: {errors}", flush=True)
 os._exit(0 if is_right else 1)  # without waiting for the workers
