@@ -5,7 +5,7 @@
 //! | a core answers with older metadata than another one has told | [`CORES_CATCH_UP`] after the fault |
 //! | compaction gives a partition up, as in Kafka | the process that has met the fault ends |
 //! | a replica is set aside as corrupt | the same. Its directory stays |
-//! | a compacted replica is set aside as outdated | the end, if it was removed or replaced once, or its first copy was interrupted, or its server has lost files or got old ones back |
+//! | a compacted replica is set aside as outdated | the end, if it was removed or replaced once, or its leader epoch changed during its first copy, or its server has lost files or got old ones back |
 
 use crate::topics::ServerNumber;
 use coreline_io::Monotonic;

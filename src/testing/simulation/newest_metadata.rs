@@ -51,18 +51,6 @@ impl NewestMetadata {
                     state.coordinator_elected_at = polled_node().map(|(_, now)| now);
                 }
                 let old = std::mem::replace(&mut state.image, Arc::clone(&image));
-                for broker in old.brokers.keys().filter(|id| image.last_epoch_of(**id) != old.last_epoch_of(**id)) {
-                    for topic in old.topics() {
-                        let copied = topic
-                            .partitions
-                            .iter()
-                            .enumerate()
-                            .filter(|(_, p)| first_copies(p).any(|id| id == *broker));
-                        state
-                            .interrupted_copies
-                            .extend(copied.map(|(index, _)| (format!("{}-{index}", topic.name), *broker)));
-                    }
-                }
                 for (before, after) in image.changed_topics(&old) {
                     let Some((before, after)) = before.zip(after) else { continue };
                     for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
@@ -104,7 +92,7 @@ impl NewestMetadata {
         std::mem::take(&mut self.state().removed_replicas)
     }
 
-    /// Returns the new replicas whose leader epoch has changed, or whose broker has restarted, before they were in sync, since the last call.
+    /// Returns the new replicas whose leader epoch has changed before they were in sync, since the last call.
     pub(crate) fn take_interrupted_copies(&self) -> Vec<(String, BrokerId)> {
         std::mem::take(&mut self.state().interrupted_copies)
     }

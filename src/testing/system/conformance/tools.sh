@@ -55,9 +55,9 @@ echo "- property files"; properties=${TMPDIR:-/tmp}/$name-$$.properties
 printf 'client.id=probe\r\nrequest.timeout.ms=20000\r\n' > "$properties"
 [ -z "${CORELINE_COMMAND_CONFIG:-}" ] || cat "$CORELINE_COMMAND_CONFIG" >> "$properties" # of a secure broker
 k topics --list --command-config "$properties" | grep -c "^$name-v$"
-k console-consumer --topic $name-v --command-config "$properties" --command-property auto.offset.reset=earliest --max-messages 3 --timeout-ms 120000
+k console-consumer --topic $name-v --command-config "$properties" --command-property auto.offset.reset=earliest --max-messages 3 --timeout-ms 20000
 rm -f "$properties"
-echo "- several topics"; k console-consumer --include "$name-(h|v)" --from-beginning --max-messages 2001 --timeout-ms 120000 \
+echo "- several topics"; k console-consumer --include "$name-(h|v)" --from-beginning --max-messages 2001 --timeout-ms 20000 \
   --formatter org.apache.kafka.tools.consumer.NoOpMessageFormatter
 echo "- skipped records"; printf 'ab\n12345678\n' | tool console-producer --bootstrap-server "$b" --topic $name-s
 k console-consumer --topic $name-s --from-beginning --max-messages 2 --timeout-ms 20000 --skip-message-on-error \
