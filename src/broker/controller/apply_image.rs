@@ -90,6 +90,9 @@ pub async fn apply_image<R: Runtime>(
                         store.begins_anew(id).await;
                     }
                     store.assign(partition_spec(node, (topic, id), partition, log));
+                    if old.index == 0 && partition.adding.contains(&node) && !partition.is_candidate(node) {
+                        store.continues_first_copy(id);
+                    }
                 }
             }
             // A topic may have ten thousand partitions: let this core's connections run in between.

@@ -154,6 +154,14 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Records at startup that a reassignment is adding this replica, which has not been in sync yet. If neither the journal
+    /// nor a checkpoint knows it, the last process may have ended before it dealt with the files of an earlier replica.
+    pub fn continues_first_copy(&self, id: PartitionId) {
+        if !self.contents.holds(id) && !self.states.contains(id) {
+            self.damage.begins_anew(id);
+        }
+    }
+
     /// Makes the [deletion](Self::delete) that follows write a partition's records to its directory, and leave that as a
     /// [leftover](Self::leftovers).
     pub fn keep_directory(&self, id: PartitionId) {

@@ -77,6 +77,13 @@ impl<R: Runtime> Stores<R> {
         }
     }
 
+    /// See [`LogStore::continues_first_copy`]. Call this after [`Self::assign`], which finds the replica's store.
+    pub fn continues_first_copy(&self, id: PartitionId) {
+        if let Some((store, _)) = self.of(id) {
+            store.continues_first_copy(id);
+        }
+    }
+
     /// See [`LogStore::keep_directory`]. During a move between disks, two stores have the partition.
     pub fn keep_directory(&self, id: PartitionId) {
         self.all().for_each(|(store, _)| store.keep_directory(id));
