@@ -262,7 +262,7 @@ impl<R: Runtime> SegmentLists<R> {
         // Without a list, another shard's of an earlier replica would count.
         let epoch = Some(partition.spec.borrow().leader_epoch);
         let list = now.or_else(older);
-        if list.is_some() || partition.is_ready() || self.is_reset(id) {
+        if list.is_some() || self.is_reset(id) {
             partition.is_listed.set(true);
         }
         // While this shard knows nothing about the replica, another file may still have its list.

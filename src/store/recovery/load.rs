@@ -147,6 +147,7 @@ impl<R: Runtime> Loader<R> {
                 log.segments.loaded(self.partitions.next_generation());
                 log.segments.set_jitter_salt(partition.jitter_salt());
                 self.damage.forget(partition.id);
+                partition.is_listed.set(true);
                 let (role, known) = (partition.spec.borrow().role, self.high_watermarks.take(partition.id));
                 if role != Role::Alone {
                     log.recall_high_watermark(known);

@@ -653,6 +653,24 @@ fn a_core_hides_the_list_in_another_file_only_if_it_has_reset_the_replica() {
     }
 }
 
+/// A truncation takes the log out of memory, and the core's first write of its lists falls into that time.
+#[test]
+fn a_core_that_has_loaded_a_log_hides_the_list_in_another_file() {
+    let (world, node) = filled(79);
+    world.block_on(async {
+        let second = open_second(&node, 0, false).await;
+        let end = second.log(id(0)).load_local_offsets().await.expect("loads").log_end;
+        second.truncation.unload(&second.partitions.get_active(id(0)).expect("assigned"), end.0);
+        assert!(second.lists.try_write().await);
+    });
+    restart(&node);
+    world.block_on(async {
+        let second = open_second(&node, 0, false).await;
+        second.lists.read_once().await;
+        assert_eq!(second.lists.saved(id(0)).expect("listed").bases, [0_i64; 0]);
+    });
+}
+
 /// The first core has written its file more often than the second one, and does not write it again after the move.
 #[test]
 fn the_lists_of_a_core_outrank_those_of_the_core_that_has_handed_the_partition_over() {
