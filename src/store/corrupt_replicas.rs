@@ -39,6 +39,8 @@ pub(crate) struct Damage<R: Runtime> {
     replaced: RefCell<BTreeSet<PartitionId>>,
     /// New replicas that have not been loaded yet. A directory of theirs is left from an earlier assignment.
     new_replicas: RefCell<BTreeSet<PartitionId>>,
+    /// Replicas that the last process got, and may not have loaded. Their directories may as well be their own.
+    perhaps_new: RefCell<BTreeSet<PartitionId>>,
 }
 
 impl<R: Runtime> Damage<R> {
@@ -50,12 +52,23 @@ impl<R: Runtime> Damage<R> {
             failed_reads: RefCell::default(),
             replaced: RefCell::default(),
             new_replicas: RefCell::default(),
+            perhaps_new: RefCell::default(),
         })
     }
 
     /// Records that this node gets a replica which it has not had until now.
     pub(crate) fn begins_anew(&self, id: PartitionId) {
         self.new_replicas.borrow_mut().insert(id);
+    }
+
+    /// Records that the last process got this replica, and may not have loaded it.
+    pub(crate) fn may_be_new(&self, id: PartitionId) {
+        self.perhaps_new.borrow_mut().insert(id);
+    }
+
+    /// Returns true once after [`Self::may_be_new`].
+    pub(crate) fn take_perhaps_new(&self, id: PartitionId) -> bool {
+        self.perhaps_new.borrow_mut().remove(&id)
     }
 
     /// Returns true if the files of a partition are left from an earlier assignment. They need not make a whole log, although
@@ -133,6 +146,7 @@ impl<R: Runtime> Damage<R> {
         self.forget_damage(id);
         self.failed_reads.borrow_mut().remove(&id);
         self.new_replicas.borrow_mut().remove(&id);
+        self.perhaps_new.borrow_mut().remove(&id);
     }
 
     /// Waits for the next report.

@@ -154,11 +154,11 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Records at startup that a reassignment is adding this replica, which has not been in sync yet. If neither the journal
-    /// nor a checkpoint knows it, the last process may have ended before it dealt with the files of an earlier replica.
+    /// Records at startup that a reassignment is adding this replica, which is not in sync. If neither the journal nor a
+    /// checkpoint knows it, the last process may have ended before it dealt with the files of an earlier replica.
     pub fn continues_first_copy(&self, id: PartitionId) {
         if !self.contents.holds(id) && !self.states.contains(id) {
-            self.damage.begins_anew(id);
+            self.damage.may_be_new(id);
         }
     }
 

@@ -124,6 +124,12 @@ impl<R: Runtime> Loader<R> {
 
     async fn load_now(self: &Rc<Self>, partition: &Rc<Partition>) {
         let result = self.load_log(partition).await;
+        if matches!(result, Err(StoreError::Corrupt(_)))
+            && self.damage.take_perhaps_new(partition.id)
+            && self.directories.has_records_of_earlier_replica(partition.id).await
+        {
+            self.damage.begins_anew(partition.id);
+        }
         let queued = partition.with_phase(|phase| {
             let Phase::Loading(queued) = phase else { return None };
             let queued = std::mem::take(queued);
@@ -183,7 +189,9 @@ impl<R: Runtime> Loader<R> {
                 if error.is_damage() && !matches!(error, StoreError::Corrupt(_)) {
                     self.damage.disk_has_failed(partition.id);
                 }
-                let is_leftover = error.is_damage() && self.damage.has_leftovers(partition.id);
+                // Only a follower replaces its files without an operator.
+                let is_follower = partition.spec.borrow().role == Role::Follower;
+                let is_leftover = is_follower && error.is_damage() && self.damage.has_leftovers(partition.id);
                 if error.is_damage() && partition.spec.borrow().role != Role::Alone {
                     self.damage.found_damage(partition.id);
                 }

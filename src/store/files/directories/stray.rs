@@ -18,12 +18,13 @@ use crate::files::PartitionPath;
 use crate::files::directories::Directories;
 use crate::partition::Partition;
 use crate::types::StoreError;
-use coreline_formats::ids::TopicId;
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
+    parse_directory_aside,
 };
 use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
 use std::path::{Path, PathBuf};
@@ -63,6 +64,14 @@ impl<R: Runtime> Directories<R> {
                 self.options.data_dir.display()
             );
         }
+    }
+
+    /// Returns true if a stray directory has what the journal had of an earlier replica of a partition. That explains why the
+    /// directory which that replica has left is no whole log.
+    pub(crate) async fn has_records_of_earlier_replica(&self, id: PartitionId) -> bool {
+        let topic = partition_metadata::encode_id(id.topic);
+        let entries = self.rt.list_dir(&self.options.data_dir).await.unwrap_or_default();
+        entries.iter().any(|entry| parse_directory_aside(&entry.name, STRAY_SUFFIX) == Some((&topic, id.index.0)))
     }
 
     /// Renames a directory that has the name of `partition` but belongs to another topic, `found`.

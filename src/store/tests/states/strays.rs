@@ -250,39 +250,56 @@ fn the_incomplete_files_of_an_earlier_replica_are_stray_and_not_corrupt() {
     assert_eq!([has("-stray/"), has("-damaged/")], [true, false]);
 }
 
-/// The node has restarted between the reassignment and the first load. To see it fail, let `continues_first_copy` do
-/// nothing, or ignore the journal.
-#[test]
-fn after_a_restart_only_files_that_the_new_replica_has_not_used_are_stray() {
-    for is_used in [false, true] {
-        let (world, node) = world(82);
-        let fatals = Fatals::default();
-        world.block_on(async {
-            let store = open_as(&node, &fatals, Role::Leader, 1).await;
-            append(&store, 0..5).await;
-            store.shutdown().await.expect("closes");
-        });
+/// Returns whether the files of a first copy, which are no whole log after a restart, become `-stray` and `-damaged`.
+/// `was_here`: the node has had the partition before, and has started without it. `is_used`: the first copy has records.
+fn set_aside_after_a_restart(was_here: bool, is_used: bool) -> [bool; 2] {
+    let (world, node) = world(82);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Leader, 1).await;
+        append(&store, 0..5).await;
+        store.shutdown().await.expect("closes");
+    });
+    if was_here {
+        restart(&node);
+        world.block_on(async { append(&open_as(&node, &fatals, Role::Leader, 2).await, 5..6).await });
         restart(&node);
         world.block_on(async {
-            if is_used {
-                append(&open_as(&node, &fatals, Role::Leader, 2).await, 5..6).await;
-            } else {
-                open(&node, &fatals, 0, 0).await.shutdown().await.expect("closes");
-            }
+            let store = LogStore::open(node.runtime(), dying_options(0, &fatals)).await.expect("opens");
+            store.keep_unknown(|_| false);
+            store.assignments_complete();
+            store.remove_kept_aside(|_| true).await;
         });
-        restart(&node);
-        let directory = PathBuf::from(SimNode::DATA_DIR).join("topic0-0");
-        node.put_file(directory.join("log-start-offset-checkpoint"), b"0\n1\ntopic0 0 900\n");
-        world.block_on(async {
-            let store = open_as(&node, &fatals, Role::Follower, 3).await;
-            store.continues_first_copy(id(0));
-            store.log(id(0)).committed_end().await.expect_err("the files are no whole log");
-            store.log(id(0)).give_up_damaged(true);
-            store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
-        });
-        let has = |suffix: &str| paths(&node).iter().any(|path| path.contains(suffix));
-        assert_eq!([has("-stray/"), has("-damaged/")], [!is_used, is_used]);
     }
+    if is_used {
+        restart(&node);
+        world.block_on(async { append(&open_as(&node, &fatals, Role::Leader, 3).await, 5..6).await });
+    }
+    restart(&node);
+    let directory = PathBuf::from(SimNode::DATA_DIR).join("topic0-0");
+    node.put_file(directory.join("log-start-offset-checkpoint"), b"0\n1\ntopic0 0 900\n");
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Follower, 4).await;
+        store.continues_first_copy(id(0));
+        store.log(id(0)).committed_end().await.expect_err("the files are no whole log");
+        store.log(id(0)).give_up_damaged(true);
+        store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
+    });
+    let has = |suffix: &str| paths(&node).iter().any(|path| path.contains("/topic0-0.") && path.contains(suffix));
+    [has("-stray/"), has("-damaged/")]
+}
+
+/// To see it fail, let `continues_first_copy` do nothing.
+#[test]
+fn the_files_of_an_earlier_replica_are_stray_after_a_restart_too() {
+    assert_eq!(set_aside_after_a_restart(true, false), [true, false]);
+}
+
+/// To see it fail, let `has_records_of_earlier_replica` return true, or `continues_first_copy` ignore the journal.
+#[test]
+fn a_corrupt_first_copy_is_not_taken_for_an_earlier_replica() {
+    assert_eq!(set_aside_after_a_restart(false, false), [false, true], "after a graceful shutdown");
+    assert_eq!(set_aside_after_a_restart(true, true), [false, true], "after a crash");
 }
 
 /// The node may get the partition back while it is down. To see it fail, let a deletion note no change.
