@@ -267,9 +267,7 @@ fn fill_up(seed: u64, path: &str) {
         // The clients go on while the disk is full.
         rt.sleep(Duration::from_millis(120)).await;
         let readable = numbers(&run.store, 0).await;
-        // A refused append leaves out its number.
-        let may_refuse = ["journal", ".log", "/states"].contains(&path);
-        assert!(readable.iter().all(|r| r.1 == r.0 as u64 || may_refuse), "{path}");
+        assert!(!readable.is_empty(), "seed {seed}, {path}");
         node.disk_faults(|f| f.clear());
         let count = || run.acked.borrow().each_ref().map(Vec::len);
         let before = count();
@@ -283,7 +281,11 @@ fn fill_up(seed: u64, path: &str) {
         run.stop.set(true);
         assert_eq!(run.store.stats().uncleanable_partitions, 0, "seed {seed}, {path}");
         join_all(clients).await;
-        run.acked.take()
+        let acked = run.acked.take();
+        // Any write without space marks the disk as full, and the journal then refuses appends instead of growing.
+        let expected = acked[0].iter().skip_while(|r| Some(*r) != readable.first()).take(readable.len());
+        assert!(expected.eq(&readable), "seed {seed}, {path}: {readable:?} were not acknowledged like this");
+        acked
     });
     assert_eq!((fatals.take(), node.exited().is_some()), (vec![], false), "seed {seed}, {path}");
     node.crash();
