@@ -1,10 +1,10 @@
 //! Decides how many bytes a shard may be reading from a disk on which producers commit.
 //!
-//! Reads may double the latency of a commit, or add [`DELAY_MIN`] if that is more. Readers and heavy producers thus get about
+//! Reads may double the latency of a commit, or add `DELAY_MIN` if that is more. Readers and heavy producers thus get about
 //! half of the device each. The window shrinks after each commit that took longer, and grows slowly after each other one.
 //!
 //! The latency to compare with is that of commits without reads. It changes with the producers' load, so where readers never
-//! pause, it is probed: up to [`PROBES`] of every [`PERIOD`] commits run beside the smallest window.
+//! pause, it is probed: up to `PROBES` of every `PERIOD` commits run beside the smallest window.
 
 use std::time::Duration;
 
