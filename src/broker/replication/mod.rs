@@ -197,6 +197,10 @@ impl<R: Runtime> Replication<R> {
 
     /// Ends the lease and returns true if the core that checks this one has stopped: no new metadata can arrive.
     pub(crate) fn notice_missed_checks(&self) -> bool {
+        // In a cluster, the checks begin before the first request is served. A single node has none.
+        if self.shard.config.quorum.is_alone() {
+            return false;
+        }
         let mut checks = self.missed_checks.borrow_mut();
         let (was_known, has_stopped) = (checks.has_stopped(), checks.look(self.shard.runtime.now().since_start()));
         if has_stopped && !was_known {

@@ -10,7 +10,7 @@ pub struct MissedChecks {
     thresholds: Thresholds,
     /// The time of the last check.
     checked: Option<Duration>,
-    /// The time of the last check or look; `None` before the first check.
+    /// The time of the last check or look; `None` before the first of either.
     last: Option<Duration>,
     missed: Duration,
 }
@@ -35,9 +35,10 @@ impl MissedChecks {
     }
 
     /// Returns true if the checking core has stopped. One long gap between 2 looks is no proof: the whole process may have paused.
+    /// Checks must be due from the first look on, because the checking core may stop before its first check.
     pub fn look(&mut self, now: Duration) -> bool {
-        if let Some(last) = &mut self.last {
-            self.missed += now.saturating_sub(std::mem::replace(last, now)).min(self.thresholds.stopped() / 2);
+        if let Some(last) = self.last.replace(now) {
+            self.missed += now.saturating_sub(last).min(self.thresholds.stopped() / 2);
         }
         self.has_stopped()
     }
@@ -50,7 +51,11 @@ mod tests {
     #[test]
     fn only_checks_that_stay_away_while_this_core_runs_count() {
         let (mut checks, ms) = (MissedChecks::new(Thresholds::from_millis(250)), Duration::from_millis);
-        assert!((0..10).all(|n| !checks.look(ms(n * 500))), "nobody checks yet");
+        assert_eq!(
+            [3000, 3500, 4000, 4200].map(|at| checks.look(ms(at))),
+            [false, false, false, true],
+            "no first check"
+        );
         assert!(!checks.checked(ms(5000)));
         assert_eq!([5200, 60_000, 60_200].map(|at| checks.look(ms(at))), [false; 3], "a pause between 2 checks");
         checks.checked(ms(60_200));

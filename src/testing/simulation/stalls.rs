@@ -202,12 +202,12 @@ async fn move_to_core(cluster: &mut Cluster, server: ServerNumber, to_core: i32)
 /// Core 0 reports the stalls of its node, and the followers of another core still get their responses.
 #[test]
 fn a_leader_whose_core_0_stops_is_replaced_whichever_core_has_the_partition() {
-    for to_core in 0..2 {
+    // Without a rest, core 0 stops before it has ever checked the other one.
+    for (to_core, rest) in [(0, 1000), (1, 1000), (1, 0)] {
         with_brokers(async |cluster| {
             let leader = cluster.leader().await;
             move_to_core(cluster, leader, to_core).await;
-            // Only a core that has been checked misses the checks.
-            cluster.hosts.pass(ms(1000)).await;
+            cluster.hosts.pass(ms(rest)).await;
             cluster.write(5).await;
             write_through(cluster, Stall::StoppedCore(0), leader, Duration::ZERO).await;
         });
