@@ -146,7 +146,6 @@ impl<R: Runtime> Replicas<R> {
         match aside {
             Some(aside) if is_leftover => tracing::info!(target: LOGGER,
                 partition = %name,
-                cause = %partition.load_error.get().unwrap_or_default(),
                 "the files of an earlier replica are incomplete; fetching all records. They are kept in {}",
                 aside.display()
             ),
