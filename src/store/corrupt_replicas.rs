@@ -79,6 +79,7 @@ impl<R: Runtime> Damage<R> {
 
     /// Records that the disk cannot read the files of a partition, whatever they are.
     pub(crate) fn disk_has_failed(&self, id: PartitionId) {
+        self.perhaps_new.borrow_mut().remove(&id);
         self.new_replicas.borrow_mut().remove(&id);
     }
 

@@ -197,7 +197,7 @@ impl<R: Runtime> Replication<R> {
 
     /// Ends the lease and returns true if the core that checks this one has stopped: no new metadata can arrive.
     pub(crate) fn notice_missed_checks(&self) -> bool {
-        // In a cluster, the checks begin before the first request is served. A single node has none.
+        // In a cluster, the checks are due before the first request is served. A single node has none.
         if self.shard.config.quorum.is_alone() {
             return false;
         }

@@ -302,6 +302,18 @@ fn a_corrupt_first_copy_is_not_taken_for_an_earlier_replica() {
     assert_eq!(set_aside_after_a_restart(true, true), [false, true], "after a crash");
 }
 
+/// To see it fail, let `disk_has_failed` leave `perhaps_new` alone.
+#[test]
+fn a_first_copy_with_a_device_error_is_not_taken_for_an_earlier_replica() {
+    let (world, node) = world(83);
+    world.block_on(async {
+        let store = open_as(&node, &Fatals::default(), Role::Follower, 1).await;
+        store.continues_first_copy(id(0));
+        store.damage.disk_has_failed(id(0));
+        assert!(!store.damage.take_perhaps_new(id(0)));
+    });
+}
+
 /// The node may get the partition back while it is down. To see it fail, let a deletion note no change.
 #[test]
 fn the_next_checkpoint_is_without_a_deleted_partition() {
