@@ -268,10 +268,9 @@ fn fill_up(seed: u64, path: &str) {
         rt.sleep(Duration::from_millis(120)).await;
         let readable = numbers(&run.store, 0).await;
         assert!(!readable.is_empty(), "seed {seed}, {path}");
-        // A flush without space marks the disk as full, and the journal then refuses appends instead of growing. A compaction
-        // must not hold up other partitions. A refused append leaves out its number.
-        let is_of_cleaner = [".cleaned", "compaction.swap", "cleaner-offset-checkpoint"].contains(&path);
-        assert!(!is_of_cleaner || readable.iter().all(|r| r.1 == r.0 as u64), "seed {seed}, {path}");
+        // A refused append leaves out its number.
+        let may_refuse = ["journal", ".log", "/states"].contains(&path);
+        assert!(readable.iter().all(|r| r.1 == r.0 as u64 || may_refuse), "{path}");
         node.disk_faults(|f| f.clear());
         let count = || run.acked.borrow().each_ref().map(Vec::len);
         let before = count();

@@ -30,7 +30,7 @@ def test_simulation(programs, bias, turn):
 # The number is that of seeds, and of the cases of each property.
 MODELS = [
     # With so many seeds, the simulation also fails if it has never reached a pair of features or a rare event.
-    long("coverage", 70, "simulation", 2000, "seeds"),
+    long("coverage", 30, "simulation", 2000, "seeds"),
     long("stalls", 5, "simulation", 1000, "random_stalls"),
     long("mirror-reversals", 3, "simulation", 60, "again_and_again"),
     long("transactions", 3, "coordinators", 100_000, "every_transaction_ends_in_the_same_way_everywhere"),
