@@ -176,21 +176,30 @@ fn a_full_disk_refuses_writes_serves_reads_and_resumes() {
     }
 }
 
-/// Parts of the paths of files that the store writes. In each run the disk has no room for one of them.
-const WRITTEN: [&str; 12] = [
-    "journal",
-    "/states",
-    ".log",
+// Parts of the paths of files that the store writes. In each run the disk has no room for one of them.
+/// The test allows refused appends while one of these cannot be written.
+const OF_APPENDS: [&str; 3] = ["journal", "/states", ".log"];
+/// A flush writes these, so the journal fills up while one of them cannot be written.
+const OF_FLUSHES: [&str; 6] = [
     ".index",
     ".timeindex",
     ".snapshot",
     "leader-epoch-checkpoint",
     "partition.metadata",
     "log-start-offset-checkpoint",
-    ".cleaned",
-    "compaction.swap",
-    "cleaner-offset-checkpoint",
 ];
+const OF_CLEANER: [&str; 3] = [".cleaned", "compaction.swap", "cleaner-offset-checkpoint"];
+
+/// The journal during the time in which the disk is full.
+#[derive(Clone, Copy, PartialEq)]
+enum Journal {
+    /// It has 3 files of 128 KiB.
+    Small,
+    /// It has 16 files. The clients write at most 3 blocks in a millisecond, so these last 170 ms without any flush.
+    Ample,
+    /// It is small, and the disk stays full until an append is refused.
+    UsedUp,
+}
 
 /// Clients of three partitions. Partition 1 is compacted, and partition 2 gets its first batch when the disk is already
 /// full.
@@ -198,11 +207,13 @@ struct FullDisk {
     store: Store,
     /// Offset and number of the acknowledged records of each partition.
     acked: RefCell<[Vec<(i64, u64)>; 3]>,
+    /// At the first refusal: whether the journal lacked a free file, and how many bytes it held.
+    refused_at: Cell<Option<(bool, u64)>>,
     stop: Cell<bool>,
 }
 
 impl FullDisk {
-    async fn begin(node: &SimNode, fatals: &Fatals, epoch: i32) -> Store {
+    async fn begin(node: &SimNode, fatals: &Fatals, epoch: i32, journal: Journal) -> Store {
         let config = |n: u32| LogConfig {
             compacted: n == 1,
             min_cleanable_dirty_ratio: Ratio::new(0.0),
@@ -210,7 +221,11 @@ impl FullDisk {
             max_message_bytes: 20_000,
             ..small_config()
         };
-        open_cleaning(node, fatals, (0..3).map(|n| spec(n, epoch, config(n)))).await
+        let mut options = cleaning_options(fatals);
+        if journal == Journal::Ample {
+            options.journal_files = 16;
+        }
+        open_assigned(node, options, (0..3).map(|n| spec(n, epoch, config(n)))).await
     }
 
     async fn client(self: Rc<Self>, rt: SimRuntime, n: u32) {
@@ -222,7 +237,12 @@ impl FullDisk {
             let batch = BytesMut::from(&builder.build(Offset(0), LeaderEpoch(-1))[..]);
             match self.store.append(id(n), batch, LOCAL).await {
                 Ok(appended) => self.acked.borrow_mut()[n as usize].push((appended.base_offset.0, number)),
-                Err(error) => assert_eq!(error.code, ErrorCode::KafkaStorageError, "{error}"),
+                Err(error) => {
+                    assert_eq!(error.code, ErrorCode::KafkaStorageError, "{error}");
+                    let journal = &self.store.journal;
+                    self.refused_at
+                        .set(self.refused_at.get().or(Some((journal.needs_free_file(), journal.held_bytes()))));
+                }
             }
             number += 1;
             rt.sleep(Duration::from_millis(1)).await;
@@ -250,13 +270,14 @@ async fn numbers(store: &Store, n: u32) -> Vec<(i64, u64)> {
 }
 
 /// Lets clients write while the disk has no room for one kind of file, and checks what they were told.
-fn fill_up(seed: u64, path: &str) {
+fn fill_up(seed: u64, path: &str, journal: Journal) {
     let (world, node) = world(seed);
     let fatals = Fatals::default();
     let acked = world.block_on(async {
         let rt = node.runtime();
-        let store = FullDisk::begin(&node, &fatals, 0).await;
-        let run = Rc::new(FullDisk { store, acked: RefCell::default(), stop: Cell::new(false) });
+        let store = FullDisk::begin(&node, &fatals, 0, journal).await;
+        let run =
+            Rc::new(FullDisk { store, acked: RefCell::default(), refused_at: Cell::new(None), stop: Cell::new(false) });
         let spawn = |n| rt.spawn(TaskGroup::Requests, "client", run.clone().client(rt.clone(), n));
         let mut clients = vec![spawn(0), spawn(1)];
         rt.sleep(Duration::from_millis(60)).await;
@@ -266,11 +287,22 @@ fn fill_up(seed: u64, path: &str) {
         until_hit(&node).await;
         // The clients go on while the disk is full.
         rt.sleep(Duration::from_millis(120)).await;
+        if journal == Journal::UsedUp {
+            let deadline = rt.now().since_start() + Duration::from_secs(30);
+            while run.refused_at.get().is_none() {
+                assert!(rt.now().since_start() < deadline, "seed {seed}, {path}: no append was refused");
+                rt.sleep(Duration::from_millis(20)).await;
+            }
+            // A file ends when the next group does not fit into it.
+            let is_used_up = |(lacks_file, held)| lacks_file && held >= 3 * ((128 - 20) << 10);
+            let at = run.refused_at.get();
+            assert!(at.is_some_and(is_used_up), "seed {seed}, {path}: refused although the journal had room: {at:?}");
+        }
         let readable = numbers(&run.store, 0).await;
         assert!(!readable.is_empty(), "seed {seed}, {path}");
         // A refused append leaves out its number.
-        let may_refuse = ["journal", ".log", "/states"].contains(&path);
-        assert!(readable.iter().all(|r| r.1 == r.0 as u64 || may_refuse), "{path}");
+        let may_refuse = OF_APPENDS.contains(&path) || journal == Journal::UsedUp;
+        assert!(readable.iter().all(|r| r.1 == r.0 as u64 || may_refuse), "seed {seed}, {path}");
         node.disk_faults(|f| f.clear());
         let count = || run.acked.borrow().each_ref().map(Vec::len);
         let before = count();
@@ -284,6 +316,7 @@ fn fill_up(seed: u64, path: &str) {
         run.stop.set(true);
         assert_eq!(run.store.stats().uncleanable_partitions, 0, "seed {seed}, {path}");
         join_all(clients).await;
+        assert!(may_refuse || run.refused_at.get().is_none(), "seed {seed}, {path}: an append was refused");
         let acked = run.acked.take();
         let expected = acked[0].iter().skip_while(|r| Some(*r) != readable.first()).take(readable.len());
         assert!(expected.eq(&readable), "seed {seed}, {path}: {readable:?} were not acknowledged like this");
@@ -293,7 +326,7 @@ fn fill_up(seed: u64, path: &str) {
     node.crash();
     node.restart();
     world.block_on(async {
-        let store = FullDisk::begin(&node, &fatals, 1).await;
+        let store = FullDisk::begin(&node, &fatals, 1, journal).await;
         for n in 0..3_u32 {
             let found = numbers(&store, n).await;
             let start = store.log(id(n)).load_local_offsets().await.expect("loaded").log_start.0;
@@ -303,13 +336,23 @@ fn fill_up(seed: u64, path: &str) {
                 |r: &&(i64, u64)| n != 1 || acked.iter().rev().find(|l| l.1 % 256 % 3 == r.1 % 256 % 3) == Some(*r);
             let missing = acked.iter().filter(|r| r.0 >= start).filter(last).find(|r| !found.contains(r));
             assert_eq!(missing, None, "seed {seed}, {path}, partition {n}: {found:?}");
+            let refused = found.iter().find(|r| !acked.contains(r));
+            assert_eq!(refused, None, "seed {seed}, {path}, partition {n}: this record was not acknowledged");
         }
     });
 }
 
 #[test]
 fn the_disk_fills_up_in_the_middle_of_each_write_and_nothing_is_lost() {
-    run_seeds(1, |seed| WRITTEN.iter().for_each(|path| fill_up(seed, path)));
+    run_seeds(1, |seed| {
+        OF_APPENDS.iter().chain(&OF_CLEANER).for_each(|path| fill_up(seed, path, Journal::Small));
+        OF_FLUSHES.iter().for_each(|path| fill_up(seed, path, Journal::Ample));
+    });
+}
+
+#[test]
+fn the_disk_fills_up_until_the_journal_is_used_up_and_appends_are_refused() {
+    run_seeds(1, |seed| OF_FLUSHES.iter().for_each(|path| fill_up(seed, path, Journal::UsedUp)));
 }
 
 #[test]

@@ -111,8 +111,19 @@ pub(super) async fn open_cleaning(
     fatals: &Fatals,
     partitions: impl IntoIterator<Item = PartitionSpec>,
 ) -> Store {
+    open_assigned(node, cleaning_options(fatals), partitions).await
+}
+
+pub(super) fn cleaning_options(fatals: &Fatals) -> StoreOptions {
     let cleaner = CleanerOptions { backoff: Duration::from_millis(2), ..CleanerOptions::default() };
-    let options = StoreOptions { cleaner, ..dying_options(0, fatals) };
+    StoreOptions { cleaner, ..dying_options(0, fatals) }
+}
+
+pub(super) async fn open_assigned(
+    node: &SimNode,
+    options: StoreOptions,
+    partitions: impl IntoIterator<Item = PartitionSpec>,
+) -> Store {
     let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
     partitions.into_iter().for_each(|partition| store.assign(partition));
     store.assignments_complete();
