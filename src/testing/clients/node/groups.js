@@ -1,6 +1,7 @@
-// Runs consumer groups of kafkajs against a broker: node groups.js HOST:PORT.
+// Runs consumer groups of kafkajs against a broker: node groups.js HOST:PORT coreline|kafka.
 // Prints what a user observes, which must be the same on every broker.
 const { Kafka, logLevel } = require('kafkajs')
+const { createTopics } = require('./topics')
 const kafka = new Kafka({ clientId: 'js', brokers: [process.argv[2]], logLevel: logLevel.NOTHING })
 const say = (...words) => console.log(...words)
 const until = async (what, condition) => {
@@ -13,7 +14,7 @@ const until = async (what, condition) => {
 const main = async () => {
   const admin = kafka.admin()
   await admin.connect()
-  await admin.createTopics({ topics: [{ topic: 'cgjs', numPartitions: 4 }] })
+  await createTopics(admin, process.argv[3], [{ topic: 'cgjs', numPartitions: 4 }])
   const producer = kafka.producer()
   await producer.connect()
   // If one partition of a new topic is not ready, the client sends the records of all others again, too.

@@ -2,6 +2,7 @@
 // Prints what a user observes, which must be the same on every broker. The program does not read records back:
 // consumers of kafkajs need a group, and `groups.js` covers groups.
 const { Kafka, CompressionTypes, logLevel } = require('kafkajs')
+const { createTopics } = require('./topics')
 
 const kafka = new Kafka({ clientId: 'conformance', brokers: [process.argv[2]], logLevel: logLevel.NOTHING, retry: { retries: 3 } })
 const say = (...words) => console.log(words.map((w) => (typeof w === 'string' ? w : JSON.stringify(w))).join(' '))
@@ -17,7 +18,7 @@ const attempt = async (what, action) => {
 async function main() {
   const admin = kafka.admin()
   await admin.connect()
-  await attempt('create', () => admin.createTopics({ topics: [{ topic: 'js-a', numPartitions: 3 }, { topic: 'js-b', numPartitions: 1 }] }))
+  await attempt('create', () => createTopics(admin, process.argv[3], [{ topic: 'js-a', numPartitions: 3 }, { topic: 'js-b', numPartitions: 1 }]))
   await attempt('create again', () => admin.createTopics({ topics: [{ topic: 'js-a', numPartitions: 3 }] }))
   await attempt('create invalid', () => admin.createTopics({ topics: [{ topic: 'js a', numPartitions: 3 }] }))
   await attempt('topics', async () => (await admin.listTopics()).filter((t) => t.startsWith('js-')).sort())

@@ -1,6 +1,7 @@
-// Runs transactions of kafkajs against a broker: node transactions.js HOST:PORT.
+// Runs transactions of kafkajs against a broker: node transactions.js HOST:PORT coreline|kafka.
 // Prints what a user observes, which must be the same on every broker.
 const { Kafka, logLevel } = require('kafkajs')
+const { createTopics } = require('./topics')
 const kafka = new Kafka({ clientId: 'js', brokers: [process.argv[2]], logLevel: logLevel.NOTHING })
 const say = (...words) => console.log(...words)
 const attempt = async (what, action) => {
@@ -42,7 +43,7 @@ const read = async (topic, partitions, readUncommitted, last) => {
 const main = async () => {
   const admin = kafka.admin()
   await admin.connect()
-  await admin.createTopics({ topics: [{ topic: 'tjs-out', numPartitions: 2 }, { topic: 'tjs-in', numPartitions: 1 }] })
+  await createTopics(admin, process.argv[3], [{ topic: 'tjs-out', numPartitions: 2 }, { topic: 'tjs-in', numPartitions: 1 }])
   await until('the topics', () => Promise.all(['tjs-out', 'tjs-in'].map((t) => admin.fetchTopicOffsets(t))).then(() => true, () => false))
   const offset = async () => (await admin.fetchOffsets({ groupId: 'tjs-group', topics: ['tjs-in'] }))[0].partitions[0].offset
   // On a new broker, the coordinator of the group is not there at once, and kafkajs does not repeat commits in transactions.

@@ -92,6 +92,10 @@ class Topic:
         [self.leader] = [f"{each['Host']}:{each['Port']}" for each in found["Brokers"] if each["NodeId"] == leader]
         eventually("the partition", self.read, lambda got: got["ErrorCode"] == 0)
 
+    def await_unknown(self, address):
+        describe = lambda: once(address, "Metadata", 12, Topics=[{"Name": self.name}], AllowAutoTopicCreation=False)["Topics"][0]
+        eventually("the deletion", describe, lambda got: got["ErrorCode"] == 3)
+
     def write(self, records, transaction=None):
         topics = [{"Name": self.name, "PartitionData": [{"Index": 0, "Records": records}]}]
         send = lambda: once(self.leader, "Produce", 12, TransactionalId=transaction, Acks=-1, TimeoutMs=30000, TopicData=topics)
@@ -305,6 +309,9 @@ def deleted_records(say):
     say("rest", a.take(4), a.ack((0, 1, ACCEPT)), a.ack((4, 7, ACCEPT)))
     say(group.reaches(8, 0))
     once(ADDRESS, "DeleteTopics", 6, Topics=[{"Name": group.topic.name}], TimeoutMs=30000)
+    if not IS_CORELINE:
+        # Kafka's group coordinator retries for longer than we wait if it still knows the topic, and its share coordinator does not.
+        group.topic.await_unknown(group.coordinator)
     say("topic deleted", eventually("no offsets", group.offsets, lambda got: got == (0, [])))
     group.topic = Topic(group.topic.name)
     group.topic.fill(2)
