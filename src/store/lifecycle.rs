@@ -178,6 +178,11 @@ impl<R: Runtime> Lifecycle<R> {
         error
     }
 
+    /// As [`Self::directory_failed`], but a missing directory is a fault of its partition, not of the device.
+    pub(crate) fn partition_file_failed(&self, error: IoError) -> IoError {
+        if error.kind == IoErrorKind::NotFound { error } else { self.directory_failed(error) }
+    }
+
     /// Stops the store after a failed sync: any of the writes that it covered may be lost. Returns the error.
     pub(crate) fn sync_failed(&self, error: IoError) -> IoError {
         self.die(FatalReason::SegmentSync, &error);

@@ -31,7 +31,7 @@ use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_offset_index
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
-use coreline_io::{File, IoErrorKind, Runtime};
+use coreline_io::{File, IoError, IoErrorKind, Runtime};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -266,7 +266,7 @@ impl<R: Runtime> Truncation<R> {
             0 => gone.push(dir.join(CHECKPOINT_FILE)),
             removed_end => {
                 let checkpoint = CleanerCheckpoint { compacted_end: 0, removed_end };
-                self.files.write_cleaner_checkpoint(partition, checkpoint).await.map_err(read_failed)?;
+                self.files.write_cleaner_checkpoint(partition, checkpoint).await.map_err(|e| self.change_failed(e))?;
             }
         }
         // The snapshots go before the batches: a load takes a snapshot after the log's end for a sign of corruption.
@@ -282,7 +282,7 @@ impl<R: Runtime> Truncation<R> {
             let removed = guard.remove(&path).await;
             self.files.forget(&path);
             match removed {
-                Err(error) if error.kind != IoErrorKind::NotFound => return Err(read_failed(error)),
+                Err(error) if error.kind != IoErrorKind::NotFound => return Err(self.change_failed(error)),
                 _ => {}
             }
         }
@@ -292,7 +292,11 @@ impl<R: Runtime> Truncation<R> {
         file.truncate(position).await.map_err(|e| read_failed(self.lifecycle.write_failed(e)))?;
         file.sync_data().await.map_err(|e| read_failed(self.lifecycle.sync_failed(e)))?;
         let text = epochs.encode();
-        guard.write_atomic(&dir.join(EPOCHS_FILE), text.as_bytes()).await.map_err(read_failed)
+        guard.write_atomic(&dir.join(EPOCHS_FILE), text.as_bytes()).await.map_err(|e| self.change_failed(e))
+    }
+
+    fn change_failed(&self, error: IoError) -> ReadError {
+        read_failed(self.lifecycle.partition_file_failed(error))
     }
 
     /// Removes the batches from `offset` on, which begin at byte `position`, from the indexes of a segment. Without the
@@ -321,7 +325,7 @@ impl<R: Runtime> Truncation<R> {
             self.files.forget(&path);
             let written = guard.write_atomic(&path, &index[..kept]).await;
             self.files.forget(&path);
-            written.map_err(read_failed)?;
+            written.map_err(|e| self.change_failed(e))?;
         }
         Ok(())
     }

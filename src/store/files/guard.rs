@@ -215,7 +215,8 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
     /// segment lists, only the first segment can be checked afterwards.
     pub(crate) async fn mark_rewritten(&self) -> IoResult<()> {
         let number = self.files.rt.next_u64().clamp(1, u64::MAX - 1);
-        self.write_atomic(&self.dir().join(REWRITTEN_FILE), format!("{number:016x}\n").as_bytes()).await?;
+        let written = self.write_atomic(&self.dir().join(REWRITTEN_FILE), format!("{number:016x}\n").as_bytes()).await;
+        written.map_err(|error| self.files.lifecycle.partition_file_failed(error))?;
         self.files.lists.set_rewrite(self.partition.id, number);
         Ok(())
     }

@@ -84,7 +84,7 @@ impl<R: Runtime> PartitionFiles<R> {
     }
 
     /// Makes names in the data directory durable that changed before the call. One sync serves many calls, because the
-    /// deletion of a topic may rename thousands of directories.
+    /// deletion of a topic may rename thousands of directories. If it fails, the store has stopped.
     pub(crate) async fn sync_names(self: &Rc<Self>) -> Result<(), StoreError> {
         let (sender, receiver) = oneshot();
         self.shared_io.names.push((), sender);
@@ -93,6 +93,7 @@ impl<R: Runtime> PartitionFiles<R> {
             drop(self.rt.spawn(TaskGroup::Requests, "sync names", async move {
                 while let Some((_, senders)) = this.shared_io.names.next_group(usize::MAX) {
                     let synced = this.rt.sync_dir(&this.options.data_dir).await;
+                    let synced = synced.map_err(|error| this.lifecycle.sync_failed(error));
                     let told =
                         |error: &IoError| IoError::new("sync the data directory", io::Error::other(error.to_string()));
                     for sender in senders {

@@ -64,7 +64,7 @@ impl<R: Runtime> Replicas<R> {
         }
         check_role(partition, leader_epoch)?;
         self.rt.create_dir_all(&aside.directory).await.map_err(read_failed)?;
-        self.rt.sync_dir(data_dir).await.map_err(read_failed)?;
+        self.rt.sync_dir(data_dir).await.map_err(|e| read_failed(self.lifecycle.sync_failed(e)))?;
         loop {
             let offset = aside.end;
             check_role(partition, leader_epoch)?;
@@ -92,7 +92,10 @@ impl<R: Runtime> Replicas<R> {
             let headers: Vec<_> = batch::batches(&file).map_while(Result::ok).map(|(header, _)| header).collect();
             let Some((first, last)) = headers.first().zip(headers.last()) else { return Ok(aside) };
             let path = aside.directory.join(file_name(first.base_offset.0, FileKind::Log));
-            self.rt.write_large_file_atomic(&path, file).await.map_err(read_failed)?;
+            self.rt
+                .write_large_file_atomic(&path, file)
+                .await
+                .map_err(|e| read_failed(self.lifecycle.partition_file_failed(e)))?;
             aside.records += headers.iter().map(|header| u64::from(header.record_count.unsigned_abs())).sum::<u64>();
             aside.end = last.next_offset();
         }

@@ -356,6 +356,61 @@ fn the_disk_fills_up_until_the_journal_is_used_up_and_appends_are_refused() {
 }
 
 #[test]
+fn a_failed_write_or_sync_of_the_note_before_a_compaction_ends_the_process() {
+    for op in [DiskOp::Write, DiskOp::Sync] {
+        let (world, node) = world(4);
+        let fatals = Fatals::default();
+        node.disk_faults(|f| f.fail_every(op, "segments-rewritten"));
+        world.block_on(async {
+            let rt = node.runtime();
+            let store = FullDisk::begin(&node, &fatals, 0, Journal::Small).await;
+            let run = FullDisk {
+                store: store.clone(),
+                acked: RefCell::default(),
+                refused_at: Cell::new(None),
+                stop: Cell::new(false),
+            };
+            drop(rt.spawn(TaskGroup::Requests, "client", Rc::new(run).client(rt.clone(), 1)));
+            while node.exited().is_none() {
+                assert_eq!(store.stats().uncleanable_partitions, 0, "{op:?}");
+                world.handle().sleep(Duration::from_millis(1)).await;
+            }
+        });
+        assert_eq!(fatals.take(), [FatalReason::Directory], "{op:?}");
+    }
+}
+
+#[test]
+fn a_failed_write_during_a_truncation_ends_the_process() {
+    for path in ["segments-rewritten", ".index", "leader-epoch-checkpoint"] {
+        let (world, node) = world(4);
+        let fatals = Fatals::default();
+        world.block_on(async {
+            let store = open(&node, &fatals, 1, 0).await;
+            for n in 0..40 {
+                append(&store, &[n], 4000).await.expect("acked");
+            }
+            flush(&store, id(0)).await;
+            node.disk_faults(|f| f.fail_every(DiskOp::Write, path));
+            run_task(&node, async move { store.truncation.truncate(id(0), Offset(3)).await }).await;
+        });
+        assert_eq!(fatals.take(), [FatalReason::Directory], "{path}");
+    }
+}
+
+#[test]
+fn a_failed_sync_of_the_data_directory_ends_the_process() {
+    let (world, node) = world(4);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open(&node, &fatals, 0, 0).await;
+        node.disk_faults(|f| f.fail_every(DiskOp::Sync, ""));
+        run_task(&node, async move { store.files.sync_names().await }).await;
+    });
+    assert_eq!(fatals.take(), [FatalReason::SegmentSync]);
+}
+
+#[test]
 fn an_unreadable_segment_is_an_error_of_its_partition_only() {
     let (world, node) = world(4);
     let fatals = Fatals::default();
