@@ -24,7 +24,7 @@ pub(crate) const HEAD_WITH_PACKS: &[u8; 4] = b"CBH2";
 pub(crate) const INDEX: &[u8; 4] = b"CBI1";
 
 pub(crate) fn seal(magic: &[u8; 4], value: &impl Serialize) -> Bytes {
-    sealed::seal(magic, |out| *out = postcard::to_extend(value, std::mem::take(out)).expect("a vector grows"))
+    sealed::seal(magic, |out| postcard::to_extend(value, out).expect("a vector grows"))
 }
 
 pub(crate) fn unseal<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Result<T, Malformed> {

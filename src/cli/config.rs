@@ -41,7 +41,6 @@ struct SettingsArgs {
 }
 
 /// Runs the command. The exit code is 0, or that of `coreline start` with invalid settings.
-#[must_use]
 pub fn run(args: &ConfigArgs) -> ExitCode {
     let invalid = ExitCode::from(ExitReason::Configuration.code());
     let print = |text: String| super::finish(Ok((text, true)));

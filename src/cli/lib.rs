@@ -220,7 +220,6 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
 
 /// Runs the command line. The exit code is 0, or 1 if a command failed; `start`, `config`, `log` and `apply` have more exit codes,
 /// which `src/docs/troubleshooting.md` lists.
-#[must_use]
 pub fn main() -> ExitCode {
     log_messages::to_stderr();
     let mut words = std::env::args_os().peekable();

@@ -49,7 +49,6 @@ fn parse_change(text: &str) -> Result<(String, String), String> {
 type Levels = BTreeMap<String, String>;
 
 /// Runs the command. It prints the levels after the change.
-#[must_use]
 pub fn run(args: &LogLevelArgs) -> ExitCode {
     let nodes = args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker));
     crate::finish_with_problems(nodes.map(|mut nodes| {

@@ -222,7 +222,6 @@ impl Registry {
 }
 
 /// Runs the command. The exit code is 1 if it failed, or if a schema does not fit.
-#[must_use]
 pub fn run(args: &SchemaArgs) -> ExitCode {
     crate::finish(execute(args))
 }

@@ -114,7 +114,6 @@ fn fail(reason: ExitReason, message: &str) -> ExitCode {
 }
 
 /// Runs the node until a signal stops it.
-#[must_use]
 pub fn run(args: &StartArgs) -> ExitCode {
     // Before the first message: after a restart, standard error may still be the pipe that the last process has filled.
     let code = match standard_error::write_in_background() {

@@ -50,7 +50,6 @@ pub struct StatusArgs {
 }
 
 /// Runs the command. The exit code is 0 if the cluster works.
-#[must_use]
 pub fn run(args: &StatusArgs) -> ExitCode {
     crate::finish(match gather(args) {
         Ok(status) => {

@@ -33,11 +33,11 @@ fn encoding(text: &[u8]) -> (Encoding, usize) {
 }
 
 fn decode_utf16(bytes: &[u8], encoding: Encoding) -> String {
-    let unit = |pair: &[u8]| match encoding {
-        Encoding::Utf16Be => u16::from_be_bytes([pair[0], pair[1]]),
-        _ => u16::from_le_bytes([pair[0], pair[1]]),
+    let unit = |pair: &[u8; 2]| match encoding {
+        Encoding::Utf16Be => u16::from_be_bytes(*pair),
+        _ => u16::from_le_bytes(*pair),
     };
-    let decoded = char::decode_utf16(bytes.chunks_exact(2).map(unit));
+    let decoded = char::decode_utf16(bytes.as_chunks().0.iter().map(unit));
     decoded.map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
 }
 

@@ -107,7 +107,7 @@ pub fn parse_time(text: &str) -> Option<i64> {
 /// Does the same, but takes no number: somebody may mean a year.
 pub fn parse_date_time(text: &str) -> Option<i64> {
     let text = text.trim();
-    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
     text.parse::<Timestamp>().ok().or_else(in_utc).map(Timestamp::as_millisecond)
 }
 

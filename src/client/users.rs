@@ -26,7 +26,7 @@ pub type DescribedUser = (String, Result<Credentials, (i16, Option<String>)>);
 /// Returns the credentials of those of these users that exist; of all users if none is named.
 pub fn credentials_of(client: &mut Client, names: &[String]) -> Result<Vec<DescribedUser>, Trouble> {
     let users = names.iter().map(|name| UserName::default().with_name(str_bytes(name))).collect();
-    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users).filter(|_| !names.is_empty()));
+    let request = DescribeUserScramCredentialsRequest::default().with_users((!names.is_empty()).then_some(users));
     let response = client.call(&request)?;
     check_code(response.error_code, response.error_message.as_ref())?;
     let existing = response.results.iter().filter(|found| found.error_code != ErrorCode::ResourceNotFound.code());

@@ -72,7 +72,7 @@ impl RateLimiter {
             let owed = price(u128::from(paid_at.saturating_sub(now)) * u128::from(old.max(1)), bytes_per_second);
             Some(if owed == 0 { 0 } else { now.saturating_add(owed) })
         };
-        _ = self.paid_at.fetch_update(Relaxed, Relaxed, convert);
+        _ = self.paid_at.try_update(Relaxed, Relaxed, convert);
     }
 
     /// Returns when all bytes so far are paid for.
@@ -92,7 +92,7 @@ impl RateLimiter {
         let rate = self.rate();
         let (price, now) = (price(u128::from(bytes) * NANOS_PER_SECOND, rate), nanos(now));
         let add = |paid_at: u64| (price > 0).then(|| paid_at.max(now).saturating_add(price));
-        let (Ok(before) | Err(before)) = self.paid_at.fetch_update(Relaxed, Relaxed, add);
+        let (Ok(before) | Err(before)) = self.paid_at.try_update(Relaxed, Relaxed, add);
         let begins_in = if rate == 0 { Duration::MAX } else { Duration::from_nanos(before.saturating_sub(now)) };
         Turn { begins_in, ends_in: begins_in.saturating_add(Duration::from_nanos(price)) }
     }
@@ -102,7 +102,7 @@ impl RateLimiter {
         let rate = self.rate();
         let (price, now) = (price(u128::from(bytes) * NANOS_PER_SECOND, rate), nanos(now));
         let add = |paid_at: u64| (paid_at <= now).then(|| now.saturating_add(price));
-        rate == UNLIMITED || rate > 0 && self.paid_at.fetch_update(Relaxed, Relaxed, add).is_ok()
+        rate == UNLIMITED || rate > 0 && self.paid_at.try_update(Relaxed, Relaxed, add).is_ok()
     }
 }
 

@@ -106,7 +106,7 @@ impl Budget {
     fn grow(&self, share: &mut Share, more: usize, beside: usize) -> Result<(), RestError> {
         let (bytes, limit) = (share.bytes + more, self.counts.limit.load(Relaxed));
         let with_it = |used: usize| Some(used + more).filter(|sum| *sum <= limit || bytes <= ALWAYS_BYTES);
-        while let Err(used) = self.counts.used.fetch_update(Relaxed, Relaxed, with_it) {
+        while let Err(used) = self.counts.used.try_update(Relaxed, Relaxed, with_it) {
             let may_fit = bytes + beside <= limit;
             if may_fit && self.cache().evict() {
                 continue;

@@ -132,7 +132,7 @@ impl<'a> Cursor<'a> {
         &mut self,
         mut field: impl FnMut(&mut Self, &str) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
-        self.sequence([b'{', b'}'], "an object", |cursor| {
+        self.sequence(*b"{}", "an object", |cursor| {
             let start = cursor.at;
             cursor.skip_string()?;
             let name = Raw { text: &cursor.text[start..cursor.at], is_spaced: false }.string()?;
@@ -145,7 +145,7 @@ impl<'a> Cursor<'a> {
     /// Reads an array. `element` must read each element; its errors get the element's index.
     pub(crate) fn array(&mut self, mut element: impl FnMut(&mut Self) -> Result<(), ApiError>) -> Result<(), ApiError> {
         let mut count = 0;
-        self.sequence([b'[', b']'], "an array", |cursor| {
+        self.sequence(*b"[]", "an array", |cursor| {
             count += 1;
             element(cursor).map_err(|error| error.at(format_args!("element {}", count - 1)))
         })

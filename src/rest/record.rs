@@ -2,8 +2,8 @@
 
 use crate::error::{ApiError, code};
 use crate::json::Raw;
-use base64_simd::Engine as _;
-use base64_simd::engine::general_purpose::PAD_INDIFFERENT;
+use base64::Engine as _;
+use base64::engine::general_purpose::PAD_INDIFFERENT;
 use bytes::Bytes;
 use coreline_formats::log::new_records::NewRecord;
 use std::borrow::Cow;
@@ -15,11 +15,10 @@ pub const RECORDS_MAX: usize = 10_000;
 pub(crate) const REQUEST_RECORDS_MAX: usize = 100_000;
 
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
-static BASE64: LazyLock<base64_simd::engine::Simd> =
-    LazyLock::new(|| base64_simd::engine::Simd::standard(PAD_INDIFFERENT));
+static BASE64: LazyLock<base64::engine::Simd> = LazyLock::new(|| base64::engine::Simd::standard(PAD_INDIFFERENT));
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-static BASE64: LazyLock<base64_simd::engine::GeneralPurpose> =
-    LazyLock::new(|| base64_simd::engine::GeneralPurpose::new(&base64_simd::alphabet::STANDARD, PAD_INDIFFERENT));
+static BASE64: LazyLock<base64::engine::GeneralPurpose> =
+    LazyLock::new(|| base64::engine::GeneralPurpose::new(&base64::alphabet::STANDARD, PAD_INDIFFERENT));
 
 /// How a key or value is embedded in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -18,7 +18,7 @@ use super::secret::Secret;
 use super::settings::{Store, StoreSource};
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
 use pkcs8::der::{Decode, Encode, Tag, TagNumber};
-use pkcs8::{ObjectIdentifier, PrivateKeyInfo};
+use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivateSec1KeyDer};
 use std::borrow::Cow;
 
@@ -190,13 +190,13 @@ pub(super) fn with_public_key(
     key: &PrivateKeyDer<'_>,
     certificate: &CertificateDer<'_>,
 ) -> Option<PrivateKeyDer<'static>> {
-    let key = PrivateKeyInfo::try_from(key.secret_der()).ok().filter(|key| key.algorithm.oid == EC_KEY)?;
+    let key = PrivateKeyInfoRef::try_from(key.secret_der()).ok().filter(|key| key.algorithm.oid == EC_KEY)?;
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let public = BitStringRef::from_bytes(&certificate.public_key().subject_public_key.data).ok()?.to_der().ok()?;
     // The last element of the sequence (RFC 5915).
-    let tag = Tag::ContextSpecific { constructed: true, number: TagNumber::N1 };
+    let tag = Tag::ContextSpecific { constructed: true, number: TagNumber(1) };
     let public = AnyRef::new(tag, &public).ok()?.to_der().ok()?;
-    let elements = [AnyRef::from_der(key.private_key).ok()?.value(), &public].concat();
+    let elements = [AnyRef::from_der(key.private_key.as_bytes()).ok()?.value(), &public].concat();
     let sequence = AnyRef::new(Tag::Sequence, &elements).ok()?.to_der().ok()?;
     Some(PrivateSec1KeyDer::from(sequence).into())
 }

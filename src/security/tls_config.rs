@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use crate::certificate_authority::Authority;
     use crate::own_certificates::OwnCertificates;
-    use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKeyChain};
+    use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
     use pkcs8::pkcs5::pbes2::Parameters;
     use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
     use rustls::SignatureScheme;
@@ -218,14 +218,15 @@ mod tests {
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("a key");
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
 
-        let info = pkcs8::PrivateKeyInfo::try_from(key.secret_der()).expect("PKCS#8");
-        let parameters = Parameters::pbkdf2_sha256_aes256cbc(10, &[1; 16], &[2; 16]).expect("valid");
+        let info = pkcs8::PrivateKeyInfoRef::try_from(key.secret_der()).expect("PKCS#8");
+        let parameters = Parameters::generate_pbkdf2_sha256_aes256cbc(10, &[1; 16], [2; 16]).expect("valid");
         let encrypted = info.encrypt_with_params(parameters, PASSWORD).expect("encrypted");
         let encrypted = encrypted.to_pem("ENCRYPTED PRIVATE KEY", pkcs8::LineEnding::LF).expect("a text");
         let (_, certificate_pem) = pem.split_once("-----END PRIVATE KEY-----\n").expect("the key comes first");
 
         let certificate = Certificate::from_der(&certificate).expect("a certificate");
-        let chain = PrivateKeyChain::new(key.secret_der(), b"1", [certificate]);
+        let chain =
+            PrivateKeyChain::new(b"1".to_vec(), PrivateKey::from_der(key.secret_der()).expect("PKCS#8"), [certificate]);
         let mut store = KeyStore::new();
         store.add_entry("node", KeyStoreEntry::PrivateKeyChain(chain));
         let pkcs12 = store.writer(PASSWORD).encryption_iterations(10).mac_iterations(10).write().expect("written");

@@ -106,7 +106,8 @@ impl Ledger {
             (id, Entry { times: UseTimes { watched_since_ms, written_ms, read_ms, polled_ms }, change: 0 })
         };
         let complete_since_ms = if now_ms.saturating_sub(saved_ms) > GAP_MS_MAX { now_ms } else { since_ms };
-        Some(Self { topics: body.chunks_exact(ENTRY_LEN).map(entry).collect(), complete_since_ms, ..Self::default() })
+        let topics = body.as_chunks::<ENTRY_LEN>().0.iter().map(|bytes| entry(bytes)).collect();
+        Some(Self { topics, complete_since_ms, ..Self::default() })
     }
 }
 

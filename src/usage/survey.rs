@@ -87,7 +87,7 @@ impl<H: UsageHost> Usage<H> {
     pub(crate) async fn survey_for_ever(&self) {
         let (runtime, surveys) = (self.host.runtime(), &self.surveys);
         let mut due = runtime.now().plus(INTERVAL);
-        for number in 1.. {
+        for number in 1..u64::MAX {
             surveys.rounds.begin(runtime, due).await;
             let (began, is_due) = (runtime.now(), runtime.now() >= due);
             let mut survey = Survey { number, downloads: surveys.is_for_tool.take() || is_due, ..Survey::default() };

@@ -59,7 +59,7 @@ impl Recorder {
 /// Merges each two neighbouring samples.
 fn halve(moments: &mut Vec<Moment>) {
     let pairs = std::mem::take(moments);
-    moments.extend(pairs.chunks_exact(2).map(|pair| {
+    moments.extend(pairs.as_chunks::<2>().0.iter().map(|pair| {
         let mean = |a: Option<f64>, b: Option<f64>| a.zip(b).map(|(a, b)| f64::midpoint(a, b));
         Moment {
             cores: pair[0].cores.iter().zip(&pair[1].cores).map(|(a, b)| u8::midpoint(*a, *b)).collect(),

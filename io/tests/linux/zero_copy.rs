@@ -100,7 +100,7 @@ fn a_stalled_peer_gets_the_right_bytes_also_after_a_close_or_a_move() {
             if is_moved {
                 server = runtime.unpack(runtime.pack(server)).expect("attached");
             }
-            let _open = Some(server).filter(|_| !is_closed);
+            let _open = (!is_closed).then_some(server);
             assert_eq!(read_and_check(&client, sent + usize::from(is_closed)).await, sent);
             until_released(runtime, &cache, parts).await;
         });

@@ -87,8 +87,7 @@ async fn pipe(world: &World, truth: &Truth) {
 
 /// Changes a key of the compacted topic. A compaction removes tombstones as early as the real one can.
 async fn update_table(world: &World, truth: &Truth, cleaned: &Cell<i64>) {
-    let (table, key, value) =
-        (id("table", 0), world.below(12) as u8, Some(truth.number()).filter(|_| world.below(3) > 0));
+    let (table, key, value) = (id("table", 0), world.below(12) as u8, (world.below(3) > 0).then_some(truth.number()));
     truth.table.borrow_mut().push((world.log(table, |log| log.end), key, value));
     write(world, table, BatchBuilder::default(), key, value);
     world.pause(60).await;

@@ -75,7 +75,7 @@ async fn create<R: Runtime>(
     let rules = rules(node)?;
     let random = || {
         let mut bytes = [0; 16];
-        bytes.chunks_exact_mut(8).for_each(|half| half.copy_from_slice(&node.runtime.next_u64().to_ne_bytes()));
+        bytes.as_chunks_mut().0.fill_with(|| node.runtime.next_u64().to_ne_bytes());
         bytes
     };
     let mut token = rules.create(new_id(random), wanted, node.runtime.wall_ms());

@@ -11,7 +11,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::now_ms;
 use coreline_connection::OffsetSpec;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -137,8 +137,8 @@ fn header(detailed: bool) -> String {
     )
 }
 
-fn local_time(ms: i64) -> Zoned {
-    Timestamp::from_millisecond(ms).unwrap_or_default().to_zoned(TimeZone::system())
+fn local_time(ms: i64) -> ZonedDateTime {
+    Timestamp::from_millisecond(ms).unwrap_or_default().to_zoned_datetime(TimeZone::system())
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {

@@ -1,6 +1,6 @@
 //! Dates in the patterns of Java's `SimpleDateFormat`, as `kafka-consumer-perf-test` prints them.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 /// A part of a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl DateFormat {
         if is_quoted { Err(format!("{pattern}: expected a quote at the end of the text")) } else { Ok(Self(parts)) }
     }
 
-    pub(super) fn format(&self, time: &Zoned) -> String {
+    pub(super) fn format(&self, time: &ZonedDateTime) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),
             Part::Field(letter, count) => field(*letter, *count, time),
@@ -56,7 +56,7 @@ fn push_text(parts: &mut Vec<Part>, c: char) {
     }
 }
 
-fn field(letter: char, count: usize, time: &Zoned) -> String {
+fn field(letter: char, count: usize, time: &ZonedDateTime) -> String {
     let hour = i32::from(time.hour());
     let number = match letter {
         'y' if count == 2 => i32::from(time.year()) % 100,
@@ -79,7 +79,7 @@ fn field(letter: char, count: usize, time: &Zoned) -> String {
 }
 
 /// Formats a field that is no number.
-fn name(letter: char, count: usize, time: &Zoned) -> String {
+fn name(letter: char, count: usize, time: &ZonedDateTime) -> String {
     let format = match (letter, count) {
         ('M', 3) => "%b",
         ('M', _) => "%B",
@@ -101,7 +101,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn format(pattern: &str) -> Result<String, String> {
-        let time: Zoned = "2026-03-05T00:07:09.042+02:00[+02:00]".parse().expect("a time");
+        let time: ZonedDateTime = "2026-03-05T00:07:09.042+02:00[+02:00]".parse().expect("a time");
         DateFormat::parse(pattern).map(|format| format.format(&time))
     }
 

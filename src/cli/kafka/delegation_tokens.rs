@@ -221,7 +221,7 @@ fn list(principals: &[Principal]) -> String {
 
 /// Formats a time as Kafka's tool does: local, without seconds.
 fn date(ms: i64) -> String {
-    let time = Timestamp::from_millisecond(ms).unwrap_or_default().to_zoned(TimeZone::system());
+    let time = Timestamp::from_millisecond(ms).unwrap_or_default().to_zoned_datetime(TimeZone::system());
     time.strftime("%Y-%m-%dT%H:%M").to_string()
 }
 

@@ -138,7 +138,6 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
 }
 
 /// Runs the command. The exit code is 0, 1 if something is damaged, or 2 if the command failed.
-#[must_use]
 pub fn run(args: &LogArgs) -> ExitCode {
     let done = match &args.action {
         Action::Compact(args) => compact::run(args),

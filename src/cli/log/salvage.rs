@@ -87,7 +87,7 @@ pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let parent = path.parent().unwrap_or(&path);
     let is_journal = name(parent) == "journal" && name(&path).starts_with("shard-");
-    let data_dir = if is_journal { parent.parent() } else { Some(parent).filter(|_| name(&path) == METADATA) };
+    let data_dir = if is_journal { parent.parent() } else { (name(&path) == METADATA).then_some(parent) };
     let Some(data_dir) = data_dir.filter(|dir| NodeDirectories::of(dir).metadata.join(METADATA).is_dir()) else {
         return Err(format!(
             "{}: expected DIR/journal/shard-NNNN or DIR/{METADATA}, where DIR is the data directory of a node",

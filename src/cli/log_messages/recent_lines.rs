@@ -25,7 +25,7 @@ impl RecentLines {
             bytes.drain(..=end);
         }
         bytes.extend(kept);
-        bytes.extend(Some(b'\n').filter(|_| !kept.ends_with(b"\n")));
+        bytes.extend((!kept.ends_with(b"\n")).then_some(b'\n'));
     }
 
     /// Returns the messages without the colours that they have on a terminal.

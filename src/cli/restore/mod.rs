@@ -341,7 +341,7 @@ impl Steps<'_> {
         file_settings::inherit(restore, config);
         let survey = Survey::take(restore, config, bucket, archive).await?;
         // A restore goes on even if its plan cannot be printed.
-        crate::finish(Ok((if args.common.json { survey.json(restore) } else { survey.text(restore) }, true)));
+        let _ = crate::finish(Ok((if args.common.json { survey.json(restore) } else { survey.text(restore) }, true)));
         if !args.execute {
             if !args.dry_run.is_on {
                 note(format_args!(

@@ -56,7 +56,6 @@ enum Part {
 }
 
 /// Runs the command. The exit code is 0 if everything was measured, and nothing is an outlier.
-#[must_use]
 pub fn run(args: &SelfTestArgs) -> ExitCode {
     crate::finish(terminal::with_clock(None, || test(args)))
 }

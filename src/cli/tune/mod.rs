@@ -69,7 +69,6 @@ pub struct TuneArgs {
 }
 
 /// Runs the command. See [`TuneArgs`] for the exit code.
-#[must_use]
 pub fn run(args: &TuneArgs) -> ExitCode {
     crate::finish(tune(args))
 }

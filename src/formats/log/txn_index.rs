@@ -73,7 +73,7 @@ pub fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
 #[must_use]
 pub fn decode(bytes: &[u8], base: Offset) -> (Vec<AbortedTxn>, bool) {
     let mut entries: Vec<AbortedTxn> = Vec::with_capacity(bytes.len() / ENTRY_LEN);
-    for chunk in bytes.chunks_exact(ENTRY_LEN) {
+    for chunk in bytes.as_chunks::<ENTRY_LEN>().0 {
         let after =
             |e: &AbortedTxn| e.last_offset >= base && entries.last().is_none_or(|l| l.last_offset < e.last_offset);
         match AbortedTxn::decode(chunk).filter(after) {

@@ -218,7 +218,7 @@ impl SessionSlots {
     }
 
     fn take(&self) -> Option<Slot> {
-        self.free.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(1)).ok().map(|_| Slot(self.clone()))
+        self.free.try_update(Relaxed, Relaxed, |free| free.checked_sub(1)).ok().map(|_| Slot(self.clone()))
     }
 }
 

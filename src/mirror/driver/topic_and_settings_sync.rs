@@ -84,7 +84,7 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn keep_following(self: Rc<Self>, running: Rc<Running<H>>) {
         let mut surveyor = Surveyor::default();
         let job = self.host.jobs().track(Kind::Mirror, format!("the topics, ACLs and quotas of {}", running.name));
-        for round in 0.. {
+        for round in 0..usize::MAX {
             self.host.runtime().sleep(INTERVAL).await;
             let image = self.host.image();
             let is_runner = runner(&image) == Some(self.host.node_id());

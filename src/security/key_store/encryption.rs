@@ -5,9 +5,9 @@ use super::Unreadable;
 use super::ber::Value;
 use ::pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
 use des::{Des, TdesEde2, TdesEde3};
-use hmac::digest::core_api::BlockSizeUser;
+use hmac::digest::block_api::BlockSizeUser;
 use hmac::digest::{Digest, FixedOutputReset};
 use hmac::{Mac, SimpleHmac};
 use md5::Md5;
@@ -90,8 +90,8 @@ fn pkcs12_passwords(password: &str) -> impl Iterator<Item = Vec<u8>> {
     [Some([utf16(password), vec![0, 0]].concat()), password.is_empty().then(Vec::new)].into_iter().flatten()
 }
 
-fn cbc_decrypt<C: BlockCipher + BlockDecryptMut>(cipher: C, iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
-    cbc::Decryptor::inner_iv_slice_init(cipher, iv).ok()?.decrypt_padded_vec_mut::<Pkcs7>(data).ok()
+fn cbc_decrypt<C: BlockCipherDecrypt>(cipher: C, iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    cbc::Decryptor::inner_iv_slice_init(cipher, iv).ok()?.decrypt_padded_vec::<Pkcs7>(data).ok()
 }
 
 /// Decrypts with PBES2 (RFC 8018, section 6.2); `None` if the password is wrong.
@@ -118,7 +118,7 @@ fn jks(data: &[u8], password: &str) -> Option<Vec<u8>> {
 /// The parameters of a key derivation. The methods that decrypt return `None` if the password is wrong.
 struct Salted {
     salt: Vec<u8>,
-    /// At most [`ITERATIONS_MAX`].
+    /// From 1 to [`ITERATIONS_MAX`].
     iterations: u32,
 }
 
@@ -136,18 +136,19 @@ impl Salted {
         D: Digest + FixedOutputReset + BlockSizeUser,
     {
         derive_key::<D>(password, &self.salt, purpose, self.iterations.cast_signed(), bytes)
+            .expect("there is at least 1 iteration")
     }
 
     fn has_mac<D: Digest + FixedOutputReset + BlockSizeUser>(&self, data: &[u8], mac: &[u8], password: &str) -> bool {
         pkcs12_passwords(password).any(|password| {
             let key = self.derive::<D>(&password, Pkcs12KeyType::Mac, <D as Digest>::output_size());
-            let hmac = <SimpleHmac<D> as Mac>::new_from_slice(&key);
+            let hmac = <SimpleHmac<D> as KeyInit>::new_from_slice(&key);
             hmac.is_ok_and(|hmac| hmac.chain_update(data).verify_slice(mac).is_ok())
         })
     }
 
     /// RFC 7292, appendix C.
-    fn pkcs12<C: BlockCipher + BlockDecryptMut>(
+    fn pkcs12<C: BlockCipherDecrypt>(
         &self,
         key_bytes: usize,
         cipher: impl Fn(&[u8]) -> Option<C>,

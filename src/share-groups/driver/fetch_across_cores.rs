@@ -157,7 +157,7 @@ impl<H: ShareHost> Shares<H> {
                 if !has_new && (allowance.records <= 0 || max_bytes == 0 && !allowance.is_empty) {
                     break;
                 }
-                let waiter = Some(line.id).filter(|_| !polls && !is_last && allowance.is_empty);
+                let waiter = (!polls && !is_last && allowance.is_empty).then_some(line.id);
                 let was_in_line = waiter.is_none() || line.at.insert(*shard, partitions.clone()).is_some();
                 let min_bytes = if is_last || !allowance.is_empty { 0 } else { min_bytes };
                 let acquire = Acquire {

@@ -88,8 +88,8 @@ impl<R: Runtime> Committer<R> {
     /// Counts a write of heavy clients. `is_limited`: it would have been larger or earlier without the window.
     pub(super) fn at_device(&self, share: Share, bytes: usize, is_limited: bool) -> AtDevice {
         let disk = self.options.disk.clone();
-        let beside = Some(disk.write_begins(bytes)).filter(|_| is_limited);
-        AtDevice { disk, phase: share.phase, bytes, beside }
+        let beside = disk.write_begins(bytes);
+        AtDevice { disk, phase: share.phase, bytes, beside: is_limited.then_some(beside) }
     }
 
     /// Returns true if heavy clients must wait for flushes. Otherwise they would fill the journal, and all clients would wait.

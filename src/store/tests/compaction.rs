@@ -358,7 +358,7 @@ impl Client {
         let mut entries = Vec::new();
         for _ in 0..1 + self.rng.below(8) {
             model.next_number += 1;
-            let number = Some(model.next_number).filter(|_| !self.rng.one_in(5));
+            let number = (!self.rng.one_in(5)).then_some(model.next_number);
             entries.push((self.rng.below(keys) as u8, number));
         }
         let sequence = model.next_sequence;
@@ -447,7 +447,7 @@ fn records_without_a_key_are_refused_by_number() {
         for codec in CODECS {
             let mut builder = BatchBuilder::default().compression(codec);
             for n in 0..5 {
-                builder.push(NOW, Some(&[n]).filter(|_| n % 2 == 0).map(|k| &k[..]), Some(b"value"));
+                builder.push(NOW, (n % 2 == 0).then_some(&[n][..]), Some(b"value"));
             }
             let bytes = BytesMut::from(&builder.build(Offset(0), LeaderEpoch(-1))[..]);
             let error = store.append(id(0), bytes.clone(), LOCAL).await.expect_err("no key");

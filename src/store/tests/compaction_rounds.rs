@@ -273,7 +273,7 @@ impl Run {
         let mut entries: Vec<Entry> = Vec::new();
         for _ in 0..1 + self.rng.below(3) {
             self.model.number += 1;
-            let entry = (self.rng.below(self.keys) as u8, Some(self.model.number).filter(|_| !self.rng.one_in(4)));
+            let entry = (self.rng.below(self.keys) as u8, (!self.rng.one_in(4)).then_some(self.model.number));
             let value = entry.1.map(|number| [&number.to_be_bytes()[..], &[entry.0; 60]].concat());
             builder.push(NOW, Some(&[entry.0]), value.as_deref());
             entries.push(entry);

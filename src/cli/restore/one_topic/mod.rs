@@ -229,7 +229,8 @@ pub(super) async fn run(
     warnings.extend(expiry.warnings.clone());
     let (sources, positions) = (&sources[..], &positions[..]);
     let plan = TopicPlan { choice: &choice, topic, to, new: &new, sources, positions, expiry, warnings };
-    crate::finish(Ok((if args.common.json { plan.json() } else { plan.text() }, true)));
+    // A restore goes on even if its plan cannot be printed.
+    let _ = crate::finish(Ok((if args.common.json { plan.json() } else { plan.text() }, true)));
     if !args.execute {
         if !args.dry_run.is_on {
             let which = if namesakes.is_empty() { "" } else { " the newest topic of this name" };

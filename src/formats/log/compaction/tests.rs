@@ -271,7 +271,7 @@ fn a_large_batch_takes_many_steps() {
         let mut builder = BatchBuilder::default().compression(codec);
         for n in 0..300_u32 {
             let value: Vec<u8> = (0..2000_u32).map(|i| (n.wrapping_mul(31) ^ i.wrapping_mul(i)) as u8).collect();
-            builder.push(5000, Some(&(n % 200).to_be_bytes()), Some(&value).filter(|_| n > 0).map(|v| &v[..]));
+            builder.push(5000, Some(&(n % 200).to_be_bytes()), (n > 0).then_some(&value[..]));
         }
         let bytes = builder.build(Offset(70), LeaderEpoch(0));
         let cleaning = Cleaning::of(std::slice::from_ref(&bytes));

@@ -186,7 +186,7 @@ pub fn decode_with_generations(mut file: &[u8]) -> Option<impl Iterator<Item = (
         let bytes = segments.checked_mul(8).filter(|bytes| *bytes <= file.len())?;
         let (bases, rest) = file.split_at(bytes);
         file = rest;
-        let mut bases = bases.chunks_exact(8).map(|mut base| base.get_i64());
+        let mut bases = bases.as_chunks().0.iter().map(|base| i64::from_be_bytes(*base));
         if (end, rewrite) == EPOCH {
             let epoch = bases.next().and_then(|epoch| i32::try_from(epoch).ok()).map_or(UNKNOWN_EPOCH, LeaderEpoch);
             let generation = bases.next().unwrap_or(0);

@@ -262,8 +262,7 @@ pub(super) fn decimal(bytes: &[u8], scale: usize) -> Option<String> {
 
 /// Returns months, days and milliseconds as ISO 8601 writes them: `P1M2DT0.5S`.
 fn duration(bytes: &[u8]) -> Option<String> {
-    let parts: Vec<u32> =
-        bytes.chunks_exact(4).filter_map(|part| Some(u32::from_le_bytes(part.try_into().ok()?))).collect();
+    let parts: Vec<u32> = bytes.as_chunks().0.iter().map(|part| u32::from_le_bytes(*part)).collect();
     let [months, days, millis] = parts[..] else { return None };
     Some(format!("P{months}M{days}DT{}.{:03}S", millis / 1_000, millis % 1_000))
 }

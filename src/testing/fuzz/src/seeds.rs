@@ -399,7 +399,7 @@ pub(crate) fn workloads() -> Vec<Vec<u8>> {
 
 fn from_hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(16)).collect();
-    digits.chunks_exact(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()
+    digits.as_chunks().0.iter().map(|[high, low]| (high * 16 + low) as u8).collect()
 }
 
 /// Returns files of `/sys` and `/proc`, as `coreline tune` reads them.

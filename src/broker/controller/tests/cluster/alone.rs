@@ -40,8 +40,7 @@ fn nobody_begins_anew_while_one_node_has_the_metadata() {
     cluster.agreed();
     cluster.create(0, "t");
     (0..3).for_each(|at| cluster.crash(at, CrashKind::PowerLoss));
-    for at in 0..2 {
-        let Machine { node, config, .. } = &cluster.machines[at];
+    for (at, Machine { node, config, .. }) in cluster.machines[..2].iter().enumerate() {
         assert!(node.remove_path(SimNode::DATA_DIR));
         format_directory(node, config.node_id, CLUSTER, at as u128 + 100);
     }
