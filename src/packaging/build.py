@@ -57,7 +57,7 @@ class Machine:
     root: Path = Path("/")
 
     @staticmethod
-    def of(binary: Path) -> "Machine":
+    def of(binary: Path) -> Machine:
         with binary.open("rb") as file:
             header = file.read(20)
         names = MACHINES.get(int.from_bytes(header[18:], "little")) if header.startswith(b"\x7fELF") else None
@@ -81,11 +81,13 @@ class Machine:
 
     def libraries(self, program: Path) -> list[Path]:
         """Returns the loader and the shared libraries of a program, as paths below `root`."""
-        # Ubuntu's servers come with a static BusyBox, for which ldd fails.
-        if " INTERP " not in output("readelf", "--program-headers", program):
+        loader = re.search(r"program interpreter: (\S+)]", output("readelf", "--program-headers", program, LC_ALL="C"))
+        # Ubuntu's servers come with a static BusyBox.
+        if not loader:
             return []
-        command = [*self.emulator, "-E", "LD_TRACE_LOADED_OBJECTS=1"] if self.is_foreign else ["ldd"]
-        said = output(*command, program)
+        # An image has no cache of the loader, so it would not find a library that ldd names, such as that of a compiler in /opt.
+        command = [*self.emulator, "-E", "LD_TRACE_LOADED_OBJECTS=1"] if self.is_foreign else [loader[1], "--inhibit-cache", "--list"]
+        said = output(*command, program.absolute(), LD_LIBRARY_PATH="")
         if "not found" in said:
             raise SystemExit(f"{program} needs libraries that {self.root} lacks:\n{said}")
         return [Path(path) for path in re.findall(r"/(\S+) \(0x", said)]
@@ -101,7 +103,7 @@ class Build:
     version: str
 
     @staticmethod
-    def of(binary: Path, directory: Path) -> "Build":
+    def of(binary: Path, directory: Path) -> Build:
         machine = Machine.of(binary)
         program = WORK / machine.name / "coreline"
         program.parent.mkdir(parents=True, exist_ok=True)
