@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 350
     # Debian 12, whose glibc is the oldest that a release supports, and whose package sources have ARM.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # For buildah, and for io_uring in the runs that train the PGO build.
       options: --privileged --ulimit memlock=-1
     env:
@@ -28,11 +28,13 @@ jobs:
       - run: |
           : "${DEBFULLNAME:?set this Actions variable}" "${DEBEMAIL:?set this Actions variable}"
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          scripts/apt-install python3-pip python3-venv maven default-jdk-headless
+      # Debian 12 has older versions of these.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: scripts/package release "$GITHUB_REF_NAME"
+          environment-name: release
+          create-args: python=3.15 pip openjdk=25 maven
+      - run: micromamba run -n release scripts/package release "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
           name: release

@@ -1,6 +1,4 @@
 """What clients remember of the records that were acknowledged, and what follows from it."""
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence

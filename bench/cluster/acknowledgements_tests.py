@@ -1,6 +1,4 @@
 """Tests what is concluded from acknowledgements."""
-from __future__ import annotations
-
 import unittest
 
 from bench.cluster.acknowledgements import Acknowledgement, Span, p99_ms, seconds_until_all_write

@@ -1,6 +1,4 @@
 """Clusters of three nodes on this machine, by scripts/cluster and scripts/kafka. All nodes of a cluster share the cores of BROKER_CPU."""
-from __future__ import annotations
-
 import os
 import shutil
 import signal

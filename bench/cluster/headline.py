@@ -1,7 +1,5 @@
 """Produce and end-to-end latency at a fixed rate, with `coreline bench` and with Kafka's Java clients."""
 
-from __future__ import annotations
-
 import json
 import math
 import subprocess

@@ -1,6 +1,4 @@
 """Interrupts end this program, but not while nodes start: only nodes that are known can be ended."""
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

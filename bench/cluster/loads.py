@@ -1,6 +1,4 @@
 """Loads of `coreline bench`, and what they cost all nodes of a cluster together."""
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -4,8 +4,6 @@
 
 Environment: BROKER_CPU, CORELINE_BIN, CORELINE_DATA, KAFKA_HOME_DIR, KAFKA_VERSION, MEMORY_DIR.
 """
-from __future__ import annotations
-
 import json
 import os
 import shutil

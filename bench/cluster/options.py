@@ -1,6 +1,4 @@
 """What scripts/bench/cluster was asked for."""
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,6 +1,4 @@
 """The parts of the benchmark. Each measures one cluster, and yields the names of its figures with their values."""
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable, Iterator

@@ -1,13 +1,10 @@
 """Turns what was measured into tables."""
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from statistics import median
-from typing import Union
 
 # What one measurement found, by name. A list has a value for each node.
-Values = dict[str, Union[float, list[float]]]
+Values = dict[str, float | list[float]]
 
 
 @dataclass(frozen=True)

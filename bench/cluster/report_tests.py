@@ -1,6 +1,4 @@
 """Tests the tables."""
-from __future__ import annotations
-
 import unittest
 
 from bench.cluster.report import Figure, figures_table, goals_table, medians, short

@@ -1,7 +1,5 @@
 """Measures what producers see while one node is stalled but not dead. Needs root, for a loop device."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -2,8 +2,6 @@
 
 A node that is woken waits for the host then, and latencies grow tenfold whatever the cluster does.
 """
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Sequence

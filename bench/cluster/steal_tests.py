@@ -1,6 +1,4 @@
 """Tests which seconds count as calm."""
-from __future__ import annotations
-
 import unittest
 
 from bench.cluster.acknowledgements import Span

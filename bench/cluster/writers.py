@@ -1,6 +1,4 @@
 """Real clients, which go on while nodes are away."""
-from __future__ import annotations
-
 import math
 import random
 import threading

@@ -28,7 +28,7 @@ class Group:
         self._offsets, self._partition_bytes = dict.fromkeys(range(partitions), 0), partition_bytes
         self.size, self.is_at_end = 0, False
 
-    def read(self, is_done: Callable[["Group"], bool] = lambda group: group.is_at_end) -> int:
+    def read(self, is_done: Callable[[Group], bool] = lambda group: group.is_at_end) -> int:
         """Closes the connection afterwards, and returns the bytes of all batches."""
         with closing(self._fetcher):
             while not is_done(self):

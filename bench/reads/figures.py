@@ -22,7 +22,7 @@ class Counters(NamedTuple):
     written_bytes: float
     faults: float
 
-    def since(self, earlier: "Counters") -> "Counters":
+    def since(self, earlier: Counters) -> Counters:
         return Counters(*(now - then for now, then in zip(self, earlier)))
 
 

@@ -1,7 +1,5 @@
 """The conditions of a run: its date, the versions and the machine."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Draws latency by percentile as SVG. Both axes are logarithmic, and all panels share the latency axis."""
 
-from __future__ import annotations
-
 import math
 from html import escape
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Runs a benchmark, and writes its results into the manual. See scripts/bench/report."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

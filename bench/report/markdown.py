@@ -1,7 +1,5 @@
 """Tables, numbers, and the marked blocks of a page that the script owns."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

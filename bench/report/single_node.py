@@ -1,7 +1,5 @@
 """Turns the results of `scripts/bench/kafka --only headline` into tables and curves."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple

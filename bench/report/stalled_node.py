@@ -1,7 +1,5 @@
 """Turns the results of `scripts/bench/cluster --only stalls` into a table."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from bench.report.conditions import Conditions

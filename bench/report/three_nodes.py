@@ -1,7 +1,5 @@
 """Turns the results of `scripts/bench/cluster --headline` into tables."""
 
-from __future__ import annotations
-
 from statistics import median
 from typing import Any
 

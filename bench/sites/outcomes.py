@@ -34,7 +34,7 @@ class Damage:
     aborted_but_visible: int
 
     @classmethod
-    def of(cls, transactions: Iterable[Transaction], visible: Iterable[bytes]) -> "Damage":
+    def of(cls, transactions: Iterable[Transaction], visible: Iterable[bytes]) -> Damage:
         seen = Counter(visible)
         records: dict[Outcome, list[bytes]] = {outcome: [] for outcome in Outcome}
         for transaction in transactions:

@@ -26,7 +26,7 @@ class Load:
         self._stop, self._abandon = Event(), Event()
         self._threads = ThreadPoolExecutor(PRODUCERS)
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         self._running = [self._threads.submit(self._run, producer) for producer in range(PRODUCERS)]
         return self
 

@@ -1,4 +1,4 @@
-"""Makes the jar of the JUnit 5 extension in `fixtures/junit`. It contains its POM, so Maven can install it by itself."""
+"""Makes the jar of the JUnit extension in `fixtures/junit`. It contains its POM, so Maven can install it by itself."""
 
 import shutil
 import subprocess

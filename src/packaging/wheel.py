@@ -34,7 +34,7 @@ License-Expression: Apache-2.0
 License-File: LICENSE
 License-File: third-party-licences
 Classifier: Framework :: Pytest
-Requires-Python: >=3.9
+Requires-Python: >=3.15
 """
 
 

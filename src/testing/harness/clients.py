@@ -27,9 +27,9 @@ def _require(*programs: str) -> None:
 def jars(profile: str = "kafka") -> Path:
     """Returns the directory with the jars of a profile of `pom.xml`."""
     _require("javac", "mvn")
-    # The benchmarks share these two, and KAFKA_JARS replaces the first.
-    if command := {"kafka": "classpath", "connect": "connect-classpath"}.get(profile):
-        return Path(subprocess.check_output([KAFKA, command], text=True).strip()).parent
+    # The benchmarks share these, and KAFKA_JARS replaces them.
+    if profile == "kafka":
+        return Path(subprocess.check_output([KAFKA, "classpath"], text=True).strip()).parent
 
     def fill(home: Path) -> None:
         # Maven does not lock its local repository.

@@ -80,7 +80,7 @@ class Item:
     def is_exhaustive(self) -> bool:
         return "non_exhaustive" not in self.json["attrs"]
 
-    def members(self, ids: Iterable[int | None]) -> list["Item"]:
+    def members(self, ids: Iterable[int | None]) -> list[Item]:
         return [Item(self.crate, id) for id in ids if id is not None and id in self.crate.index]
 
 

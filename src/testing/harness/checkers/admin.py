@@ -1,9 +1,6 @@
 """Asks one certain node for metadata and changes of topics. Kafka's clients would choose the node themselves."""
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from system.conformance.admin_probe import NO_ID, create_topics, created, delete_topics, deleted, describe_quorum, new
 from system.conformance.raw_probe import Connection, Reader, metadata12, metadata12_topics
@@ -14,10 +11,8 @@ from harness.faults.network import address
 
 EXISTS, UNKNOWN_TOPIC = 36, 3
 
-Answer = TypeVar("Answer")
 
-
-def _ask(node: int, request: bytes, read: Callable[[Reader], Answer]) -> Answer | None:
+def _ask[Answer](node: int, request: bytes, read: Callable[[Reader], Answer]) -> Answer | None:
     """Returns what `read` makes of the answer; None if the node cannot be reached, or does not answer within ten seconds."""
     try:
         with Connection(address(node)) as connection:

@@ -2,8 +2,6 @@
 
 `check` is a pure function. It knows nothing of the faults, and nothing of how many replicas a partition has.
 """
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum

@@ -1,6 +1,4 @@
 """Breaks a history without faults in one way after the other. The checker must find each, and nothing else."""
-from __future__ import annotations
-
 import unittest
 from collections.abc import Callable
 

@@ -1,6 +1,4 @@
 """Clients that go on while nodes and links fail. They remember what they did and saw; the checker judges it."""
-from __future__ import annotations
-
 import math
 import threading
 import time
@@ -8,7 +6,7 @@ import traceback
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from random import Random
-from typing import Any, TypeVar
+from typing import Any, Self
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
@@ -47,8 +45,6 @@ STILL_S = 60
 # All consumers. Whoever closes or frees one that stands still waits for ever, so none is freed before the process ends.
 CONSUMERS: list[Consumer] = []
 
-SomeClient = TypeVar("SomeClient", bound="Client")
-
 
 class Client(threading.Thread):
     """Works until `finish` is called, and comes to an end within FINISH_S after that."""
@@ -61,7 +57,7 @@ class Client(threading.Thread):
         self.settings: dict[str, Any] = {}
         self._until = math.inf
 
-    def using(self: SomeClient, settings: dict[str, Any]) -> SomeClient:
+    def using(self, settings: dict[str, Any]) -> Self:
         """Overrides settings of librdkafka, such as the servers or the credentials. Call it before `start`."""
         self.settings.update(settings)
         return self

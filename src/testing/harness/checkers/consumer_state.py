@@ -1,6 +1,4 @@
 """Tells in a line what a consumer of librdkafka last said of itself, so that one that gets nothing explains why."""
-from __future__ import annotations
-
 import json
 
 

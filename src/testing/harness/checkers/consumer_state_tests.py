@@ -1,6 +1,4 @@
 """Tests what is told of a consumer that gets nothing."""
-from __future__ import annotations
-
 import json
 import unittest
 

@@ -5,8 +5,6 @@
 FILE keeps the number of acknowledged records, so each call also checks those of the calls before it. See test_rolling.py.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,13 +1,11 @@
 """Reports the progress of a run, and waits for the cluster."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
 import traceback
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NoReturn
 
@@ -26,7 +24,7 @@ class Output:
         self._path = path
 
     def __call__(self, text: str) -> None:
-        line = f"{datetime.now(timezone.utc):%H:%M:%S} {text}"
+        line = f"{datetime.now(UTC):%H:%M:%S} {text}"
         print(line, flush=True)
         with open(self._path, "a") as output:
             print(line, file=output)

@@ -1,7 +1,5 @@
 """Decodes the uncompressed batches of a replica as a consumer with read_committed does. Compacted replicas differ in their batches."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

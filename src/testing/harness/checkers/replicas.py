@@ -1,7 +1,5 @@
 """Reads single replicas, leaders or not, and compares them. Consumers only ever see the leader's copy."""
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Callable, Iterator

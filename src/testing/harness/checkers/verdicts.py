@@ -1,7 +1,5 @@
 """Judges the topics and groups that `checker` cannot: those that are compacted, may lose records, or deliver them twice. All functions are pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from harness.checkers.checker import Outcome, Read, Write

@@ -1,7 +1,5 @@
 """Decides what an operator without a backup does when a node exits, from its message and from the manual's table of exit codes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

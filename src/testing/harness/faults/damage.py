@@ -1,7 +1,5 @@
 """Damages one file in the data directory of a stopped node. `faults.py` chooses the kind of file and what happens to it."""
 
-from __future__ import annotations
-
 import filecmp
 import os
 import re

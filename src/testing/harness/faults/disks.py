@@ -3,8 +3,6 @@
 The mounts belong to the mount namespace of the test, and end with it. The images remain for inspection.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,6 +1,4 @@
 """Chooses the faults of a run: a pure function of the seed, so that a run can be repeated."""
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -8,7 +6,6 @@ from enum import Enum
 from itertools import count, permutations
 from random import Random
 from signal import SIGKILL, SIGSTOP, SIGTERM, Signals
-from typing import TypeVar
 
 NODES = (1, 2, 3)
 # All clients are on one more machine.
@@ -160,10 +157,7 @@ def plan(seed: str, seconds: float, netem: bool = True) -> list[Fault]:
     return sorted([*links, *processes, *hardware], key=lambda fault: fault.begins)
 
 
-What = TypeVar("What", bound="LinkFault | NodeFault | CoreFault | HardwareFault")
-
-
-def _one_after_the_other(
+def _one_after_the_other[What: LinkFault | NodeFault | CoreFault | HardwareFault](
     chance: Random, pace: Pace, choose: Callable[[Random, str], tuple[str, What]], seconds: float
 ) -> Iterator[Fault]:
     """Yields faults until the end of the run, when the last one is over. Each kind comes once before any comes again."""

@@ -1,6 +1,4 @@
 """Tests the plan of faults."""
-from __future__ import annotations
-
 import unittest
 from signal import SIGKILL, SIGSTOP, SIGTERM
 

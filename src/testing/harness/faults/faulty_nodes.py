@@ -1,7 +1,5 @@
 """The processes of the nodes: starts them, ends them as a fault wants it, and notes when one ends by itself."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

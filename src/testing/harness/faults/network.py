@@ -3,8 +3,6 @@
 Every node has a network namespace of its own, and a virtual cable to each other machine. The clients are in the namespace
 of this process, which must be one that nothing else uses: test_random_faults.py makes it, and all others end with it.
 """
-from __future__ import annotations
-
 from itertools import combinations, permutations
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Damages a file of one node under load, and acts as its operator until all replicas are complete and in sync again."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import time

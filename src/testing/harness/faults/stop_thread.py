@@ -5,8 +5,6 @@
 A program of its own, because the kernel lets the thread go on only when its tracer detaches or ends.
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 

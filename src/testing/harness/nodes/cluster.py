@@ -5,13 +5,12 @@ import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from signal import SIGKILL, SIGSTOP, SIGTERM
-from typing import TypeVar
+from typing import Self
 
 from .commands import BINARY, PATIENCE_S, attempt, http_get, run, until
 from .node import Node, Settings
 from .ports import reserve_ports
 
-Self = TypeVar("Self", bound="Cluster")
 PORTS_PER_NODE = 5
 
 
@@ -54,7 +53,7 @@ class Cluster:
     def __getitem__(self, n: int) -> Node:
         return self.nodes[n]
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:

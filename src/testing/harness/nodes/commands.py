@@ -6,7 +6,6 @@ import subprocess
 import time
 import urllib.request
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from harness.paths import TARGET
 
@@ -14,8 +13,6 @@ _binary = os.environ.get("CORELINE_BIN", str(TARGET / "debug/coreline"))
 BINARY = os.path.abspath(shutil.which(_binary) or _binary)
 # Only turns a hang into a failure.
 PATIENCE_S = 180
-
-Answer = TypeVar("Answer")
 
 
 class Failure(RuntimeError):
@@ -47,7 +44,7 @@ def http_get(address: str, path: str, seconds: float = 60) -> str:
         return str(response.read().decode())
 
 
-def wait_for(ask: Callable[[], Answer], seconds: float, pause: float = 0.2) -> Answer:
+def wait_for[Answer](ask: Callable[[], Answer], seconds: float, pause: float = 0.2) -> Answer:
     """Repeats a question until the answer is true or the time is up. Returns the last answer."""
     end = time.monotonic() + seconds
     while not (answer := ask()) and time.monotonic() < end:
@@ -55,7 +52,7 @@ def wait_for(ask: Callable[[], Answer], seconds: float, pause: float = 0.2) -> A
     return answer
 
 
-def until(what: str, ask: Callable[[], Answer | None], seconds: float = PATIENCE_S, pause: float = 0.1) -> Answer:
+def until[Answer](what: str, ask: Callable[[], Answer | None], seconds: float = PATIENCE_S, pause: float = 0.1) -> Answer:
     """Returns the first true answer, and fails if there is none in time."""
     if answer := wait_for(ask, seconds, pause):
         return answer

@@ -1,5 +1,6 @@
 """Nodes that outlive the program that starts them, so that a shell script can use one command to start them and another to stop them."""
 
+import ctypes
 import fcntl
 import os
 import select
@@ -11,6 +12,17 @@ from signal import SIGKILL
 
 from .commands import Failure, until
 from .node import Node, Settings
+
+# The number is the same on x86-64 and ARM.
+SYS_PIDFD_OPEN = 434
+
+
+def _pidfd_open(pid: int) -> int:
+    """Does what `os.pidfd_open` does, which a Python that is built for old kernels, such as conda-forge's, lacks."""
+    descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), f"cannot watch process {pid}: {os.strerror(ctypes.get_errno())}")
+    return descriptor
 
 
 class KeptProcess:
@@ -62,7 +74,7 @@ class DetachedNode(Node):
     def spawn(self) -> None:
         if self.is_running():
             raise Failure(f"{self.name} is already running")
-        owner = os.pidfd_open(int(os.environ["NODES_OWNER"]))
+        owner = _pidfd_open(int(os.environ["NODES_OWNER"]))
         with (self.home / "pid").open("w") as lock, self.log.open("ab") as log:
             fcntl.flock(lock, fcntl.LOCK_EX)
             (self.home / "exit").write_text("")
@@ -89,7 +101,7 @@ class DetachedNode(Node):
         self.process = None
         super().spawn()
         os.write(lock, b"%d\n" % self.pid)
-        select.select([owner, os.pidfd_open(self.pid)], [], [])
+        select.select([owner, _pidfd_open(self.pid)], [], [])
         # The script may have ended and removed its files.
         with suppress(FileNotFoundError):
             (self.home / "exit").write_text(str(self.end()))

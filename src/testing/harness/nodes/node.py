@@ -7,11 +7,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, Signals
-from typing import Protocol, TypeVar
+from typing import Protocol, Self
 
 from .commands import BINARY, PATIENCE_S, Failure, run, until, wait_for
 
-Self = TypeVar("Self", bound="Node")
 # A line of a properties file, or several settings by name. The value None removes a setting.
 Settings = str | Mapping[str, object]
 # Without these, each node on a machine would plan with all of its memory.
@@ -84,7 +83,7 @@ class Node:
 
         self.address, self.http_address = until(f"{self.name} is ready; see {self.log}", ready_line, seconds, pause).groups("")
 
-    def start(self: Self) -> Self:
+    def start(self) -> Self:
         self.spawn()
         self.await_ready()
         return self

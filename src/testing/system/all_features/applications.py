@@ -1,7 +1,5 @@
 """The librdkafka clients that test_random_faults.py does not have. They remember what they did and saw."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from dataclasses import dataclass, field

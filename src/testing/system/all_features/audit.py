@@ -1,7 +1,5 @@
 """The checks after the load has ended. Each returns what is wrong."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

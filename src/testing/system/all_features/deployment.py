@@ -1,12 +1,10 @@
 """The two clusters of the test and their object store: settings, processes, and the commands of an operator."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from harness.nodes import BINARY, Failure, attempt, must, wait_for
 from harness.checkers.progress import SETTLE_S
@@ -48,8 +46,6 @@ FEATURES = [
     # Nodes and the comparison of replicas use the plaintext listener. All other users depend on their ACLs.
     "super.users=User:ANONYMOUS;User:operator",
 ]
-
-Answer = TypeVar("Answer")
 
 
 class Deployment:
@@ -128,7 +124,7 @@ class Deployment:
         """Returns the JSON of a command that only reads. It is repeated, because a node may just have failed."""
         return json.loads(self.await_success(lambda: self.on_main(*words, "--json")))
 
-    def wait(self, what: str, ask: Callable[[], Answer | None], explain: Callable[[], object] = str) -> Answer:
+    def wait[Answer](self, what: str, ask: Callable[[], Answer | None], explain: Callable[[], object] = str) -> Answer:
         """Returns the first true result of `ask`."""
 
         def look_and_ask() -> Answer | None:

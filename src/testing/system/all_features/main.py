@@ -8,8 +8,6 @@ and `log verify` must succeed. Then all 4 nodes lose their disks, and these chec
 `coreline restore`. No node may exit by itself or log a panic.
 """
 
-from __future__ import annotations
-
 import argparse
 import faulthandler
 import os

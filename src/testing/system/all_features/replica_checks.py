@@ -1,7 +1,5 @@
 """Reads each replica, leader or not, and compares it with the others or with what was acknowledged."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 

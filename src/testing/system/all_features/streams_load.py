@@ -1,7 +1,5 @@
 """Runs StreamsLoad.java, and notes what it reports."""
 
-from __future__ import annotations
-
 import subprocess
 
 from harness.checkers.clients import Client

@@ -1,7 +1,5 @@
 """What happens to the clusters, one thing at a time: faults, and the tasks of the manual. Each begins with a healthy cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The topics, groups and users of the test, and the ACLs that let each user do its work and no more."""
 
-from __future__ import annotations
-
 from harness.checkers.clients import LEADERS, PLAIN, TRANSACTIONAL
 from system.all_features.deployment import Deployment
 

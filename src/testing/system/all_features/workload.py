@@ -1,7 +1,5 @@
 """All clients of the test together: starts them, waits for their progress, and ends them."""
 
-from __future__ import annotations
-
 import time
 
 from system.all_features.applications import RATE, Group, GroupMember, Intruder, JobWriter, Queue, ShareWorker, TableWriter, UncleanWriter

@@ -1,7 +1,5 @@
 """The nodes of test_balance.py. Nodes 1 to 3 are controllers too, and all have addresses on the loopback interface of the namespace."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

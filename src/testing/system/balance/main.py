@@ -5,8 +5,6 @@
 Must run as root, in a network namespace and a mount namespace of its own.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

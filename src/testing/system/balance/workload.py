@@ -1,7 +1,5 @@
 """The clients of test_balance.py: idempotent and transactional producers, and a consumer group."""
 
-from __future__ import annotations
-
 from confluent_kafka import Consumer
 
 from harness.checkers.checker import History, Outcome, Read, check

@@ -12,8 +12,6 @@ Producers get a new epoch after a slow transaction, so that a delayed duplicate 
 a record is duplicated, `coreline log dump` shows the producer epochs of both copies: a higher epoch means that the
 client received `OUT_OF_ORDER_SEQUENCE_NUMBER`.
 """
-from __future__ import annotations
-
 import faulthandler
 import json
 import os

@@ -26,7 +26,7 @@ def test_rolling_restart(programs, home, binary):
     port = reserve_ports(4, 1000)
     servers = ",".join(f"127.0.0.1:{port + n}" for n in range(3))
     streams = clients.java("Streams", "-Dstreams.replicas=3")
-    env = {"CLASSPATH": clients.jars("connect") / "*", "REPLICAS": 3, "WITHIN_S": 3600}
+    env = {"CLASSPATH": clients.jars() / "*", "REPLICAS": 3, "WITHIN_S": 3600}
     try:
         programs.run("scripts/cluster", 3, env={"CORELINE_BIN": first, "PORT": port})
         connect = programs.spawn(TESTING / "system/conformance/connect.py", servers, servers, port + 3, home, "restarts", env=env, stdin=subprocess.PIPE)

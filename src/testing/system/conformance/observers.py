@@ -29,7 +29,7 @@ def command(name: str, brokers: Brokers, broker: Broker) -> list[object]:
         "cluster": lambda: [*with_tools, HERE / "cluster.py", at, broker.script],
         "compaction": lambda: [HERE / "compaction.py", at, broker.data, links],
         "confluent": lambda: [HERE / "confluent.py", at],
-        "connect": lambda: ["env", f"CLASSPATH={jars('connect')}/*", HERE / "connect.py", at, other.address, reserve_ports(), work],
+        "connect": lambda: ["env", f"CLASSPATH={jars()}/*", HERE / "connect.py", at, other.address, reserve_ports(), work],
         "group-java": lambda: [*_java("Groups"), at],
         "group-js": lambda: [*node("groups.js"), at, broker.name],
         "group-links": lambda: [*with_links, HERE / "groups.sh", at],

@@ -1,7 +1,5 @@
 """Node 3 of 3 has 2 disks, and leads one partition on each. One disk is sick in each way in turn."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

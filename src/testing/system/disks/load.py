@@ -1,7 +1,5 @@
 """A real producer that notes when each record is acknowledged, and a consumer that checks them."""
 
-from __future__ import annotations
-
 import threading
 import time
 from functools import partial

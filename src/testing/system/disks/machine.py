@@ -1,7 +1,5 @@
 """Disks and nodes. Everything is undone when the stack ends, in reverse order."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from functools import partial

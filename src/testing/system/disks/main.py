@@ -1,7 +1,5 @@
 """main.py HOME PART…: see test_disks.py, which runs this in network and mount namespaces of its own."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """One core with 2 disks: measures the latency on one while the other is slow. Healthy and slow periods alternate."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from concurrent.futures import ProcessPoolExecutor

@@ -1,7 +1,5 @@
 """Runs Kafka's own tools against Coreline and against Kafka, each with 2 log directories, and compares what they print."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import os

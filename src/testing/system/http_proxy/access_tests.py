@@ -176,7 +176,7 @@ class Credentials(unittest.TestCase):
                 try:
                     connection.request("POST", "/topics/t", json.dumps(ONE), {"Content-Type": JSON})
                     found.append(connection.getresponse().status)
-                except (ssl.SSLError, ConnectionError):
+                except ssl.SSLError, ConnectionError:
                     found.append("closed")
                 connection.close()
             return found

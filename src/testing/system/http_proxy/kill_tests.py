@@ -35,7 +35,7 @@ class Load:
                     body = "".join(json.dumps({"value": {"type": "JSON", "data": value}, "partition_id": to}) for value, to in records)
                     response = http.send("POST", f"{v3}/topics/{TOPIC}/records", body)
                     results = [json.loads(line) for line in response.text.splitlines()]
-            except (OSError, HTTPException, json.JSONDecodeError):
+            except OSError, HTTPException, json.JSONDecodeError:
                 # The node is dead.
                 return
             if response.status == 200:

@@ -4,14 +4,11 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 TOP = Path(__file__).parents[4]
 # Only turns a hang into a failure.
 PATIENCE_S = 300
 BEGUN = time.monotonic()
-
-T = TypeVar("T")
 
 
 def attempt(*command: object) -> tuple[bool, str]:
@@ -36,7 +33,7 @@ def check_refused(what: str, outcome: tuple[bool, str], reason: str) -> None:
     check(what, not succeeded and reason in output, output)
 
 
-def eventually(what: str, ask: Callable[[], T]) -> T:
+def eventually[T](what: str, ask: Callable[[], T]) -> T:
     """Repeats a question until its result is true."""
     until = time.monotonic() + PATIENCE_S
     while not (found := ask()):

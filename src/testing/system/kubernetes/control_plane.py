@@ -67,7 +67,7 @@ class ControlPlane:
             # The controller manager exits if this check fails for 10 seconds.
             self._opener.open(Request(f"{SERVER}/healthz", headers={"Authorization": f"Bearer {self._token}"}), timeout=PATIENCE_S).close()
             return bool(self.call("GET", "/api/v1/namespaces/default"))
-        except (OSError, ApiError):
+        except OSError, ApiError:
             return False
 
     def call(self, method: str, path: str, body: Object | str | None = None) -> Object:

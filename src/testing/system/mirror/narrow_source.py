@@ -91,7 +91,7 @@ class NarrowSource:
     def kafka(self, *words: object) -> str:
         return must(attempt(TOP / "scripts/kafka", *words, env={**os.environ, "KAFKA_NODE": str(self.home), "KAFKA_QUICK": "1", "KAFKA_HEAP": "400m"}))
 
-    def __enter__(self) -> "NarrowSource":
+    def __enter__(self) -> NarrowSource:
         listeners = [
             f"listeners=PLAINTEXT://{self.direct},CONTROLLER://127.0.0.1:{self.port + 1},FAR://127.0.0.1:{self.port + 2}",
             f"advertised.listeners=PLAINTEXT://{self.direct},FAR://{self.address}",

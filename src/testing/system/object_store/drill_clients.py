@@ -136,7 +136,7 @@ class Events(Application):
             schema = json.dumps({"type": "record", "name": name, "fields": []})
             try:
                 self.schema = [json.loads(http(self.registry, f"/subjects/{name}/versions", {"schema": schema}))["id"], name]
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 return False
         self.producer.produce("events", json.dumps([self.steps, *self.schema]), partition=self.steps % 2, on_delivery=self.delivered)
         while self.producer.flush(1) > 0:

@@ -8,7 +8,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -66,7 +66,7 @@ class Site(Cluster):
         """Returns a time at which the last backup has all that was written before this call."""
         now_ms = time.time() * 1000
         until("there is a new backup", lambda: ((self.store_status()["backup"] or {}).get("time_ms") or 0) > now_ms)
-        return datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
     def restore(self, n: int, *flags: str) -> subprocess.CompletedProcess[str]:
         return attempt(BINARY, "restore", "--config", self[n].config, *flags)

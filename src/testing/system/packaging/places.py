@@ -33,7 +33,7 @@ def run(*command: object, **options) -> str:
     words = [str(word) for word in command]
     if "input" not in options:
         options["stdin"] = subprocess.DEVNULL
-    done = subprocess.run(words, text=True, timeout=PATIENCE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options)
+    done = subprocess.run(words, text=True, timeout=PATIENCE, capture_output=True, **options)
     if done.returncode != 0:
         raise AssertionError(f"{' '.join(words)}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout

@@ -46,6 +46,6 @@ def _leader(admin: AdminClient) -> list[int]:
     """Returns the leader; nothing if there is none, or no response."""
     try:
         leader = admin.list_topics(TOPIC, timeout=2).topics[TOPIC].partitions[0].leader
-    except (KafkaException, KeyError):
+    except KafkaException, KeyError:
         return []
     return [leader] if leader >= 0 else []

@@ -34,7 +34,7 @@ class Browser(requests.Session):
 
 
 class Handler(BaseHTTPRequestHandler):
-    server: "Provider"
+    server: Provider
 
     def log_message(self, *_: object) -> None:
         pass

@@ -100,7 +100,7 @@ class Avro:
         verdict = bytes.fromhex(self.java.stdout.readline()).decode()
         return Verdict(verdict[0] == "+", verdict[1:])
 
-    def differences(self, registry: "Registry", schema_id: int, expected: Verdict) -> Iterator[str]:
+    def differences(self, registry: Registry, schema_id: int, expected: Verdict) -> Iterator[str]:
         served = registry.served(schema_id)
         if self.ask(served) != expected:
             yield f"served as {served}, not as {expected.text}"
@@ -136,7 +136,7 @@ class Protoc:
             return Verdict(False, "a json_name must be valid UTF-8")
         return verdict
 
-    def differences(self, registry: "Registry", schema_id: int, expected: Verdict) -> Iterator[str]:
+    def differences(self, registry: Registry, schema_id: int, expected: Verdict) -> Iterator[str]:
         files = files_of(expected)
         pool = descriptor_pool.DescriptorPool()
         pool.Add(descriptor_pb2.FileDescriptorProto.FromString(descriptor_pb2.DESCRIPTOR.serialized_pb))

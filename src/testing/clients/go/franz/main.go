@@ -25,7 +25,7 @@ func must(err error) {
 // prepare configures the group, and creates and fills its topic.
 func prepare(ctx context.Context, client *kgo.Client) {
 	configure := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	earliest := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")}
+	earliest := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "share.auto.offset.reset", Value: new("earliest")}
 	configure.Resources = append(configure.Resources, kmsg.IncrementalAlterConfigsRequestResource{
 		ResourceType: 32, ResourceName: name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{earliest},
 	})

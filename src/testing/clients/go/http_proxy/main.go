@@ -24,7 +24,7 @@ func main() {
 	body, writer := io.Pipe()
 	go func() {
 		encoder := json.NewEncoder(writer)
-		for n := 0; n < count; n++ {
+		for n := range count {
 			check(encoder.Encode(map[string]any{"value": map[string]any{"type": "BINARY", "data": []byte(strconv.Itoa(n))}}))
 		}
 		check(writer.Close())
@@ -32,7 +32,7 @@ func main() {
 	response, err := http.Post(os.Args[1], "application/json", body)
 	check(err)
 	decoder := json.NewDecoder(response.Body)
-	for n := 0; n < count; n++ {
+	for n := range count {
 		var report struct {
 			ErrorCode int `json:"error_code"`
 			Offset    int

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"sort"
+	"slices"
 	"sync"
 	"time"
 
@@ -74,7 +74,7 @@ func join(brokers []string, c *sarama.Config, read *sync.Map) *member {
 }
 
 func until(what string, condition func() bool) {
-	for i := 0; i < 1200; i++ {
+	for range 1200 {
 		if condition() {
 			return
 		}
@@ -93,7 +93,7 @@ func groups(brokers []string) {
 	must(admin.CreateTopic("cg-sarama", &sarama.TopicDetail{NumPartitions: 4, ReplicationFactor: 1}, false))
 	p, err := sarama.NewSyncProducer(brokers, c)
 	must(err)
-	for i := 0; i < 40; i++ {
+	for i := range 40 {
 		_, _, err := p.SendMessage(&sarama.ProducerMessage{Topic: "cg-sarama", Partition: int32(i % 4), Value: sarama.StringEncoder("v")})
 		must(err)
 	}
@@ -114,7 +114,7 @@ func groups(brokers []string) {
 	parts := append(append([]int32{}, one.parts...), two.parts...)
 	two.lock.Unlock()
 	one.lock.Unlock()
-	sort.Slice(parts, func(i, j int) bool { return parts[i] < parts[j] })
+	slices.Sort(parts)
 	fmt.Println("share", parts)
 	described, err := admin.DescribeConsumerGroups([]string{"sarama-group"})
 	must(err)
@@ -124,7 +124,7 @@ func groups(brokers []string) {
 	one.leave()
 	offsets, err := admin.ListConsumerGroupOffsets("sarama-group", map[string][]int32{"cg-sarama": {0, 1, 2, 3}})
 	must(err)
-	for i := int32(0); i < 4; i++ {
+	for i := range int32(4) {
 		fmt.Println("committed", i, offsets.GetBlock("cg-sarama", i).Offset)
 	}
 	fmt.Println("delete", outcome(admin.DeleteConsumerGroup("sarama-group")))

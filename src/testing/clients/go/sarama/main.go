@@ -49,7 +49,7 @@ func produce(brokers []string, c *sarama.Config, topic string, count int, size i
 	p, err := sarama.NewSyncProducer(brokers, c)
 	must(err)
 	var messages []*sarama.ProducerMessage
-	for i := 0; i < count; i++ {
+	for i := range count {
 		messages = append(messages, &sarama.ProducerMessage{
 			Topic: topic, Key: sarama.StringEncoder(fmt.Sprint("k", i)), Value: sarama.StringEncoder(strings.Repeat("v", size)),
 			Headers: []sarama.RecordHeader{{Key: []byte("h"), Value: []byte(fmt.Sprint(i))}},
@@ -70,7 +70,7 @@ func consume(brokers []string, topic string, from int64, count int) {
 	}
 	bytes, next, ordered := 0, int64(-1), true
 	timeout := time.After(60 * time.Second)
-	for i := 0; i < count; i++ {
+	for i := range count {
 		select {
 		case m := <-pc.Messages():
 			ordered = ordered && (next == -1 || m.Offset == next)

@@ -29,8 +29,8 @@ func transactional(brokers []string, id string) sarama.AsyncProducer {
 func inForce(brokers []string, topic string, partitions int32) {
 	client, err := sarama.NewClient(brokers, config())
 	must(err)
-	for i := int32(0); i < partitions; i++ {
-		for try := 0; try < 600; try++ {
+	for i := range partitions {
+		for range 600 {
 			if _, err := client.GetOffset(topic, i, sarama.OffsetNewest); err == nil {
 				break
 			}
@@ -44,7 +44,7 @@ func inForce(brokers []string, topic string, partitions int32) {
 func sendAll(p sarama.AsyncProducer, topic string, partitions int32, values ...string) string {
 	count := 0
 	for _, value := range values {
-		for i := int32(0); i < partitions; i++ {
+		for i := range partitions {
 			p.Input() <- &sarama.ProducerMessage{Topic: topic, Partition: i, Value: sarama.StringEncoder(value)}
 			count++
 		}
@@ -71,7 +71,7 @@ func readTo(brokers []string, topic string, partitions int32, isolation sarama.I
 	c.Consumer.IsolationLevel = isolation
 	consumer, err := sarama.NewConsumer(brokers, c)
 	must(err)
-	for i := int32(0); i < partitions; i++ {
+	for i := range partitions {
 		part, err := consumer.ConsumePartition(topic, i, sarama.OffsetOldest)
 		must(err)
 		values := []string{}
