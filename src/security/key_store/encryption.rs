@@ -3,9 +3,11 @@
 
 use super::Unreadable;
 use super::ber::Value;
+use ::pbkdf2::pbkdf2_hmac;
 use ::pkcs12::kdf::{Pkcs12KeyType, derive_key};
+use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, Key, KeyInit};
 use des::{Des, TdesEde2, TdesEde3};
 use hmac::digest::block_api::BlockSizeUser;
 use hmac::digest::{Digest, FixedOutputReset};
@@ -96,14 +98,59 @@ fn cbc_decrypt<C: BlockCipherDecrypt>(cipher: C, iv: &[u8], data: &[u8]) -> Opti
 
 /// Decrypts with PBES2 (RFC 8018, section 6.2); `None` if the password is wrong.
 fn pbes2(parameters: &Value<'_>, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, Unreadable> {
-    let unsupported = || Unreadable::Unsupported("PBES2 with an uncommon cipher or key derivation".to_owned());
-    let parameters = pkcs5::pbes2::Parameters::from_der(parameters.encoded).map_err(|_| unsupported())?;
+    let [derivation, cipher] = parameters.fields()?;
+    let [id, derivation] = derivation.fields()?;
+    if id.id()? == "1.2.840.113549.1.5.12" {
+        return pbkdf2(&derivation, &cipher, data, password);
+    }
+    let parameters = pkcs5::pbes2::Parameters::from_der(parameters.encoded).map_err(|_| uncommon_pbes2())?;
     match parameters.decrypt(password, data) {
         Err(pkcs5::Error::UnsupportedAlgorithm { .. } | pkcs5::Error::AlgorithmParametersInvalid { .. }) => {
-            Err(unsupported())
+            Err(uncommon_pbes2())
         }
         decrypted => Ok(decrypted.ok()),
     }
+}
+
+/// Decrypts with PBES2 and PBKDF2. `pkcs5` would refuse a salt of more than 32 bytes, which Bouncy Castle writes.
+fn pbkdf2(
+    derivation: &Value<'_>,
+    cipher: &Value<'_>,
+    data: &[u8],
+    password: &str,
+) -> Result<Option<Vec<u8>>, Unreadable> {
+    fn with<C: BlockCipherDecrypt + KeyInit>(derive: &dyn Fn(&mut [u8]), iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+        let mut key = Key::<C>::default();
+        derive(&mut key);
+        cbc_decrypt(C::new(&key), iv, data)
+    }
+    let [salt, iterations] = derivation.fields()?;
+    let Salted { salt, iterations } = Salted::new(&salt, Some(&iterations))?;
+    // The key length and the function may follow. Only the function is a sequence.
+    let function = derivation.elements()?.iter().skip(2).find_map(|field| field.fields().ok());
+    let function = match function.map(|[id]| id.id()).transpose()?.as_deref() {
+        None | Some("1.2.840.113549.2.7") => pbkdf2_hmac::<Sha1>,
+        Some("1.2.840.113549.2.8") => pbkdf2_hmac::<Sha224>,
+        Some("1.2.840.113549.2.9") => pbkdf2_hmac::<Sha256>,
+        Some("1.2.840.113549.2.10") => pbkdf2_hmac::<Sha384>,
+        Some("1.2.840.113549.2.11") => pbkdf2_hmac::<Sha512>,
+        Some(_) => return Err(uncommon_pbes2()),
+    };
+    let derive = |key: &mut [u8]| function(password.as_bytes(), &salt, iterations, key);
+    let [id] = cipher.fields()?;
+    let decrypt = match id.id()?.as_str() {
+        "2.16.840.1.101.3.4.1.2" => with::<Aes128>,
+        "2.16.840.1.101.3.4.1.22" => with::<Aes192>,
+        "2.16.840.1.101.3.4.1.42" => with::<Aes256>,
+        "1.2.840.113549.3.7" => with::<TdesEde3>,
+        _ => return Err(uncommon_pbes2()),
+    };
+    let [_, iv] = cipher.fields()?;
+    Ok(decrypt(&derive, &iv.bytes()?, data))
+}
+
+fn uncommon_pbes2() -> Unreadable {
+    Unreadable::Unsupported("PBES2 with an uncommon cipher or key derivation".to_owned())
 }
 
 /// Decrypts a key of a JKS file: a salt, the key combined with a chain of digests, and a checksum.

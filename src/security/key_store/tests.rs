@@ -42,9 +42,12 @@ fn error(store: &Store, file: &[u8]) -> String {
 
 #[test]
 fn every_format_gives_the_same_key_and_only_with_its_passwords() {
-    let table: [(&str, &[u8], &str, &str); 9] = [
+    let table: [(&str, &[u8], &str, &str); _] = [
         ("3DES", &with_chain(include_str!("testdata/key-sha1-3des.pem")), "", "hunter2"),
         ("MD5 and DES", &with_chain(include_str!("testdata/key-md5-des.pem")), "", "hunter2"),
+        ("long salt", &with_chain(include_str!("testdata/key-long-salt.pem")), "", "hunter2"),
+        ("PBES2 with 3DES", &with_chain(include_str!("testdata/key-pbes2-3des.pem")), "", "hunter2"),
+        ("scrypt", &with_chain(include_str!("testdata/key-scrypt.pem")), "", "hunter2"),
         ("RC2", &with_chain(include_str!("testdata/key-sha1-rc2-128.pem")), "", "hunter2"),
         ("SHA-512", SHA512, "hunter2", ""),
         ("legacy", LEGACY, "hunter2", "hunter2"),

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Regenerates the key stores in this directory with OpenSSL 3.0 and keytool. The keys protect nothing.
+# Regenerates the key stores in this directory with OpenSSL 3.2 or later and keytool. The keys protect nothing.
 # All stores hold the key of node.pem, whose certificate is X.509 version 1, as in most guides for Kafka.
 # The password is hunter2. The keys in node.jks and node.jceks have their own password, hunter3.
 set -euo pipefail
@@ -18,6 +18,10 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -keyout - -
 for scheme in SHA1-3DES MD5-DES SHA1-RC2-128 SHA1-RC4-128; do
   openssl pkcs8 -topk8 -in "$work/key" -v1 "PBE-$scheme" -iter 3 -passout pass:hunter2 "${legacy[@]}" -out "key-${scheme,,}.pem"
 done
+pkcs8() { openssl pkcs8 -topk8 -in "$work/key" -passout pass:hunter2 "$@"; }
+pkcs8 -v2 aes-128-cbc -v2prf hmacWithSHA512 -saltlen 64 -out key-long-salt.pem
+pkcs8 -v2 des3 -v2prf hmacWithSHA1 -out key-pbes2-3des.pem
+pkcs8 -scrypt -scrypt_N 16 -out key-scrypt.pem
 
 # Few iterations keep the tests fast.
 pkcs12() { openssl pkcs12 -export -iter 3 -passout pass:hunter2 "$@"; }
