@@ -88,7 +88,7 @@ def conda(name: str, *packages: str) -> Path:
 
 def keycloak() -> Path:
     """Returns the directory of Keycloak's distribution. It writes there, so run a copy."""
-    artifact = "org.keycloak:keycloak-quarkus-dist:26.8.4:tar.gz"
+    artifact = "org.keycloak:keycloak-quarkus-dist:26.7.3:tar.gz"
 
     def fill(home: Path) -> None:
         # Maven does not lock its local repository.

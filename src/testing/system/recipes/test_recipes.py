@@ -30,5 +30,5 @@ def test_recipe(programs, home, name):
     if name == "debezium":
         env["PATH"] = f"{os.environ.get('POSTGRES_BIN') or postgres_programs()}:{os.environ['PATH']}"
     if name in ("iceberg", "debezium"):
-        env["CONNECT_CLASSPATH"] = clients.jars() / "*"
+        env["CONNECT_CLASSPATH"] = clients.jars("connect-4.3" if name == "iceberg" else "kafka") / "*"
     programs.run(Path(__file__).with_name("main.py"), name, home / name, clients.jars(name), env=env)
