@@ -93,8 +93,9 @@ def needed_libraries(build: Build) -> str:
     work, machine = build.work, build.machine
     (work / "debian").mkdir(parents=True, exist_ok=True)
     (work / "debian/control").write_text("Source: coreline\n\nPackage: coreline\nArchitecture: any\n")
-    foreign = [f"-S{machine.root}"] if machine.is_foreign else []
-    said = output("dpkg-shlibdeps", *foreign, "-O", build.program, directory=work, DEB_HOST_ARCH=machine.debian_name)
+    # It would prefer a library of /etc/ld.so.conf, which may belong to no package.
+    search = [f"-S{machine.root}"] if machine.is_foreign else [f"-l/{library.parent}" for library in machine.libraries(build.program)]
+    said = output("dpkg-shlibdeps", *search, "-O", build.program, directory=work, DEB_HOST_ARCH=machine.debian_name)
     return said.removeprefix("shlibs:Depends=")
 
 

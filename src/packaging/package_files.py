@@ -28,7 +28,7 @@ class Tree:
         file.chmod(mode)
 
     def add_packed(self, path: str, content: bytes) -> None:
-        self.add(f"{path}.gz", gzip.compress(content, mtime=0))
+        self.add(f"{path}.gz", gzip.compress(content, compresslevel=9, mtime=0))
 
     def link(self, path: str, target: str) -> None:
         (self.tree / path).parent.mkdir(parents=True, exist_ok=True)
