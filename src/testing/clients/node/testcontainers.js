@@ -1,10 +1,13 @@
 // Starts an image with Testcontainers for Node, prints its address, and removes it at the end of the input.
 //   node testcontainers.js IMAGE [KEY_STORE]
 const { readFileSync } = require('node:fs')
+const { createInterface } = require('node:readline')
 const { text } = require('node:stream/consumers')
 const { KafkaContainer } = require('@testcontainers/kafka')
 
 async function main (image, keyStore) {
+  // Reading keeps the process alive, which the stream of the logs does not.
+  const input = text(process.stdin)
   const container = new KafkaContainer(image)
   const port = keyStore ? 9096 : 9093
   if (keyStore) {
@@ -15,8 +18,14 @@ async function main (image, keyStore) {
     })
   }
   const kafka = await container.start()
+  // The module returns before the broker of any image has started, whatever the wait strategy.
+  const logs = await kafka.logs()
+  for await (const line of createInterface({ input: logs })) {
+    if (line.includes('Kafka Server started')) break
+  }
+  logs.destroy()
   console.log(`${kafka.getHost()}:${kafka.getMappedPort(port)}`)
-  await text(process.stdin)
+  await input
   await kafka.stop()
 }
 
