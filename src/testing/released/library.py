@@ -148,6 +148,9 @@ class Printer:
     def type(self, value: Json) -> str:
         kind, inner = tagged(value)
         match kind:
+            # Since Rust 1.100, the name in the released listings is an alias of `!`.
+            case "primitive" if inner == "never":
+                return "Infallible"
             case "generic" | "primitive" | "lifetime" | "outlives" | "param":
                 return str(inner)
             case "type":
