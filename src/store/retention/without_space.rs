@@ -5,7 +5,7 @@
 use super::delete_records::ROLL_BYTES_MIN;
 use super::{Retention, io};
 use crate::lifecycle::DISK_FULL_CODE;
-use crate::partition::{Log, Partition};
+use crate::partition::Partition;
 use crate::types::StoreError;
 use coreline_formats::log::retention::Policy;
 use coreline_formats::log::segment::FileKind;
@@ -28,12 +28,12 @@ impl<R: Runtime> Retention<R> {
         });
     }
 
+    /// This includes a log that is held: a truncation may wait for the space that only its dead segments can give to the journal.
     pub(super) fn must_discard(&self, partition: &Partition) -> bool {
-        let is_dead = |log: &mut Log| log.has_dead_unsealed() && !log.is_held();
         self.lifecycle.needs_space()
             && self.lifecycle.is_open()
             && !partition.leaving.get()
-            && partition.with(is_dead) == Some(true)
+            && partition.with(|log| log.has_dead_unsealed()) == Some(true)
     }
 
     /// The caller holds the segments lock.

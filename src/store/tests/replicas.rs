@@ -471,6 +471,61 @@ fn a_follower_drops_its_whole_log_although_its_disk_is_full() {
     assert!(fatals.borrow().is_empty());
 }
 
+/// Only the truncation leaves the segment without records, and only the segment's removal makes room to journal the truncation.
+#[test]
+fn a_follower_frees_its_disk_while_its_truncation_waits_for_space() {
+    for seed in 0..8 {
+        let (world, node) = world(seed);
+        let fatals = Fatals::default();
+        let (epoch, crashes) = (LeaderEpoch(1), seed % 2 == 0);
+        let diverged = Diverged { epoch, end: Offset(8) };
+        let append = async |store: &Store, offset: i64, epoch| {
+            let mut records = batch_of(&[offset as u64], 1_000);
+            batch::assign(&mut records, Offset(offset), epoch, None);
+            store.append_fetched(id(0), epoch, records.freeze()).await.expect("committed");
+        };
+        world.block_on(async {
+            let store = open_as(&node, &fatals, Role::Follower, 1).await;
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
+            for offset in 0..9 {
+                append(&store, offset, epoch).await;
+                if offset == 5 {
+                    flush(&store, id(0)).await;
+                }
+            }
+            node.disk_faults(|f| f.no_room(DiskOp::Write, ".log"));
+            assert_eq!(store.log(id(0)).follow_log_start(epoch, Offset(8)).await, Ok(()));
+            node.disk_faults(|f| f.no_room(DiskOp::Write, ".journal"));
+            let log = store.log(id(0));
+            let mut truncated = pin!(log.truncate_to(epoch, diverged));
+            let has_segment = || paths(&node).iter().any(|path| path.ends_with(".log"));
+            assert!(has_segment());
+            let freed = async {
+                for _ in 0..60 {
+                    node.runtime().sleep(Duration::from_secs(1)).await;
+                }
+                assert!(!has_segment(), "{:?}", node.files());
+            };
+            assert!(matches!(select(truncated.as_mut(), pin!(freed)).await, Either::Right(_)), "the journal is full");
+            node.disk_faults(|f| f.clear());
+            if !crashes {
+                assert_eq!(truncated.await.map(|end| end.0), Ok(Offset(8)));
+            }
+        });
+        crash_all(&[&node]);
+        world.block_on(async {
+            let store = open_as(&node, &fatals, Role::Follower, 1).await;
+            let end = store.log(id(0)).committed_end().await.expect("it loads").0;
+            assert_eq!((ends(&store).0, end), (8, Offset(8 + i64::from(crashes))), "seed {seed}");
+            assert_eq!(store.log(id(0)).truncate_to(epoch, diverged).await.map(|end| end.0), Ok(Offset(8)));
+            append(&store, 8, epoch).await;
+            flush(&store, id(0)).await;
+            assert_eq!(ends(&store), (8, 8, 9));
+        });
+        assert!(fatals.borrow().is_empty());
+    }
+}
+
 /// The follower has older batches in its journal, or none. The log start is at the end, at a batch, or inside one.
 #[test]
 fn a_follower_that_begins_anew_keeps_the_producers_of_its_leader() {
