@@ -156,7 +156,7 @@ pub(crate) async fn read(
 
 /// As [`read`], with a new connection for each part. A fetch returns 1 segment at most, so a whole log may take longer
 /// than a SASL session lasts.
-async fn read_in_parts(
+pub(crate) async fn read_in_parts(
     world: &World,
     server: ServerNumber,
     partition: &Partition,

@@ -5,6 +5,7 @@ use crate::auditor;
 use crate::balancer;
 use crate::broker::Hosts;
 use crate::bucket;
+use crate::cluster::Replication;
 use crate::committed;
 use crate::consumer::{Consumer, Until};
 use crate::coverage::Reached;
@@ -363,10 +364,13 @@ async fn last<T: 'static>(world: &Rc<World>, what: &'static str, client: impl Fu
 /// Waits until all clients are done.
 async fn finish(world: &Rc<World>, nemesis: &mut Nemesis) {
     let begun = world.handle.now();
+    // If the last fault has emptied such a follower, its copy takes as long as the producers have written.
+    let is_slow = world.scenario.replication().is_some_and(Replication::fetches_single_batches);
+    let limit = FINISH_MAX + if is_slow { begun.since_start() } else { Duration::ZERO };
     while !world.unfinished().is_empty() {
         nemesis.hosts.pass(Duration::from_millis(5)).await;
-        if world.handle.now().since(begun) > FINISH_MAX {
-            fail(format!("clients are not done {FINISH_MAX:?} after the last fault: {:#?}", world.unfinished()));
+        if world.handle.now().since(begun) > limit {
+            fail(format!("clients are not done {limit:?} after the last fault: {:#?}", world.unfinished()));
         }
     }
 }

@@ -52,10 +52,11 @@ async fn compare(world: &World, lag: &Lag, measured: &PartitionLag) -> Result<()
     let partition = all
         .find(|each| each.topic.0.as_str() == lag.topic && each.index == measured.partition)
         .ok_or("no partition")?;
-    let connection = Connection::open_to(world, "reader", partition.leader.ok_or("no leader")?).await.map_err(lost)?;
+    let leader = partition.leader.ok_or("no leader")?;
+    let connection = Connection::open_to(world, "reader", leader).await.map_err(lost)?;
     let start = replicas::offset_for(CONSUMER, &connection, &partition, auditor::EARLIEST).await.map_err(lost)?;
     let unread = start.map_err(|code| format!("{code:?}"))?.max(measured.offset).min(measured.end)..measured.end;
-    let batches = replicas::read(world, &connection, &partition, (unread.start, unread.end)).await;
+    let batches = replicas::read_in_parts(world, leader, &partition, (unread.start, unread.end)).await;
     world.done(replicas::WHO);
     let (mut has_any, mut has_plain) = (false, false);
     for bytes in batches.map_err(|_| "the log cannot be read")?.values() {
