@@ -143,7 +143,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "The voters of a static controller quorum (at most 5), as id@host:port. Use the same value on all nodes. If it lists other nodes, format the data directory with coreline storage format before the first startup.",
+        "The voters of a static controller quorum (at most 5), as id@host:port. Use the same value on all nodes. If it lists other nodes, format the nodes of a new cluster with coreline storage format. A new node of a running cluster formats itself, unless it has the lowest id in the list.",
     ),
     key(
         "controller.quorum.bootstrap.servers",
