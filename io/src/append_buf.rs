@@ -70,7 +70,6 @@ impl AsRef<[u8]> for View {
 
 impl AppendBuf {
     /// Creates an empty buffer with room for `capacity` bytes (at least one: asserted).
-    #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         assert!(capacity > 0, "the capacity of an AppendBuf must not be 0");
         let layout = Layout::from_size_align(capacity, 1).expect("capacity fits the address space");
@@ -82,25 +81,21 @@ impl AppendBuf {
     }
 
     /// Returns the number of bytes written so far.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Returns true if nothing was written yet.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the number of bytes that fit in the whole buffer.
-    #[must_use]
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
     /// Returns the number of bytes that still fit.
-    #[must_use]
     pub fn remaining(&self) -> usize {
         self.capacity() - self.len
     }
@@ -121,7 +116,6 @@ impl AppendBuf {
     }
 
     /// Returns the written bytes.
-    #[must_use]
     pub fn written(&self) -> &[u8] {
         // SAFETY: the bytes below `len` are initialised, never written again, and live as long as `memory`.
         #[allow(unsafe_code)]
@@ -132,7 +126,6 @@ impl AppendBuf {
 
     /// Returns a view of written bytes without a copy, usable on any core. The range must be inside the written part
     /// (asserted).
-    #[must_use]
     pub fn slice(&self, range: Range<usize>) -> Bytes {
         assert!(range.start <= range.end && range.end <= self.len, "slice {range:?} of {} written bytes", self.len);
         if range.is_empty() {

@@ -9,7 +9,6 @@ type Job = Box<dyn FnOnce() + Send>;
 const QUEUED_JOBS_PER_THREAD_MAX: usize = 64;
 
 /// Adds to the error of a thread that could not be started what to do if there are too many.
-#[must_use]
 pub fn with_thread_advice(cause: io::Error) -> io::Error {
     if cause.kind() != io::ErrorKind::WouldBlock {
         return cause;
@@ -60,7 +59,6 @@ impl Blocking {
 
     /// Creates a pool without threads that runs all work in the caller: for simulations, which threads would make
     /// random.
-    #[must_use]
     pub fn inline() -> Self {
         Self(None)
     }

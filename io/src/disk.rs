@@ -174,7 +174,6 @@ pub trait Disk {
 }
 
 /// Returns the path `dir/name`.
-#[must_use]
 pub fn join(dir: &Path, name: &str) -> PathBuf {
     dir.join(name)
 }

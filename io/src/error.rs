@@ -73,7 +73,6 @@ impl fmt::Display for IoError {
 
 impl IoError {
     /// Creates an error of `operation`. Its kind follows from `cause`.
-    #[must_use]
     pub fn new(operation: &'static str, cause: std::io::Error) -> Self {
         let kind = IoErrorKind::of(&cause);
         Self { kind, operation, path: None, offset: None, cause }
@@ -96,7 +95,6 @@ impl IoError {
 
 impl IoErrorKind {
     /// Returns the class of an error of the operating system.
-    #[must_use]
     pub fn of(cause: &std::io::Error) -> Self {
         use std::io::ErrorKind as K;
         match cause.raw_os_error() {

@@ -39,7 +39,6 @@ const FAILED_FLUSH_HIDDEN: &str = "XFS on this kernel does not report a failed f
      have the fix)";
 
 /// Returns what a sync guarantees on a file system of type `kind`, mounted with `options`, on the kernel `release`.
-#[must_use]
 pub fn promise(kind: &str, options: &str, release: &str) -> Promise {
     let has = |wanted: &[&str]| options.split(',').any(|option| wanted.contains(&option));
     if has(&["nobarrier", "barrier=0", "volatile", "fsync=volatile", "fsync_mode=nobarrier"]) {

@@ -40,13 +40,11 @@ type Probe = [[u8; 8]; 2 + OPERATIONS];
 const SUPPORTED: u16 = 1;
 
 /// Returns the kernel's release, such as `6.12.80-amd64`; empty if it cannot be read.
-#[must_use]
 pub fn release() -> String {
     std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned()
 }
 
 /// Returns a random id that the kernel gives itself when the machine starts; empty if it cannot be read.
-#[must_use]
 pub fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }

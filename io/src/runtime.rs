@@ -19,13 +19,11 @@ pub struct Monotonic {
 
 impl Monotonic {
     /// Returns the time from `earlier` to `self`; zero if `earlier` is later.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.nanos.saturating_sub(earlier.nanos))
     }
 
     /// Returns the time since the clock's zero. State machines count in that.
-    #[must_use]
     pub fn since_start(self) -> Duration {
         Duration::from_nanos(self.nanos)
     }
@@ -82,7 +80,6 @@ impl TaskGroup {
     pub const ALL: [Self; 5] = [Self::Cluster, Self::Requests, Self::Replication, Self::Flush, Self::Background];
 
     /// Returns the group's share of a busy core, relative to the other groups.
-    #[must_use]
     pub const fn shares(self) -> usize {
         match self {
             Self::Cluster | Self::Requests => 1000,

@@ -35,7 +35,6 @@ impl Notify {
     }
 
     /// Returns the number of waits that were polled and have not ended.
-    #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiters.borrow().len()
     }
@@ -80,7 +79,6 @@ impl Drop for Notified<'_> {
 }
 
 /// Creates a channel for one value.
-#[must_use]
 pub fn oneshot<T>() -> (OneshotSender<T>, OneshotReceiver<T>) {
     let slot = Rc::new(Slot { value: RefCell::new(State::Empty), waker: RefCell::new(None) });
     (OneshotSender(Target::Single(slot.clone())), OneshotReceiver(slot))
@@ -126,7 +124,6 @@ impl<T> OneshotSender<T> {
     }
 
     /// Returns true if the receiver was dropped: nobody will get the value.
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         match &self.0 {
             Target::Single(slot) => Rc::strong_count(slot) == 1,
@@ -187,7 +184,6 @@ impl<T> Gathering<T> {
     }
 
     /// Adds a sender. Its value comes after those of earlier senders.
-    #[must_use]
     pub fn sender(&mut self) -> OneshotSender<T> {
         let mut values = self.0.values.borrow_mut();
         values.push(None);
@@ -266,7 +262,6 @@ pub struct Permit {
 
 impl Semaphore {
     /// Creates a semaphore with `permits` permits.
-    #[must_use]
     pub fn new(permits: usize) -> Rc<Self> {
         Rc::new(Self { total: permits, available: Cell::new(permits), waiters: RefCell::default() })
     }
@@ -288,13 +283,11 @@ impl Semaphore {
     }
 
     /// Returns the number of permits that are available now.
-    #[must_use]
     pub fn available(&self) -> usize {
         self.available.get()
     }
 
     /// Returns the number of tasks in the queue.
-    #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiters.borrow().len()
     }

@@ -38,7 +38,6 @@ impl fmt::Debug for Activity {
 
 impl Activity {
     /// Returns that of the calling thread.
-    #[must_use]
     pub fn own() -> Self {
         OWN.with(Self::clone)
     }
@@ -54,7 +53,6 @@ impl Activity {
 
     /// Returns the processor time that the thread has used, and the request that it runs. Returns neither if the thread
     /// has stopped while it held the lock: the caller must not stop, too.
-    #[must_use]
     pub fn look(&self) -> (Option<Duration>, Option<Work>) {
         let copied = self.0.try_lock().map(|state| (state.cpu_clock.clone(), state.work.clone()));
         let (clock, work) = copied.unwrap_or_default();

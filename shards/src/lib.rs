@@ -43,7 +43,6 @@ pub struct ShardId(pub u16);
 
 impl ShardId {
     /// Returns the shard's index.
-    #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize
     }
@@ -54,13 +53,11 @@ impl ShardId {
     }
 
     /// Returns the last of `count` shards.
-    #[must_use]
     pub fn last(count: usize) -> Self {
         Self::from_index(count - 1)
     }
 
     /// Returns the shard at `index`. Panics above 65,535.
-    #[must_use]
     pub fn from_index(index: usize) -> Self {
         Self(u16::try_from(index).expect("at most 65,536 shards"))
     }

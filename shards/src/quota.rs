@@ -15,19 +15,16 @@ pub(crate) struct Quota {
 impl Quota {
     /// Returns the number of cores that can be busy all the time: rounded down, at least one. The rest of the quota is
     /// left for helper threads.
-    #[must_use]
     pub(crate) fn cores(self) -> usize {
         usize::try_from(self.cpu_time_us / self.period_us).unwrap_or(usize::MAX).max(1)
     }
 
     /// Returns the quota in CPUs, such as 2.5.
-    #[must_use]
     pub(crate) fn cpus(self) -> f64 {
         self.cpu_time_us as f64 / self.period_us as f64
     }
 
     /// Returns the smallest quota among this process's control group and its ancestors; `None` if there is no quota.
-    #[must_use]
     pub(crate) fn of_process() -> Option<Self> {
         let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
         Self::of_groups(&groups, Path::new("/sys/fs/cgroup"))

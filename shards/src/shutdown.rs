@@ -53,7 +53,6 @@ impl Default for ShutdownHandle {
 
 impl ShutdownHandle {
     /// Creates a handle without a request.
-    #[must_use]
     pub fn new() -> Self {
         let (holder, latch) = Latch::new();
         Self(Arc::new(Shared { requested: AtomicBool::new(false), holder: Mutex::new(Some(holder)), latch }))
@@ -68,7 +67,6 @@ impl ShutdownHandle {
     }
 
     /// Returns true after a request.
-    #[must_use]
     pub fn is_requested(&self) -> bool {
         self.0.requested.load(Ordering::Acquire)
     }
@@ -110,19 +108,16 @@ impl Shutdown {
     }
 
     /// Returns true after a request on any shard or thread.
-    #[must_use]
     pub fn is_requested(&self) -> bool {
         self.handle.is_requested()
     }
 
     /// Waits for a request. Dropping the future is cheap.
-    #[must_use]
     pub fn requested(&self) -> ShutdownRequested {
         ShutdownRequested { local: Rc::clone(&self.local), ticket: None }
     }
 
     /// Returns a handle that can ask for the stop from another thread.
-    #[must_use]
     pub fn handle(&self) -> ShutdownHandle {
         self.handle.clone()
     }

@@ -39,7 +39,6 @@ pub fn on_terminate(stop: impl FnOnce() + Send + 'static) -> io::Result<()> {
 }
 
 /// Returns true after a signal for which [`on_terminate`] has waited.
-#[must_use]
 pub fn is_stop_asked() -> bool {
     STOP_SIGNAL.load(Ordering::Relaxed) != 0
 }

@@ -66,7 +66,6 @@ pub fn write_last(message: &[u8]) {
 }
 
 /// Returns the number of messages that were dropped, or could not be written.
-#[must_use]
 pub fn dropped() -> u64 {
     queue().dropped
 }

@@ -18,13 +18,11 @@ pub struct Topology {
 
 impl Topology {
     /// Returns the layout of this machine.
-    #[must_use]
     pub fn of_machine() -> Self {
         Self::at("/sys")
     }
 
     /// Returns the layout that the sysfs tree at `sys` describes.
-    #[must_use]
     pub fn at(sys: impl Into<PathBuf>) -> Self {
         Self { sys: sys.into() }
     }
@@ -34,14 +32,12 @@ impl Topology {
     }
 
     /// Returns the NUMA node of a core.
-    #[must_use]
     pub fn numa_node_of_core(&self, core: usize) -> Option<u32> {
         entries(&self.core_dir(core)).find_map(|path| path.file_name()?.to_str()?.strip_prefix("node")?.parse().ok())
     }
 
     /// Returns the NUMA node of the device that holds a directory. `None` if it has no device (tmpfs, NFS, overlays), if
     /// the firmware does not say, or if the device consists of disks on several nodes.
-    #[must_use]
     pub fn numa_node_of_directory(&self, directory: &Path) -> Option<u32> {
         let device = std::fs::metadata(directory).ok()?.dev();
         let link = format!("dev/block/{}:{}", libc::major(device), libc::minor(device));
@@ -72,7 +68,6 @@ impl Topology {
     /// Sorts cores, the best for a shard first. Each physical core comes once before any comes again, because two
     /// hyper-threads are much slower than two cores. Within that order, the NUMA nodes in `near` come first and take turns.
     /// The others follow one by one, so that few shards talk across nodes.
-    #[must_use]
     pub fn best_first(&self, cores: &[usize], near: &[u32]) -> Vec<usize> {
         let (mut threads, mut turns) = (BTreeMap::new(), BTreeMap::new());
         let mut ranked = Vec::with_capacity(cores.len());

@@ -75,7 +75,6 @@ pub struct Answer {
 
 impl Answer {
     /// Answers with bytes of a type, which browsers ask for again each time.
-    #[must_use]
     pub fn new(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Self {
         let headers = vec![
             (CONTENT_TYPE, HeaderValue::from_static(content_type)),
@@ -85,13 +84,11 @@ impl Answer {
     }
 
     /// Answers with a page.
-    #[must_use]
     pub fn html(status: StatusCode, page: Markup) -> Self {
         Self::new(status, "text/html; charset=utf-8", page.into_string())
     }
 
     /// Answers with a line of text.
-    #[must_use]
     pub fn text(status: StatusCode, text: impl Into<String>) -> Self {
         let mut line: String = text.into();
         line.push('\n');
@@ -99,7 +96,6 @@ impl Answer {
     }
 
     /// Answers with JSON.
-    #[must_use]
     pub fn json(status: StatusCode, content_type: &'static str, value: &impl Serialize) -> Self {
         match serde_json::to_vec(value) {
             Ok(text) => Self::new(status, content_type, text),
@@ -110,7 +106,6 @@ impl Answer {
     }
 
     /// Sends a browser to another page, which it then asks for with `GET`. `to` is a path with its parameters, in ASCII.
-    #[must_use]
     pub fn see(to: &str) -> Self {
         let mut answer = Self::text(StatusCode::SEE_OTHER, format!("see {to}"));
         // A text that no header can have would only come from a mistake in a page: the user sees the text then.
@@ -119,7 +114,6 @@ impl Answer {
     }
 
     /// Sends server-sent events for as long as there is a sender.
-    #[must_use]
     pub fn events(events: Receiver<Bytes>) -> Self {
         let answer = Self::new(StatusCode::OK, "text/event-stream", Bytes::new());
         Self { body: AnswerBody::Stream(events), ..answer }
@@ -159,32 +153,27 @@ pub struct Refusal {
 
 impl Refusal {
     /// Refuses with any status.
-    #[must_use]
     pub fn new(status: StatusCode, why: impl Into<String>) -> Self {
         Self { status, why: why.into() }
     }
 
     /// Refuses a request that makes no sense.
-    #[must_use]
     pub fn wrong(why: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, why)
     }
 
     /// Refuses a page that does not exist, or that the user may not see.
-    #[must_use]
     pub fn not_found(what: impl std::fmt::Display) -> Self {
         Self::new(StatusCode::NOT_FOUND, format!("{what}: not found"))
     }
 
     /// Answers with a line of text, and asks for a password if that was the reason.
-    #[must_use]
     pub fn into_text(self) -> Answer {
         let status = self.status;
         self.with_login(Answer::text(status, self.why.clone()))
     }
 
     /// Lets a browser ask its user for a password, if that was the reason.
-    #[must_use]
     pub fn with_login(&self, answer: Answer) -> Answer {
         if self.status != StatusCode::UNAUTHORIZED {
             return answer;

@@ -56,7 +56,6 @@ pub struct Work {
 impl Work {
     /// Returns false once nobody waits any more, or the work has taken long enough. Work that reads record after record
     /// looks here, and returns what it has found so far.
-    #[must_use]
     pub fn may_go_on(&self) -> bool {
         self.waiting.strong_count() > 0 && self.began.elapsed() < SEARCH_MAX
     }
@@ -73,7 +72,6 @@ impl Work {
 
 impl App {
     /// Prepares the pages of a node. Nothing runs yet.
-    #[must_use]
     pub fn new(config: Arc<BrokerConfig>, link: HttpLink) -> Arc<Self> {
         let registry = SharedRegistry::new(in_process_client::access(&link, Asker::Node), link.schemas.clone())
             .within(config.large_schema_bytes);

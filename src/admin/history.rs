@@ -39,7 +39,6 @@ fn latest(line: &VecDeque<f32>) -> Option<f32> {
 impl<K: Ord> Timeline<K> {
     /// Creates a timeline with at most `lines_max` lines. If there are more, those with the smallest latest values are
     /// dropped.
-    #[must_use]
     pub const fn new(lines_max: usize) -> Self {
         Self { lines_max, times: VecDeque::new(), lines: BTreeMap::new() }
     }
@@ -173,7 +172,6 @@ impl Default for History {
 
 impl History {
     /// Returns how long ago a broker has started, by its last answer.
-    #[must_use]
     pub fn uptime(&self, broker: i32) -> Option<Duration> {
         let nanos = u64::try_from(self.loads.get(&broker)?.nanos).ok()?;
         Some(Duration::from_nanos(nanos))

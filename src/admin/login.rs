@@ -86,7 +86,6 @@ pub struct User {
 
 impl User {
     /// Somebody who has not logged in, and therefore may see only what everybody may.
-    #[must_use]
     pub fn stranger(address: SocketAddr) -> Self {
         Self {
             principal: Arc::new(Principal::anonymous()),
@@ -98,13 +97,11 @@ impl User {
     }
 
     /// Somebody who need not log in, because no client of the broker must.
-    #[must_use]
     pub fn anybody(address: SocketAddr) -> Self {
         Self { granted: Granted::Everything, ..Self::stranger(address) }
     }
 
     /// Returns the name.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.principal.name
     }
@@ -140,7 +137,6 @@ impl User {
 
     /// Returns true if the user may do something. The broker checks each request by itself: this is for what a page shows
     /// from data that the HTTP side has already.
-    #[must_use]
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         match &self.granted {
             Granted::Nothing => false,
@@ -193,7 +189,6 @@ impl User {
     }
 
     /// Returns whose requests to the broker these are.
-    #[must_use]
     pub fn asker(&self) -> Asker {
         Asker::User { principal: Arc::clone(&self.principal), address: self.address, groups: self.groups.clone() }
     }

@@ -49,13 +49,11 @@ pub struct Params(Vec<(String, String)>);
 
 impl Params {
     /// Reads `a=1&b=2`. Nothing is invalid.
-    #[must_use]
     pub fn parse(text: &[u8]) -> Self {
         Self(form_urlencoded::parse(text).map(|(name, value)| (name.into_owned(), value.into_owned())).collect())
     }
 
     /// Returns the first value with a name; `None` if it is missing or empty, as a field that nobody has filled in.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all(name).find(|value| !value.is_empty())
     }
@@ -104,7 +102,6 @@ impl Params {
     }
 
     /// Returns `?a=1&b=2`; empty without any name.
-    #[must_use]
     pub fn to_query(&self) -> String {
         if self.0.is_empty() {
             return String::new();
@@ -115,7 +112,6 @@ impl Params {
     }
 
     /// Returns all names with their values.
-    #[must_use]
     pub fn pairs(&self) -> &[(String, String)] {
         &self.0
     }
@@ -133,20 +129,17 @@ pub fn parts_of(path: &str) -> Result<Vec<String>, Refusal> {
 
 impl Head {
     /// Returns the parts of the path, to match them with a pattern.
-    #[must_use]
     pub fn parts(&self) -> Vec<&str> {
         self.path.iter().map(String::as_str).collect()
     }
 
     /// Returns true if the client wants a type of answer, such as `text/html`, and says so.
-    #[must_use]
     pub fn accepts(&self, content_type: &str) -> bool {
         let accepted = self.headers.get_all("accept").iter();
         accepted.filter_map(|value| value.to_str().ok()).any(|value| value.contains(content_type))
     }
 
     /// Returns the text of a header; `None` if it is missing, or no text.
-    #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -246,13 +239,11 @@ impl Head {
 
 impl Asked {
     /// See [`Head::parts`].
-    #[must_use]
     pub fn parts(&self) -> Vec<&str> {
         self.head.parts()
     }
 
     /// Returns the names and values behind the path.
-    #[must_use]
     pub fn query(&self) -> &Params {
         &self.head.query
     }

@@ -172,7 +172,6 @@ impl std::fmt::Debug for Server {
 impl Server {
     /// Creates a server for a site. With `only_local_names`, it must be called `localhost` or by an address: see
     /// [`Head::check_local_name`].
-    #[must_use]
     pub fn new(site: Rc<dyn Site>, tls: Option<Tls>, only_local_names: bool) -> Self {
         Self {
             site,

@@ -64,7 +64,6 @@ impl Changes {
     }
 
     /// Returns the changes, in the order of the request.
-    #[must_use]
     pub fn all(&self) -> &[Change] {
         &self.list
     }

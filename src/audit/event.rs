@@ -57,7 +57,6 @@ pub struct Action {
 
 impl Action {
     /// Creates an action.
-    #[must_use]
     pub const fn new(verb: Verb, resource: &'static str, title: &'static str) -> Self {
         Self { verb, resource, title }
     }
@@ -76,7 +75,6 @@ pub enum Status {
 
 impl Status {
     /// Returns what an error code says; `None` if there is nothing to record: denials have events of their own.
-    #[must_use]
     pub fn of(code: impl Into<ErrorCode>) -> Option<Self> {
         match code.into() {
             ErrorCode::None => Some(Self::Done),
@@ -90,7 +88,6 @@ impl Status {
     }
 
     /// Returns true if nothing was done.
-    #[must_use]
     pub const fn is_failure(self) -> bool {
         matches!(self, Self::Failed(_))
     }

@@ -208,7 +208,6 @@ impl AuditLog {
     }
 
     /// Returns the number of such shards.
-    #[must_use]
     pub fn stopped_shards(&self) -> usize {
         self.0.stopped_shards.load(SeqCst)
     }
@@ -218,7 +217,6 @@ impl AuditLog {
     }
 
     /// Returns true once the writer has tried to write the events from before the shutdown.
-    #[must_use]
     pub fn is_flushed(&self) -> bool {
         self.0.is_flushed.load(SeqCst)
     }
@@ -228,7 +226,6 @@ impl AuditLog {
     }
 
     /// Returns true once the writer has made its last attempt.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         self.0.has_ended.load(SeqCst)
     }

@@ -38,7 +38,6 @@ impl UsedTopics {
     }
 
     /// Returns those of some accesses that were noted.
-    #[must_use]
     pub fn among(&self, wanted: &BTreeSet<(TopicId, bool)>) -> Vec<(TopicId, bool)> {
         self.all.intersection(wanted).copied().collect()
     }
@@ -77,7 +76,6 @@ impl Recorder {
     }
 
     /// Returns the log of the node.
-    #[must_use]
     pub const fn log(&self) -> &AuditLog {
         &self.log
     }

@@ -44,7 +44,6 @@ struct Mode {
 }
 
 /// Returns the changes that a batch makes. This can take milliseconds.
-#[must_use]
 pub fn changes_of(batch: &[u8], status: Status) -> Changes {
     let mut changes = Changes::default();
     let read = parse_header(batch).and_then(|header| {

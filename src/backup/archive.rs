@@ -61,7 +61,6 @@ impl Archive {
     }
 
     /// Returns the message for an object that does not exist.
-    #[must_use]
     pub fn missing(name: Name) -> String {
         format!("{} is missing from the object store", key(name))
     }
@@ -145,7 +144,6 @@ impl Archive {
     }
 
     /// Estimates the requests with which one backup lists a store that has these objects.
-    #[must_use]
     pub fn listings_of_a_backup(names: &BTreeSet<Name>) -> usize {
         if names.last().is_some_and(|name| name.attempt >= PACKS_FROM) {
             // The newest subfolder, and at times another folder.

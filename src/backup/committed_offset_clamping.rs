@@ -35,7 +35,6 @@ impl Limits {
     }
 
     /// Returns the limits of the partitions that a backup could not copy.
-    #[must_use]
     pub fn of(backup: &Backup, image: &ClusterImage) -> Self {
         let gaps = backup.details.iter().flat_map(|details| details.gaps.keys());
         Self::new(image, gaps.filter_map(|id| Some((*id, backup.chains.get(id)?.end))))

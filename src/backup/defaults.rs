@@ -29,7 +29,6 @@ const LIMITS: [&str; 4] =
     ["log.retention.ms", "log.retention.bytes", "log.cleaner.delete.retention.ms", "log.cleaner.min.compaction.lag.ms"];
 
 /// Returns the effective defaults of a node. The dynamic settings of single brokers are left out, as they are in a restore.
-#[must_use]
 pub fn effective(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let dynamic = cluster_values(image);
     let described = TOPIC_KEYS.iter().zip(describe_topic(config, dynamic, &BTreeMap::new()));
@@ -40,7 +39,6 @@ pub fn effective(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
 }
 
 /// Returns what a backup records of a node: the [`effective`] defaults, and the other settings of the cluster that were chosen.
-#[must_use]
 pub fn recorded(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let mut all = own(config, image).chosen();
     all.extend(effective(config, image));
@@ -53,7 +51,6 @@ fn own(config: &BrokerConfig, image: &ClusterImage) -> BrokerDefaults {
 }
 
 /// Returns the settings in a backup for which a node has no value, and whose old values put no more records at risk.
-#[must_use]
 pub fn lacking(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let own = own(config, image);
     before.iter().filter_map(|(name, value)| Some((name.clone(), own.would_take(name, value)?))).collect()
@@ -61,7 +58,6 @@ pub fn lacking(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -
 
 /// Returns what a restore to this many `brokers` stores for the cluster: what it must [keep](to_keep), and what the node is
 /// [`lacking`], as far as the metadata can hold it and the new cluster can honour it.
-#[must_use]
 pub fn to_store(before: &Defaults, config: &BrokerConfig, image: &ClusterImage, brokers: usize) -> Defaults {
     let mut all = lacking(before, config, image);
     all.retain(|name, value| {
@@ -85,7 +81,6 @@ pub struct Difference {
 
 impl Difference {
     /// Returns true if the node may delete records that the old cluster kept.
-    #[must_use]
     pub fn deletes_more(&self) -> bool {
         let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
         self.name == CLEANUP_POLICY || LIMITS.contains(&self.name.as_str()) && limit(&self.now) < limit(&self.before)
@@ -93,7 +88,6 @@ impl Difference {
 }
 
 /// Compares the defaults in a backup with those of a node in a cluster with this `image`.
-#[must_use]
 pub fn differences(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Vec<Difference> {
     let differ = |(name, now): (String, String)| {
         let before = before.get(&name).filter(|before| **before != now)?.clone();
@@ -103,7 +97,6 @@ pub fn differences(before: &Defaults, config: &BrokerConfig, image: &ClusterImag
 }
 
 /// Returns the defaults in a backup that a restore must set, so that a node deletes no more than the old cluster.
-#[must_use]
 pub fn to_keep(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let deleting = differences(before, config, image).into_iter().filter(Difference::deletes_more);
     deleting.map(|difference| (difference.name, difference.before)).collect()

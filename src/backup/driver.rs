@@ -120,7 +120,6 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Returns the age of the last complete backup, if this shard takes the backups. Without one, it counts from 1970.
-    #[must_use]
     pub fn age(&self) -> Option<Duration> {
         let age_ms = self.rt.wall_ms().saturating_sub(self.latest_ms.get().unwrap_or(0)).max(0);
         self.cluster.drives().then(|| Duration::from_millis(age_ms.unsigned_abs()))

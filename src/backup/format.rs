@@ -97,13 +97,11 @@ impl Name {
     }
 
     /// Returns true if the object may hold chunks of several partitions.
-    #[must_use]
     pub fn is_pack(self) -> bool {
         self.pack_kind().is_some()
     }
 
     /// Returns true if the name is marked as that of an index. Release b1b18319 sets the mark only by chance.
-    #[must_use]
     pub const fn is_marked_as_index(self) -> bool {
         self.random & INDEX_MARK == INDEX_MARK
     }
@@ -115,7 +113,6 @@ impl Name {
     }
 
     /// Returns `None` for any name that this program would not have given.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (attempt, random) = text.split_once('-')?;
         let name = Self { attempt: attempt.parse().ok()?, random: u64::from_str_radix(random, 16).ok()? };
@@ -211,13 +208,11 @@ pub struct Chain {
 
 impl Chain {
     /// Returns the offsets that are left to tiered storage.
-    #[must_use]
     pub fn tiered_offsets(&self) -> std::ops::Range<i64> {
         self.tiered.map_or(self.start, |tiered| tiered.start)..self.start
     }
 
     /// Returns the size of the chunks.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         bytes_of(&self.chunks)
     }
@@ -249,7 +244,6 @@ pub struct Details {
 
 impl Details {
     /// Says why the backup is partial; `None` if it is complete.
-    #[must_use]
     pub fn shortfall(&self, image: &ClusterImage) -> Option<String> {
         const NAMED_MAX: usize = 5;
         let Some(why) = self.gaps.values().next() else { return self.split.clone() };
@@ -293,13 +287,11 @@ impl Backup {
     }
 
     /// Returns true if it lacks the newest records of a partition, or may split a transaction.
-    #[must_use]
     pub fn is_partial(&self) -> bool {
         self.details.as_ref().is_some_and(|details| !details.gaps.is_empty() || details.split.is_some())
     }
 
     /// Returns the least number of writes that have uploaded the records which `earlier` lacks.
-    #[must_use]
     pub fn writes_since(&self, earlier: &Self) -> usize {
         let last = earlier.chunks().map(|(_, chunk)| chunk.name.attempt).max();
         let names = self.chunks().map(|(_, chunk)| chunk.name);
@@ -308,7 +300,6 @@ impl Backup {
 
     /// Returns the offsets of a tiered partition that its chunks bring back unchanged, and the leader epoch that it had then.
     /// Tiered storage may have uploaded them after the backup.
-    #[must_use]
     pub fn stable_in_chunks(&self, id: PartitionId) -> Option<(std::ops::Range<i64>, LeaderEpoch)> {
         let chain = self.chains.get(&id)?;
         let offsets = chain.start..*self.stable.get(&id)?;

@@ -38,7 +38,6 @@ pub fn fuzz(bytes: &[u8]) {
 }
 
 /// Returns a valid input of each format for [`fuzz`].
-#[must_use]
 pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let kept = Kept { points: vec![Point::default()], purged: [(Default::default(), 1)].into() };
     let additions = Additions { partial: Some(Default::default()), kept, ..Additions::default() };

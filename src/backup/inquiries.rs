@@ -27,13 +27,11 @@ pub enum Inquiry {
 
 impl Inquiry {
     /// Encodes it.
-    #[must_use]
     pub fn encode(self) -> Bytes {
         seal(INQUIRY, &self)
     }
 
     /// Returns `None` for any other message.
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.len() <= INQUIRY_BYTES_MAX { unseal(INQUIRY, bytes).ok() } else { None }
     }
@@ -59,13 +57,11 @@ pub struct BackupState {
 
 impl BackupState {
     /// Encodes it.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         seal(STATE, self)
     }
 
     /// Returns `None` for any other message.
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         unseal(STATE, bytes).ok()
     }

@@ -53,20 +53,17 @@ pub struct Kept {
 
 impl Kept {
     /// Returns the name and the time of each point.
-    #[must_use]
     pub fn backups(&self) -> Vec<Latest> {
         self.points.iter().map(|point| Latest { index: point.index, time_ms: point.time_ms }).collect()
     }
 
     /// Returns true if a backup is one of the points.
-    #[must_use]
     pub fn contains(&self, index: Name) -> bool {
         self.points.iter().any(|point| point.index == index)
     }
 
     /// Returns true if the store holds all records of a backup, also those that were deleted since: it is a point, or was thinned
     /// out, and no purge has given it up.
-    #[must_use]
     pub fn holds(&self, index: Name, backup: &Backup) -> bool {
         let ends = self.points.first().zip(self.points.last());
         let is_between = ends.is_some_and(|(first, last)| (first.index..last.index).contains(&index));
@@ -79,13 +76,11 @@ impl Kept {
     }
 
     /// Returns the number of points that have a tiered partition.
-    #[must_use]
     pub fn count_tiered(&self) -> usize {
         self.points.iter().filter(|point| point.has_tiered).count()
     }
 
     /// Returns true if a topic was removed from a backup.
-    #[must_use]
     pub fn is_purged(&self, topic: TopicId, index: Name) -> bool {
         self.purged.get(&topic).is_some_and(|through| index.attempt <= *through)
     }

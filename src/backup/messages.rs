@@ -127,7 +127,6 @@ pub struct Report {
 
 impl Report {
     /// Creates the report of a part that has not responded.
-    #[must_use]
     pub fn failed(why: String) -> Self {
         Self { failure: Some(why), ..Self::default() }
     }

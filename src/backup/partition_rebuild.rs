@@ -54,7 +54,6 @@ pub struct Rebuild {
 
 impl Rebuild {
     /// Begins a partition of the restored `image`.
-    #[must_use]
     pub fn new(plan: &Plan, image: &ClusterImage, id: PartitionId, chain: &Chain) -> Self {
         let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
         Self {
@@ -82,7 +81,6 @@ impl Rebuild {
     }
 
     /// Leaves out the offsets before `end`, whose chunk is lost. Empty batches stand for them, so that the log has no hole.
-    #[must_use]
     pub fn skip_to(&mut self, end: i64) -> Files {
         for (header, bytes) in fillers(self.end..end.min(self.cut), self.epochs.latest().unwrap_or_default()) {
             self.write(&header, &bytes);
@@ -177,7 +175,6 @@ impl Rebuild {
     }
 
     /// Ends the log. The node builds the indexes.
-    #[must_use]
     pub fn finish(mut self) -> Files {
         self.files = self.skip_to(self.cut);
         // Tells consumers where the epochs of the old cluster end.

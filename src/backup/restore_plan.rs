@@ -36,7 +36,6 @@ pub struct Nodes {
 
 impl Nodes {
     /// Returns the ids of all nodes.
-    #[must_use]
     pub fn ids(&self) -> BTreeSet<BrokerId> {
         self.brokers.keys().chain(self.controllers.keys()).copied().collect()
     }
@@ -70,7 +69,6 @@ fn last_epoch(image: &ClusterImage) -> Option<LeaderEpoch> {
 
 /// Returns the lowest metadata index of the incarnation that wrote the metadata of a backup. A backup does not store the index,
 /// but each restore raises it by one step, like the leader epochs.
-#[must_use]
 pub fn incarnation_index(image: &ClusterImage) -> u64 {
     u64::try_from(last_epoch(image).unwrap_or_default().0 / EPOCH_STEP).unwrap_or(0) * INDEX_STEP
 }
@@ -78,7 +76,6 @@ pub fn incarnation_index(image: &ClusterImage) -> u64 {
 impl Head {
     /// Returns the plan that `node` can take part in, if a restore to these nodes has begun. A node that has lost its restored
     /// disk must not: it would vote and lead as if it had forgotten nothing.
-    #[must_use]
     pub fn plan_to_join(&self, nodes: &Nodes, node: BrokerId) -> Option<&Plan> {
         self.restore
             .as_ref()
@@ -86,7 +83,6 @@ impl Head {
     }
 
     /// Returns why a new restore should not begin, if there is a reason.
-    #[must_use]
     pub fn obstacle(&self, now_ms: i64) -> Option<String> {
         let silent_ms = now_ms.saturating_sub(self.written_ms);
         let needed_ms = self.interval_ms.saturating_mul(SILENT_INTERVALS);
@@ -103,7 +99,6 @@ impl Head {
 
     /// Returns true if the backup with these metadata is that of a restored cluster which runs, and in which `node` has a place
     /// that it has never taken. The node is then late for that restore, and another one would fence the cluster.
-    #[must_use]
     pub fn awaits(&self, image: &ClusterImage, node: BrokerId, now_ms: i64) -> bool {
         let is_unseen = |voter: &Voter| voter.node == node && !image.controllers.contains_key(&voter.id);
         let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
@@ -137,13 +132,11 @@ impl Head {
 
 impl Plan {
     /// Returns an id for a node's metadata directory that differs for each restore.
-    #[must_use]
     pub fn directory(&self, node: BrokerId) -> Uuid {
         Uuid::from_u64_pair(self.random, u64::from(node.0.unsigned_abs()) | self.metadata_index & !(INDEX_STEP - 1))
     }
 
     /// Returns true if this restore has written the directory of `node` that has these properties.
-    #[must_use]
     pub fn has_written(&self, node: BrokerId, found: &MetaProperties) -> bool {
         let directory = self.directory(node);
         found.voter_id == Some(voter_id(directory)) || found.directory_id == Some(encode_id(TopicId(directory)))
@@ -242,7 +235,6 @@ impl Plan {
     }
 
     /// Returns the files of a node's metadata log, and its `meta.properties`.
-    #[must_use]
     pub fn node_files(&self, image: &ClusterImage, node: BrokerId) -> (Vec<NewFile>, MetaProperties) {
         let (is_single, directory) = (self.nodes.controllers.is_empty(), self.directory(node));
         let voters = if is_single { vec![first_voter_id(node)] } else { image.voters.keys().copied().collect() };

@@ -43,7 +43,6 @@ impl<R: Runtime> Watcher<R> {
     }
 
     /// Returns the age of the last complete backup that it has seen, as [`Driver::age`](crate::Driver::age) does.
-    #[must_use]
     pub fn age(&self) -> Option<Duration> {
         let age_ms = self.rt.wall_ms().saturating_sub(self.latest_ms.get()?).max(0);
         Some(Duration::from_millis(age_ms.unsigned_abs()))

@@ -23,7 +23,6 @@ pub struct Schedule(BTreeMap<Option<BrokerId>, VecDeque<Move>>);
 
 impl Schedule {
     /// Creates the schedule of these moves. Those to one broker start in their order.
-    #[must_use]
     pub fn new(moves: Vec<Move>) -> Self {
         let mut queues: BTreeMap<_, VecDeque<Move>> = BTreeMap::new();
         for planned in moves {

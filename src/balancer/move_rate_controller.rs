@@ -36,7 +36,6 @@ const FACTOR_MAX: f64 = 1.15;
 pub const CLASSES: usize = 24 * 8;
 
 /// Returns the class of a latency.
-#[must_use]
 pub fn class_of(latency: Duration) -> usize {
     let micros = latency.as_micros().max(8);
     let shift = micros.ilog2() - 3;
@@ -122,7 +121,6 @@ pub struct Pace {
 
 impl Pace {
     /// Begins to measure the baseline.
-    #[must_use]
     pub fn new(now: Duration) -> Self {
         Self { phase: Phase::Measuring, since: now, counts: Box::default(), rate: RATE_AT_FIRST }
     }
@@ -132,13 +130,11 @@ impl Pace {
     }
 
     /// Returns the bytes per second that each broker may copy.
-    #[must_use]
     pub const fn rate(&self) -> u64 {
         if let Phase::Copying { .. } = self.phase { self.rate } else { 0 }
     }
 
     /// Returns the baseline, while replicas are copied beside producers.
-    #[must_use]
     pub const fn baseline(&self) -> Option<Baseline> {
         if let Phase::Copying { baseline, .. } = self.phase { baseline } else { None }
     }
@@ -180,7 +176,6 @@ impl Pace {
 
 /// Returns the size of the responses in which a broker copies at a rate. A producer waits for up to one of them, so a low rate
 /// must also mean small responses.
-#[must_use]
 pub const fn response_bytes(rate: u64) -> u64 {
     if rate < 16 << 20 { 128 << 10 } else { rate / 128 }
 }

@@ -31,7 +31,6 @@ pub struct Situation {
 
 impl Situation {
     /// Returns the present situation.
-    #[must_use]
     pub fn of(image: &ClusterImage, settings: BalanceSettings) -> Self {
         // If each restart of an unstable broker outdated the plan, its repair would never begin.
         let is_away = |id: BrokerId| !image.is_active(id) || image.balancing.is_unstable(id);
@@ -114,7 +113,6 @@ impl Memory {
     }
 
     /// Returns true if a broker has last reported a disk as offline.
-    #[must_use]
     pub fn has_offline_disks(&self) -> bool {
         !self.offline_disks.is_empty()
     }
@@ -147,7 +145,6 @@ impl Memory {
     }
 
     /// Returns the moves of the balancer that wait for a new broker which is away.
-    #[must_use]
     pub fn abandoned(&self, image: &ClusterImage, now: Duration) -> Vec<PartitionId> {
         let is_lost = |id: &BrokerId| self.has_been_away(*id, ABANDONED_AFTER, now) || !image.brokers.contains_key(id);
         let waits = |id: &PartitionId| image.partition(*id).is_some_and(|p| p.adding.iter().any(is_lost));

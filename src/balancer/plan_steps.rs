@@ -78,7 +78,6 @@ pub struct Plan {
 
 impl Plan {
     /// Returns the reason of the first move; `None` if there is nothing to do.
-    #[must_use]
     pub fn reason(&self) -> Option<Reason> {
         self.moves.first().map(|first| first.reason).or_else(|| Some(self.disk_moves.first()?.reason))
     }
@@ -99,7 +98,6 @@ fn waits(image: &ClusterImage, goal: &Goal) -> BTreeMap<PartitionId, Wait> {
 }
 
 /// Returns the moves that reach a goal. This may take seconds in a large cluster: do not call it on a shard.
-#[must_use]
 pub fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
     let mut plan = Plan { paused: pause_conditions::pause(image, loads), waits: waits(image, goal), ..Plan::default() };
     if let Some(outage) = pause_conditions::outage(image) {

@@ -23,7 +23,6 @@ pub struct AdvertisedBroker {
 impl<R: Runtime> Shard<R> {
     /// Returns the brokers that have a listener of this name, as its clients see them: either the fenced ones or those
     /// that serve clients.
-    #[must_use]
     pub fn advertised_brokers(
         &self,
         image: &ClusterImage,
@@ -37,13 +36,11 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Returns the id under which the clients of a listener see a partition's replica on broker `id`.
-    #[must_use]
     pub fn advertised_id(&self, partition: &PartitionImage, id: BrokerId, listener: ListenerId) -> BrokerId {
         advertised_id(self.cores_for(listener), partition, id)
     }
 
     /// Returns the cores, if the clients of a listener see them as brokers.
-    #[must_use]
     pub fn cores_for(&self, listener: ListenerId) -> Option<&CoreBrokers> {
         self.cores.as_ref().filter(|_| listener == CORES_LISTENER)
     }

@@ -36,13 +36,11 @@ pub enum ExitReason {
 
 impl ExitReason {
     /// Returns the process's exit code.
-    #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
     }
 
     /// Returns the section of the manual that says what to do.
-    #[must_use]
     pub const fn manual_section(self) -> &'static str {
         match self {
             Self::Host => "platforms.md#system-requirements",

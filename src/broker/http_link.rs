@@ -128,7 +128,6 @@ impl Drop for Questions {
 }
 
 /// Creates both ends.
-#[must_use]
 pub fn http_link() -> (HttpLink, HttpLinkToCores) {
     let ((requests, taken_requests), (questions, taken_questions)) = (bounded(WAITING_MAX), bounded(WAITING_MAX));
     let (schemas, came, asked) = (KnownSchemas::default(), Arc::new(Notify::new()), Arc::new(Notify::new()));

@@ -41,13 +41,11 @@ impl Lease {
     }
 
     /// Returns true if the last heartbeat is a proof at `now`, for all partitions.
-    #[must_use]
     pub fn holds(&self, now: Monotonic) -> bool {
         self.until.get().is_none_or(|until| now < until)
     }
 
     /// Returns true if there is neither proof for a partition of this shard.
-    #[must_use]
     pub fn is_in_doubt(&self, id: PartitionId, now: Monotonic) -> bool {
         !self.holds(now) && self.is_followed.get().is_some_and(|is_followed| !is_followed(id))
     }

@@ -24,7 +24,6 @@ pub struct LongWork {
 
 impl LongWork {
     /// Creates the queue of a shard.
-    #[must_use]
     pub fn new(helpers: Blocking) -> Self {
         Self { helpers, turn: Semaphore::new(1) }
     }

@@ -77,7 +77,6 @@ impl Counts {
 
 impl NodeObjective {
     /// Creates the objective of a node that has just started.
-    #[must_use]
     pub fn new(objective: Duration) -> Self {
         Self(Arc::new(Shared { objective, limit: AtomicU64::new(0), decisions: Mutex::default() }))
     }
@@ -119,7 +118,6 @@ pub struct ShardObjective {
 
 impl ShardObjective {
     /// Creates the part of a shard.
-    #[must_use]
     pub fn new(node: NodeObjective) -> Self {
         Self { node, counts: RefCell::default(), described: RefCell::default() }
     }
@@ -173,7 +171,6 @@ impl ShardObjective {
     }
 
     /// Returns the state of the node's objective, without the fields about the disk.
-    #[must_use]
     pub fn describe(&self, now: Monotonic) -> DescribeObjectiveResponse {
         let mut described = self.described.borrow_mut();
         if let Ok(decisions) = self.node.0.decisions.try_lock() {

@@ -108,13 +108,11 @@ pub struct Shard<R: Runtime> {
 
 impl<R: Runtime> Shard<R> {
     /// Returns this node's id.
-    #[must_use]
     pub fn node_id(&self) -> BrokerId {
         BrokerId(self.config.node_id)
     }
 
     /// Returns the newest metadata on this shard.
-    #[must_use]
     pub fn image(&self) -> Arc<ClusterImage> {
         self.controller.image()
     }
@@ -161,7 +159,6 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Returns the address at which this broker reaches another one; `None` if that is not registered.
-    #[must_use]
     pub fn address_of(&self, broker: BrokerId) -> Option<Endpoint> {
         let (image, own) = (self.image(), &self.config.listeners[self.config.registered_listener.0]);
         let (host, port) = image.brokers.get(&broker)?.address_for_broker(&own.name);
@@ -169,7 +166,6 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Returns the state of the node's latency objective, and the model of its disk.
-    #[must_use]
     pub fn describe_objective(&self) -> DescribeObjectiveResponse {
         let (model, now) = (self.store.disk_model(), self.runtime.now());
         DescribeObjectiveResponse {
@@ -208,14 +204,12 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Returns the shard that owns the partition, on each node that has a replica.
-    #[must_use]
     pub fn core_of(&self, partition: &PartitionImage) -> ShardId {
         ShardId(partition.core_on(self.node_id(), u16::try_from(self.shards).expect("shards are counted in 16 bits")))
     }
 
     /// Returns true if this shard owns the partition. A partition of another broker has a core number, too, which means
     /// nothing here.
-    #[must_use]
     pub fn owns(&self, partition: &PartitionImage) -> bool {
         self.core_of(partition) == self.id && partition.is_on(self.node_id())
     }

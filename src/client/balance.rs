@@ -63,13 +63,11 @@ impl Balancer {
 }
 
 /// Returns how long `bytes` take at a rate per second; `None` while nothing is being copied.
-#[must_use]
 pub fn time_left(bytes: i64, rate: i64) -> Option<Duration> {
     (rate > 0).then(|| Duration::from_secs(bytes.max(0).unsigned_abs().div_ceil(rate.unsigned_abs())))
 }
 
 /// Formats an estimate: `40 s`, `12 min` or `3.5 h`.
-#[must_use]
 pub fn time_in_words(time: Duration) -> String {
     match time.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
@@ -79,13 +77,11 @@ pub fn time_in_words(time: Duration) -> String {
 }
 
 /// Formats the size of some moves: `3 moves, 1.20 GiB to copy`.
-#[must_use]
 pub fn moves_in_words(moves: &Moves) -> String {
     format!("{}, {} to copy", counted(moves.count, "move"), bytes(moves.bytes.unsigned_abs()))
 }
 
 /// Describes what the balancer has left to do; `None` if that is nothing.
-#[must_use]
 pub fn progress_in_words(state: &DescribeBalanceResponse) -> Option<String> {
     let (moving, planned) = (&state.moving, &state.planned);
     let left = moving.bytes + planned.bytes;
@@ -97,7 +93,6 @@ pub fn progress_in_words(state: &DescribeBalanceResponse) -> Option<String> {
 }
 
 /// Returns the partition of a move, its brokers before and afterwards, its bytes, its time left and its reason.
-#[must_use]
 pub fn move_in_words(row: &MoveRow) -> [String; 6] {
     let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let to = if row.from == row.to { "another disk".to_owned() } else { list(&row.to) };

@@ -57,7 +57,6 @@ pub fn of_all_groups(brokers: &mut [NodeClient], topics: &[String]) -> (GroupLag
 }
 
 /// Sums up the lags of a group in its topics: the age and the trend are the worst ones.
-#[must_use]
 pub fn total(lags: &[Lag]) -> Lag {
     let behind = || lags.iter().filter(|lag| lag.records > 0 || lag.unmeasured > 0);
     let trend = lags.iter().map(Lag::trend).max().unwrap_or(Trend::CaughtUp);
@@ -76,13 +75,11 @@ pub fn total(lags: &[Lag]) -> Lag {
 }
 
 /// Returns an age in words; `None` if it is unknown.
-#[must_use]
 pub fn known_age(age_ms: i64) -> Option<String> {
     (age_ms >= 0).then(|| age_in_words(age_ms))
 }
 
 /// Returns a time in seconds for JSON; `None` if it is unknown.
-#[must_use]
 pub fn seconds(ms: i64) -> Option<f64> {
     (ms >= 0).then_some(ms as f64 / 1000.0)
 }
@@ -99,7 +96,6 @@ fn trend_name(trend: Trend) -> &'static str {
 }
 
 /// Says whether a group gains or loses; `None` if that is not known yet.
-#[must_use]
 pub fn trend_in_words(lag: &Lag) -> Option<String> {
     match lag.trend() {
         Trend::Unknown => None,
@@ -109,7 +105,6 @@ pub fn trend_in_words(lag: &Lag) -> Option<String> {
 }
 
 /// Says what is known of a lag besides its number of records: `3 min late, stalled`.
-#[must_use]
 pub fn in_words(lag: &Lag) -> String {
     let age = known_age(lag.age_ms).map_or_else(|| "late by an unknown time".to_owned(), |age| format!("{age} late"));
     let uncommitted = format!("{} without a commit", counted(lag.uncommitted, "partition"));
@@ -123,7 +118,6 @@ pub fn in_words(lag: &Lag) -> String {
 }
 
 /// Says that retention is about to overtake a group in a topic, and that it has done so lately.
-#[must_use]
 pub fn retention_warnings(lag: &Lag) -> Vec<String> {
     let (group, topic) = (printable(&lag.group), &lag.topic);
     let when = match lag.expires_in_ms {
@@ -145,7 +139,6 @@ pub fn retention_warnings(lag: &Lag) -> Vec<String> {
 pub const FOR_RETENTION: &str = "Restart or add consumers, or gain time with: coreline topic alter TOPIC --config retention.ms=TIME (or retention.bytes)";
 
 /// Returns the figures of a lag as a JSON object.
-#[must_use]
 pub fn to_json(lag: &Lag) -> Value {
     json!({
         "lag": lag.records, "lag_seconds": seconds(lag.age_ms), "trend": trend_name(lag.trend()),

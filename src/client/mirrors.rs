@@ -57,19 +57,16 @@ pub fn ask(client: &mut Client, request: &AlterMirrorRequest) -> Result<AlterMir
 }
 
 /// Returns the sum of the topics' lags in offsets, and their largest lag in milliseconds.
-#[must_use]
 pub fn lag(topics: &[TopicRow]) -> (i64, i64) {
     topics.iter().map(TopicRow::lag).fold((0, 0), |all, topic| (all.0.saturating_add(topic.0), all.1.max(topic.1)))
 }
 
 /// Formats a lag in milliseconds as seconds.
-#[must_use]
 pub fn seconds(lag_ms: i64) -> String {
     format!("{:.1}", lag_ms as f64 / 1000.0)
 }
 
 /// Returns the note of a topic, or else how many of its partitions are not being fetched.
-#[must_use]
 pub fn remark(topic: &TopicRow) -> String {
     use coreline_formats::protocol::mirror::partition_state::{CONNECTING, OFFLINE};
     let counts =

@@ -106,7 +106,6 @@ impl Uses {
 
 impl Use {
     /// Returns true if nobody has used the topic for a time; `None` if it has not been watched for that long.
-    #[must_use]
     pub fn is_unused_since(&self, since_ms: i64) -> Option<bool> {
         let times = self.times?;
         if times.used_ms() > since_ms.max(0) {
@@ -117,7 +116,6 @@ impl Use {
     }
 
     /// Says for how long the topic has been watched; `None` if it is not.
-    #[must_use]
     pub fn watched_in_words(&self) -> Option<String> {
         self.times.map(|times| times.watched_since_ms).filter(|ms| *ms > 0).map(since)
     }
@@ -132,7 +130,6 @@ impl Use {
     }
 
     /// Returns the size and the times, each with its label, as far as they are known.
-    #[must_use]
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let size = self.volume.bytes.map(|local| match self.volume.remote_bytes {
             Some(remote) => format!("{} local, {} tiered", bytes(local.unsigned_abs()), bytes(remote.unsigned_abs())),
@@ -165,7 +162,6 @@ impl Use {
     }
 
     /// Returns a JSON object, in which null means unknown, or never for a time within the watch.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let time = |pick: fn(UseTimes) -> i64| self.times.map(pick).filter(|ms| *ms > 0);
         let group = |lag: &Lag| {
@@ -185,7 +181,6 @@ impl Use {
 }
 
 /// Returns `producer` or `consumer`.
-#[must_use]
 pub fn role(client: &TopicClient) -> &'static str {
     if client.writes { "producer" } else { "consumer" }
 }

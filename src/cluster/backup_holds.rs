@@ -23,7 +23,6 @@ impl Holds {
     pub const ALL: Self = Self { starts: Vec::new(), all_after: Some(0), has_set_aside: true, oldest_index: Some(0) };
 
     /// Returns the lowest log start offset of a partition, if a backup has it as tiered.
-    #[must_use]
     pub fn start_of(&self, id: PartitionId) -> Option<i64> {
         self.starts.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| self.starts[at].1)
     }

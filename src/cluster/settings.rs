@@ -13,19 +13,16 @@ use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 
 /// Returns the broker settings made at run time that hold for `node`.
-#[must_use]
 pub fn dynamic_values(image: &ClusterImage, node: BrokerId) -> DynamicValues<'_> {
     DynamicValues { broker: image.broker_configs.get(&Some(node)), default: image.broker_configs.get(&None) }
 }
 
 /// Returns the broker settings that are stored for all brokers.
-#[must_use]
 pub fn cluster_values(image: &ClusterImage) -> DynamicValues<'_> {
     DynamicValues { broker: None, default: image.broker_configs.get(&None) }
 }
 
 /// Returns the log settings of a topic on this node, and the topic's `min.insync.replicas`.
-#[must_use]
 pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicImage) -> (LogConfig, i32) {
     let (mut log, min_in_sync) = resolve_topic(config, dynamic_values(image, BrokerId(config.node_id)), &topic.configs);
     // Retention must not delete a coordinator's records, whatever the broker's default `cleanup.policy` is.
@@ -60,14 +57,12 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
 }
 
 /// Returns the settings by which this node decides whether a topic's partitions have enough in-sync replicas.
-#[must_use]
 pub fn in_sync_settings(config: &BrokerConfig, image: &ClusterImage, topic: &TopicImage) -> ElectionSettings {
     ElectionSettings::of_node(config).of_topic_on(BrokerId(config.node_id), image, topic)
 }
 
 /// Returns true while `coreline restore --topic` has not completed a topic. Released versions do not know that state.
 #[inline]
-#[must_use]
 pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
     topic.has_restore_mark && !topic.internal && image.features.has_recorded_decisions()
 }
@@ -76,7 +71,6 @@ pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
 pub const AWAITS_POSITIONS: &str = "/positions";
 
 /// Returns true while the mark of a topic ends with [`AWAITS_POSITIONS`].
-#[must_use]
 pub fn awaits_positions(image: &ClusterImage, topic: &TopicImage) -> bool {
     is_restoring(image, topic) && topic.configs.get(RESTORING_FROM).is_some_and(|mark| mark.ends_with(AWAITS_POSITIONS))
 }

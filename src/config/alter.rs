@@ -28,7 +28,6 @@ pub enum AlterOperation {
 
 impl AlterOperation {
     /// Returns the operation with this number in the protocol.
-    #[must_use]
     pub const fn from_wire(number: i8) -> Option<Self> {
         match number {
             0 => Some(Self::Set),
@@ -40,7 +39,6 @@ impl AlterOperation {
     }
 
     /// Returns true if the new value depends on the current one.
-    #[must_use]
     pub const fn changes_list(self) -> bool {
         matches!(self, Self::Append | Self::Subtract)
     }

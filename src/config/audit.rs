@@ -51,7 +51,6 @@ pub(super) const KEYS: &[Definition] = &[
 
 impl BrokerConfig {
     /// Returns [`ENABLE`].
-    #[must_use]
     pub fn has_audit_log(&self) -> bool {
         self.flag(DynamicValues::default(), ENABLE)
     }

@@ -18,7 +18,6 @@ pub(super) const RESTORING_DOC: &str = "Set by coreline restore --topic until th
 
 /// Returns true if a topic with these settings of its own is not completely restored.
 #[inline]
-#[must_use]
 pub fn is_restoring(own: &std::collections::BTreeMap<String, String>) -> bool {
     own.get(RESTORING_FROM).is_some_and(|source| !source.is_empty())
 }
@@ -49,26 +48,22 @@ pub(super) const KEYS: &[Definition] = &[
 
 impl BrokerConfig {
     /// Returns the interval between backups, as stored for the cluster or else as in the file; `None` if they are disabled.
-    #[must_use]
     pub fn effective_backup_interval(&self, dynamic: DynamicValues<'_>) -> Option<Duration> {
         Some(Duration::from_millis(self.effective_integer(dynamic, INTERVAL).unsigned_abs()))
             .filter(|interval| !interval.is_zero())
     }
 
     /// Returns the interval between backups in the file; `None` if it disables them.
-    #[must_use]
     pub fn backup_interval(&self) -> Option<Duration> {
         self.effective_backup_interval(DynamicValues::default())
     }
 
     /// Returns how long the objects of replaced backups stay, according to the file.
-    #[must_use]
     pub fn backup_delete_delay(&self) -> Duration {
         Duration::from_millis(self.integer(DELETE_DELAY).unsigned_abs())
     }
 
     /// Returns how long earlier backups are kept, according to the file; 0 if backups are disabled.
-    #[must_use]
     pub fn backup_keep(&self) -> Duration {
         Duration::from_millis(self.backup_interval().map_or(0, |_| self.integer(KEEP).unsigned_abs()))
     }
@@ -83,7 +78,6 @@ impl BrokerConfig {
     }
 
     /// Returns the bytes that each shard may hold for the uploads of a backup.
-    #[must_use]
     pub fn backup_bytes_of_shard(&self) -> u64 {
         self.backup_interval().map_or(0, |_| (UPLOADS_MAX * OBJECT_BYTES) as u64)
     }

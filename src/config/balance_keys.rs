@@ -73,7 +73,6 @@ pub struct BalanceSettings {
 
 impl BrokerConfig {
     /// Returns the settings of the balancer.
-    #[must_use]
     pub fn balance_settings(&self, dynamic: DynamicValues<'_>) -> BalanceSettings {
         let text = |key: Definition| self.newest(dynamic, key.name).or(key.default).unwrap_or_default().trim();
         // Values are checked when they are set.
@@ -89,7 +88,6 @@ impl BrokerConfig {
     }
 
     /// Returns the entries of `coreline.cluster.balance.exclude.topics`.
-    #[must_use]
     pub fn topics_excluded_from_balancing(&self, dynamic: DynamicValues<'_>) -> Vec<String> {
         let entries = self.newest(dynamic, EXCLUDED.name).unwrap_or_default().split(',').map(str::trim);
         entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()

@@ -307,7 +307,6 @@ impl BrokerConfig {
     }
 
     /// Returns the text that a key is set to, in the file or on the command line; `None` if it is not set.
-    #[must_use]
     pub fn explicit(&self, key: &str) -> Option<&str> {
         self.texts().get(key).map(String::as_str)
     }
@@ -318,13 +317,11 @@ impl BrokerConfig {
     }
 
     /// Returns the settings of the authorizer; `None` if there is none.
-    #[must_use]
     pub fn authorizer(&self) -> Option<AuthorizerRules> {
         authorizer(&self.explicit.0).expect("the settings were checked when they were read")
     }
 
     /// Returns the settings of delegation tokens; `None` if there are no tokens.
-    #[must_use]
     pub fn tokens(&self) -> Option<TokenRules> {
         let secret_key = Secret::new(self.text("delegation.token.secret.key"));
         let lifetime_ms_max = self.integer("delegation.token.max.lifetime.ms");
@@ -391,7 +388,6 @@ impl BrokerConfig {
     }
 
     /// Returns true if consumers are sent to a replica in their own rack (`replica.selector.class`, KIP-392).
-    #[must_use]
     pub fn selects_nearest_replica(&self) -> bool {
         self.explicit("replica.selector.class") == Some(RACK_AWARE)
     }
@@ -401,7 +397,6 @@ impl BrokerConfig {
     ///
     /// # Panics
     /// If the table has no numeric key with this name and a default.
-    #[must_use]
     pub fn integer(&self, key: &str) -> i64 {
         Reader { explicit: self.texts() }.integer(key)
     }
@@ -410,7 +405,6 @@ impl BrokerConfig {
     ///
     /// # Panics
     /// If the table has no list with this name and a default.
-    #[must_use]
     pub fn items(&self, key: &str) -> Vec<String> {
         Reader { explicit: self.texts() }.list(key).unwrap_or_else(|| panic!("{key} is a list with a default"))
     }
@@ -420,7 +414,6 @@ impl BrokerConfig {
     ///
     /// # Panics
     /// If the table has no text with this name.
-    #[must_use]
     pub fn text(&self, key: &str) -> String {
         match (Reader { explicit: self.texts() }).value(key) {
             Some(Value::Text(text)) => text,
@@ -433,7 +426,6 @@ impl BrokerConfig {
     ///
     /// # Panics
     /// If the table has no key with this name.
-    #[must_use]
     pub fn flag(&self, dynamic: DynamicValues<'_>, key: &str) -> bool {
         let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
         // Values were checked when they were set.
@@ -447,7 +439,6 @@ impl BrokerConfig {
     ///
     /// # Panics
     /// If the table has no numeric key with this name and a default.
-    #[must_use]
     pub fn effective_integer(&self, dynamic: DynamicValues<'_>, key: &str) -> i64 {
         let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
         set.and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| self.integer(key))
@@ -455,13 +446,11 @@ impl BrokerConfig {
 
     /// Returns the address that clients of a listener are told to connect to. `bound_port` is the port on which the broker
     /// listens.
-    #[must_use]
     pub fn advertised(&self, listener: ListenerId, bound_port: u16) -> Endpoint {
         self.advertised_at(&self.listeners[listener.0], bound_port)
     }
 
     /// Returns the address that others are told for a listener, of clients or of controllers.
-    #[must_use]
     pub fn advertised_at(&self, listener: &Listener, bound_port: u16) -> Endpoint {
         let told = listener.with_host();
         let host = if told.is_wildcard() { &self.host } else { &told.host };
@@ -477,7 +466,6 @@ pub(super) fn parse_durability(text: Option<&str>) -> Durability {
 #[doc(hidden)] // For the tests of other crates.
 impl BrokerConfig {
     /// Reads settings that are valid.
-    #[must_use]
     pub fn of(settings: &[(&str, &str)]) -> Self {
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         Self::from_settings(settings).expect("valid settings")

@@ -23,7 +23,6 @@ pub struct CleanerConfig {
 }
 
 /// Returns the effective settings. Values set at run time take precedence over those set at start.
-#[must_use]
 pub fn resolve_cleaner(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> CleanerConfig {
     let value = |name: &str| {
         let key = broker_key(name).expect("a key of the table");

@@ -136,7 +136,6 @@ fn patterns(text: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> R
 }
 
 /// Describes all keys of a subscription.
-#[must_use]
 pub fn describe(own: &BTreeMap<String, String>) -> Vec<Described> {
     let entry = |key: &Definition| {
         let (source, value) =
@@ -160,7 +159,6 @@ pub struct Subscription {
 
 impl Subscription {
     /// Parses the settings. Returns `None` if one is invalid, which only imported settings can be.
-    #[must_use]
     pub fn parse(own: &BTreeMap<String, String>) -> Option<Self> {
         let text = |key: &str| own.get(key).map_or("", |text| text.trim());
         Some(Self {
@@ -171,7 +169,6 @@ impl Subscription {
     }
 
     /// Returns true if the subscription selects a client with these values of the [`SELECTORS`].
-    #[must_use]
     pub fn matches(&self, values: &[String; SELECTORS.len()]) -> bool {
         self.patterns.iter().all(|(selector, pattern)| pattern.is_match(&values[*selector]))
     }

@@ -43,7 +43,6 @@ pub struct ConnectionRules {
 
 impl ConnectionRules {
     /// Returns the rules for up to `max` connections, however they come.
-    #[must_use]
     pub fn up_to(max: usize) -> Self {
         Self {
             max,
@@ -71,7 +70,6 @@ pub(super) fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
 
 impl BrokerConfig {
     /// Returns the limits on the connections of clients.
-    #[must_use]
     pub fn connection_rules(&self) -> ConnectionRules {
         let rules = |listener: &Listener| ListenerRules {
             max: self.limit_of_listener(&listener.name, "max.connections").map_or(usize::MAX, |max| max as usize),
@@ -91,14 +89,12 @@ impl BrokerConfig {
     }
 
     /// Returns the limit that a listener has for itself; `None` if it has none.
-    #[must_use]
     pub fn limit_of_listener(&self, listener: &str, key: &str) -> Option<u32> {
         // Values were checked when the settings were read.
         self.explicit(&format!("listener.name.{}.{key}", listener.to_lowercase()))?.parse().ok()
     }
 
     /// Returns the windows of quotas.
-    #[must_use]
     pub fn quota_windows(&self) -> QuotaWindows {
         let windows = |prefix: &str| Windows {
             number: self.number(&format!("{prefix}quota.window.num")),

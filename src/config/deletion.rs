@@ -30,13 +30,11 @@ pub(super) const KEYS: &[Definition] = &[
 
 impl crate::BrokerConfig {
     /// Returns `coreline.disk.reserve.bytes` for a disk of this size. By default, the trash is purged long before that is reached.
-    #[must_use]
     pub fn disk_reserve(&self, size_bytes: u64) -> u64 {
         self.effective_disk_reserve(DynamicValues::default(), size_bytes)
     }
 
     /// As [`Self::disk_reserve`], with the settings that were made at run time.
-    #[must_use]
     pub fn effective_disk_reserve(&self, dynamic: DynamicValues<'_>, size_bytes: u64) -> u64 {
         const DEFAULT_BYTES_MAX: u64 = 2 << 30;
         let twice_percent = Some(self.effective_integer(dynamic, MIN_FREE_PERCENT).unsigned_abs())
@@ -47,19 +45,16 @@ impl crate::BrokerConfig {
 }
 
 /// Returns true if a topic with these settings of its own is protected. The setting has no default at the broker.
-#[must_use]
 pub fn is_protected(own: &BTreeMap<String, String>) -> bool {
     own.get(PROTECTION).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Returns the [`TRASH_MS`] among these settings.
-#[must_use]
 pub fn trash_ms(own: &BTreeMap<String, String>) -> Option<i64> {
     own.get(TRASH_MS)?.trim().parse().ok()
 }
 
 /// Returns the reason why a protected topic is not deleted.
-#[must_use]
 pub fn protected_message(topic: &str) -> String {
     format!(
         "The topic '{topic}' is protected against deletion. To lift the protection, run `coreline topic alter {topic} \
@@ -69,7 +64,6 @@ pub fn protected_message(topic: &str) -> String {
 
 impl BrokerConfig {
     /// Returns the [`TRASH_MS`] of topics that have none of their own.
-    #[must_use]
     pub fn trash_ms(&self, dynamic: DynamicValues<'_>) -> i64 {
         let definition = topic_key(TRASH_MS).expect("a key of the table");
         topic::effective(definition, self, dynamic, &BTreeMap::new()).parse().expect("it was checked when it was set")

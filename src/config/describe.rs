@@ -31,7 +31,6 @@ pub enum Source {
 
 impl Source {
     /// Returns the source's number in DescribeConfigs.
-    #[must_use]
     pub const fn wire(self) -> i8 {
         match self {
             Self::Topic => 1,
@@ -85,7 +84,6 @@ pub struct Described {
 }
 
 /// Describes all keys of a topic.
-#[must_use]
 pub fn describe_topic(
     broker: &BrokerConfig,
     dynamic: DynamicValues<'_>,
@@ -135,7 +133,6 @@ fn set_at_start<'a>(broker: &'a BrokerConfig, name: &str) -> Option<&'a str> {
 }
 
 /// Describes all keys that a broker obeys, and the others that were set at run time.
-#[must_use]
 pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec<Described> {
     let entry = |name: Cow<'static, str>, d: &Definition| {
         let dynamic_of = |values: Option<&BTreeMap<String, String>>| values.and_then(|v| v.get(&*name)).cloned();

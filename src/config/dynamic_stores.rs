@@ -44,14 +44,12 @@ pub(super) fn is_store_setting(name: &str) -> bool {
 }
 
 /// Returns the listener whose store a key belongs to; `None` for all other keys.
-#[must_use]
 pub fn listener_of(key: &str) -> Option<&str> {
     let (listener, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     is_store_setting(name).then_some(listener)
 }
 
 /// Returns true for a dynamic setting whose value is a password or a private key.
-#[must_use]
 pub fn is_credential(key: &str) -> bool {
     listener_of(key).is_some() && (key.ends_with(".password") || key.ends_with(".key"))
 }
@@ -69,7 +67,6 @@ pub struct StoreUse<'a> {
 
 impl BrokerConfig {
     /// Returns where this node uses TLS.
-    #[must_use]
     pub fn store_uses(&self) -> Vec<StoreUse<'_>> {
         let listeners = self.listeners.iter().chain(&self.quorum.listener);
         let servers = listeners.map(|listener| (Some(listener.name.clone()), &listener.security.tls, false));
@@ -109,7 +106,6 @@ impl BrokerConfig {
 
     /// Has new connections use the stores that these dynamic settings of this broker name. Returns what is wrong with those
     /// that stay as they are.
-    #[must_use]
     pub fn use_dynamic_stores(&self, own: &BTreeMap<String, String>) -> Vec<String> {
         let mut problems = Vec::new();
         for StoreUse { listener, settings, .. } in self.store_uses() {

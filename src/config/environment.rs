@@ -31,7 +31,6 @@ const PASSWORDS: [(&str, &str); 3] = [
 
 /// Returns the key that an environment variable stands for, such as `node.id` for `KAFKA_NODE_ID`, whether there is such a
 /// setting or not; `None` for the variables of other programs.
-#[must_use]
 pub fn key_of_variable(name: &str) -> Option<String> {
     let rest = name.strip_prefix(PREFIX).filter(|rest| !rest.is_empty())?;
     Some(rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))

@@ -52,7 +52,6 @@ pub struct Explained {
 
 /// Returns the effective value of every key of a broker, then the other settings. `settings` are those from which `config`
 /// was read. Secrets are hidden.
-#[must_use]
 pub fn explain(config: &BrokerConfig, settings: &[Setting]) -> Vec<Explained> {
     let last: BTreeMap<&str, &Setting> = settings.iter().map(|setting| (setting.key.as_str(), setting)).collect();
     let without_effect =

@@ -44,7 +44,6 @@ pub(super) const KEYS: &[Definition] = &[
 ];
 
 /// Replaces [`FOLDER`] in a value of the node's `file`.
-#[must_use]
 pub fn with_folder(value: String, file: &Path) -> String {
     if !value.contains(FOLDER) {
         return value;
@@ -54,14 +53,12 @@ pub fn with_folder(value: String, file: &Path) -> String {
 }
 
 /// Returns true if the metadata can hold a value of this key for all brokers.
-#[must_use]
 pub fn can_be_stored(name: &str) -> bool {
     broker_key(name).is_ok_and(|key| key.dynamic && key.kind != Kind::Password)
 }
 
 impl BrokerConfig {
     /// Returns the id of the cluster that this node may found together with the other initial voters.
-    #[must_use]
     pub fn founded_cluster(&self) -> Option<&str> {
         let is_voter = self.quorum.is_controller && self.quorum.names_others && !self.quorum.voters.is_empty();
         self.explicit(CLUSTER_ID).map(str::trim).filter(|id| is_voter && !id.is_empty())

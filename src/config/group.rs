@@ -134,7 +134,6 @@ pub(super) fn group_key(name: &str) -> Result<&'static Definition, ConfigError> 
 ///
 /// # Panics
 /// If groups have no such key.
-#[must_use]
 pub fn group_value(broker: &BrokerConfig, own: &BTreeMap<String, String>, name: &str) -> Value {
     let g = definition(name).expect("a key of groups");
     g.own(broker, own).or_else(|| g.parse(&g.default(broker))).expect("the broker's settings were checked at startup")
@@ -149,7 +148,6 @@ pub(super) fn own_integer(broker: &BrokerConfig, own: &BTreeMap<String, String>,
 }
 
 /// Describes all keys of a group.
-#[must_use]
 pub fn describe_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Vec<Described> {
     let entry = |g: &'static GroupDefinition| {
         let inherited = g.broker_key("");
@@ -204,7 +202,6 @@ pub fn validate_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> 
 }
 
 /// Returns the settings with which a group overrides those of the broker.
-#[must_use]
 pub fn resolve_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> GroupConfig {
     let value = |name| own_integer(broker, own, name);
     let has = |prefix| own.keys().any(|key| key.starts_with(prefix));

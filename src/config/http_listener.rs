@@ -40,7 +40,6 @@ pub struct HttpListener {
 
 impl HttpListener {
     /// Returns true if only programs on this machine reach the address.
-    #[must_use]
     pub fn is_loopback(&self) -> bool {
         is_loopback(&self.address)
     }
@@ -124,7 +123,6 @@ pub(super) fn knows_clients(security: &ListenerSecurity) -> bool {
 
 impl BrokerConfig {
     /// Returns true if the settings have this name for the node.
-    #[must_use]
     pub fn is_host_called(&self, name: &str) -> bool {
         let listeners = self.listeners.iter().map(|listener| &listener.address);
         let advertised = self.listeners.iter().filter_map(|listener| listener.advertised.as_ref());
@@ -141,14 +139,12 @@ impl BrokerConfig {
     }
 
     /// Returns true if the HTTP listener asks its clients for certificates.
-    #[must_use]
     pub fn has_http_client_certificates(&self) -> bool {
         let tls = self.http_listener.as_ref().and_then(|http| http.tls.as_ref());
         tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)
     }
 
     /// Returns true if the REST proxy is enabled.
-    #[must_use]
     pub fn has_http_proxy(&self) -> bool {
         self.flag(DynamicValues::default(), PROXY_KEY)
     }

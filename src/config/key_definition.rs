@@ -23,7 +23,6 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the type's name in Kafka's documentation.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Boolean => "boolean",
@@ -38,7 +37,6 @@ impl Kind {
     }
 
     /// Returns the type's number in DescribeConfigs (KIP-569).
-    #[must_use]
     pub const fn wire(self) -> i8 {
         match self {
             Self::Boolean => 1,

@@ -29,13 +29,11 @@ const LISTS: [(KeyScope, &[&str]); 4] = [
 
 impl KeyScope {
     /// Returns the scope of a key of [`BROKER_KEYS`](super::BROKER_KEYS); `None` for any other name.
-    #[must_use]
     pub fn of(key: &str) -> Option<Self> {
         LISTS.into_iter().find(|(_, keys)| keys.contains(&key)).map(|(scope, _)| scope)
     }
 
     /// Returns true if a cluster whose brokers differ in such a setting is not healthy.
-    #[must_use]
     pub const fn must_agree(self) -> bool {
         matches!(self, Self::Backups | Self::Security)
     }

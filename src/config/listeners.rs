@@ -42,13 +42,11 @@ impl Endpoint {
     }
 
     /// Returns true if the host stands for all interfaces, so that no client can connect to it.
-    #[must_use]
     pub fn is_wildcard(&self) -> bool {
         ["", "0.0.0.0", "::"].contains(&self.host.as_str())
     }
 
     /// Returns true if other machines may connect to the address: it names one machine, and a port.
-    #[must_use]
     pub fn is_of_one_machine(&self) -> bool {
         !self.is_wildcard() && self.port > 0
     }

@@ -16,7 +16,6 @@ fn parts(path: &Path) -> PathBuf {
 }
 
 /// Returns true if two paths differ at most in `.` and in slashes.
-#[must_use]
 pub fn is_same_path(one: &Path, other: &Path) -> bool {
     parts(one) == parts(other)
 }
@@ -51,7 +50,6 @@ pub(super) fn read(named: &[String], metadata: Option<String>) -> Result<(PathBu
 
 impl BrokerConfig {
     /// Returns the directories that hold partitions, in the order of `log.dirs`.
-    #[must_use]
     pub fn log_dirs(&self) -> &[PathBuf] {
         if self.several_dirs.is_empty() { std::slice::from_ref(&self.data_dir) } else { &self.several_dirs }
     }
@@ -62,7 +60,6 @@ impl BrokerConfig {
     }
 
     /// Returns the only log directory if `metadata.log.dir` names another one.
-    #[must_use]
     pub fn only_log_dir_apart(&self) -> Option<&Path> {
         self.several_dirs.first().filter(|_| self.several_dirs.len() == 1).map(PathBuf::as_path)
     }
@@ -87,14 +84,12 @@ impl BrokerConfig {
     }
 
     /// Returns true if a log directory is in `cordoned.log.dirs`.
-    #[must_use]
     pub fn is_cordoned(&self, dynamic: DynamicValues<'_>, dir: &Path) -> bool {
         let cordoned = self.newest(dynamic, CORDONED_KEY).unwrap_or_default();
         items(cordoned).any(|item| item == "*" || is_same_path(Path::new(item), dir))
     }
 
     /// Returns the most bytes per second that are copied between the disks of this node.
-    #[must_use]
     pub fn move_rate(&self, dynamic: DynamicValues<'_>) -> u64 {
         // Values are checked when they are set.
         self.newest(dynamic, MOVE_RATE_KEY).and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX)

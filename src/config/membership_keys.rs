@@ -117,7 +117,6 @@ impl Default for SessionSettings {
 
 impl SessionSettings {
     /// Returns the effective settings of a group of the type `share` or `streams` with these settings of its own.
-    #[must_use]
     pub fn resolve(broker: &BrokerConfig, own: &BTreeMap<String, String>, kind: &str) -> Self {
         Self {
             session_timeout_ms: integer(broker, own, &format!("{kind}.session.timeout.ms")),
@@ -151,7 +150,6 @@ impl Default for StreamsSettings {
 
 impl StreamsSettings {
     /// Returns the effective settings of a group with these settings of its own.
-    #[must_use]
     pub fn resolve(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
         let Value::List(tags) = group_value(broker, own, "streams.rack.aware.assignment.tags") else {
             unreachable!("the key is a list")

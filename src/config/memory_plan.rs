@@ -73,7 +73,6 @@ impl MemoryPlan {
     /// Plans for `shards` shards of a process that may use `usable` bytes: they share at most a quarter of the first 2 GiB
     /// and a sixteenth of the rest. Compaction gets up to a sixteenth, and so does each direction of replication. One
     /// large schema gets up to a third.
-    #[must_use]
     pub fn new(usable: u64, shards: usize) -> Self {
         let shards = shards.max(1) as u64;
         let share = (usable.min(2 * GIB) / 4 + usable.saturating_sub(2 * GIB) / 16) / shards;
@@ -117,7 +116,6 @@ impl BrokerConfig {
     }
 
     /// Returns `coreline.producer.states.max`. By default, producers get the same share of the memory as one direction of replication.
-    #[must_use]
     pub fn producer_states_max(&self, shards: usize) -> u64 {
         let planned = self.replica_fetch_bytes as u64 * shards as u64 / PRODUCER_STATE_BYTES;
         u64::try_from(self.integer("coreline.producer.states.max")).unwrap_or(planned)
@@ -125,7 +123,6 @@ impl BrokerConfig {
 
     /// Returns the bytes that requests to `coreline.http.listener` may take at the same time: their bodies, parsed schemas,
     /// the records of pages, and the buffers of the REST proxy.
-    #[must_use]
     pub fn http_bytes(&self) -> u64 {
         if self.http_listener.is_none() {
             return 0;
@@ -145,39 +142,33 @@ impl BrokerConfig {
     }
 
     /// Returns the bytes that each shard may hold of records on their way between brokers, in both directions.
-    #[must_use]
     pub fn replication_bytes_of_shard(&self) -> u64 {
         if self.quorum.is_alone() { 0 } else { 2 * self.replica_fetch_bytes as u64 }
     }
 
     /// Returns the number of request bytes that each of `shards` shards may hold in memory.
-    #[must_use]
     pub fn request_bytes_of_shard(&self, shards: usize) -> usize {
         let shards = shards.max(1);
         self.queued_request_bytes.map_or(REQUESTS_MAX as usize, |all| all.div_ceil(shards))
     }
 
     /// Returns the bytes that the locks and sessions of share groups may take on each of `shards` shards.
-    #[must_use]
     pub fn share_bytes_of_shard(&self, shards: usize) -> usize {
         (self.request_bytes_of_shard(shards) / 4).max(SHARE_MIN as usize)
     }
 
     /// Returns the bytes that each of `shards` shards takes from its memory for requests while it fetches for a mirror.
-    #[must_use]
     pub fn mirror_bytes_of_shard(&self, shards: usize) -> usize {
         (self.request_bytes_of_shard(shards) / 4).min(MIRROR_MAX as usize)
     }
 
     /// Returns the bytes of responses that each of `shards` shards may have lent to the kernel for sends without a copy.
-    #[must_use]
     pub fn lent_bytes_of_shard(&self, shards: usize) -> usize {
         let bytes = self.request_bytes_of_shard(shards).min(REQUESTS_MAX as usize) / 4;
         if self.zero_copy == ZeroCopyChoice::Off { 0 } else { bytes }
     }
 
     /// Returns the total bytes that the settings allow for data, over all shards.
-    #[must_use]
     pub fn planned_bytes(&self, shards: usize) -> u64 {
         let of_shard = (self.cache_bytes as u64).saturating_add(self.unflushed_bytes as u64);
         // Only a core with many connections uses more, and then within 1/8 of the memory.

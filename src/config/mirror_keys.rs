@@ -21,7 +21,6 @@ pub(super) const KEYS: &[Definition] = &[ALLOWED_PATHS];
 
 impl BrokerConfig {
     /// Returns `coreline.mirror.allowed.paths`; `None` if all files are allowed.
-    #[must_use]
     pub fn mirror_paths(&self) -> Option<AllowedPaths> {
         let text = self.explicit(ALLOWED_PATHS.name).filter(|text| text.trim() != "*")?;
         Some(AllowedPaths { key: ALLOWED_PATHS.name, paths: items(text).map(PathBuf::from).collect() })

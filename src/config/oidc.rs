@@ -101,7 +101,6 @@ impl OidcSettings {
 
 impl BrokerConfig {
     /// Returns the identity provider of the console, if it has one.
-    #[must_use]
     pub fn oidc(&self) -> Option<&OidcSettings> {
         self.http_listener.as_ref()?.oidc.as_deref()
     }

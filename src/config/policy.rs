@@ -46,7 +46,6 @@ const TEXT: Definition = Definition {
 pub type Settings = BTreeMap<String, String>;
 
 /// Returns true for a key that belongs to a policy, or is meant to.
-#[must_use]
 pub fn is_key(key: &str) -> bool {
     key.starts_with(PREFIX)
 }
@@ -208,7 +207,6 @@ impl Policy {
     }
 
     /// Returns true if the rules are for a topic with this name.
-    #[must_use]
     pub fn applies_to(&self, topic: &str) -> bool {
         let has = |prefixes: &[String]| prefixes.iter().any(|prefix| topic.starts_with(prefix.as_str()));
         has(&self.prefixes) && !has(&self.excluded)
@@ -216,13 +214,11 @@ impl Policy {
 
     /// Returns a sentence for each rule that a change violates. `before` is `None` for a new topic. `defaults` are the values
     /// of topic settings that a topic does not have itself.
-    #[must_use]
     pub fn violations(&self, before: Option<Shape<'_>>, after: Shape<'_>, defaults: &Settings) -> Vec<String> {
         self.sentences(before, after, defaults, "would be")
     }
 
     /// Returns a sentence for each rule that an existing topic violates.
-    #[must_use]
     pub fn violations_of(&self, topic: Shape<'_>, defaults: &Settings) -> Vec<String> {
         self.sentences(None, topic, defaults, "is")
     }
@@ -276,7 +272,6 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
 }
 
 /// Returns the policies among the dynamic settings of a cluster.
-#[must_use]
 pub fn read(cluster: &Settings) -> Vec<Policy> {
     let mut all: BTreeMap<&str, Policy> = BTreeMap::new();
     for ((name, rule), value) in settings_of_policies(cluster).filter_map(|(key, value)| Some((split(key)?, value))) {
@@ -306,7 +301,6 @@ pub fn check_all(cluster: &Settings) -> Result<(), String> {
 }
 
 /// Returns the topic settings on which the rules of a cluster's policies depend.
-#[must_use]
 pub fn limited_keys(cluster: &Settings) -> BTreeSet<&str> {
     let rules = settings_of_policies(cluster).filter_map(|(key, _)| Some(split(key)?.1));
     let names = rules.flat_map(|rule| [rule, rule.trim_start_matches("local.")]);
@@ -314,7 +308,6 @@ pub fn limited_keys(cluster: &Settings) -> BTreeSet<&str> {
 }
 
 /// Returns a node's defaults of the topic settings that the policies of its cluster limit.
-#[must_use]
 pub fn defaults(config: &BrokerConfig, dynamic: DynamicValues<'_>) -> Settings {
     let names = dynamic.default.map(limited_keys).unwrap_or_default();
     let keys = super::TOPIC_KEYS.iter().filter(|topic| names.contains(topic.key.name));

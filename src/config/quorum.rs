@@ -38,7 +38,6 @@ pub struct NamedController {
 impl NamedController {
     /// Parses `id@host:port`; `None` if the text has another form. An IPv6 address may stand in brackets. The host may be
     /// missing, as in files of nodes that need no others.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (id, address) = text.split_once('@')?;
         let node = id.parse().ok().filter(|id: &i32| *id >= 0)?;
@@ -89,14 +88,12 @@ impl Default for QuorumConfig {
 impl QuorumConfig {
     /// Returns true if the node is a cluster of its own, which nobody can join: no other node can reach it, and it knows
     /// of none.
-    #[must_use]
     pub fn is_alone(&self) -> bool {
         self.listener.is_none() && !self.needs_others()
     }
 
     /// Returns true if the node belongs to a cluster of several nodes. It does not format its data directory itself: with
     /// an empty disk, it would begin another cluster.
-    #[must_use]
     pub fn needs_others(&self) -> bool {
         self.names_others || !self.is_broker || !self.is_controller
     }

@@ -55,7 +55,6 @@ fn row(text: &mut String, d: &Definition, last: &str) {
 }
 
 /// Returns the text of `src/docs/configuration.md`.
-#[must_use]
 pub fn reference_markdown() -> String {
     let mut text = String::from(
         "# Configuration\n\nThis page is generated from `src/config` by `UPDATE_DOCS=1 cargo test -p \

@@ -117,7 +117,6 @@ impl BrokerConfig {
     }
 
     /// Returns how often settings have changed since the start.
-    #[must_use]
     pub fn changes(&self) -> usize {
         self.reloads.all().count()
     }

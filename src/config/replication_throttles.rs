@@ -16,7 +16,6 @@ pub struct ReplicationRates {
 }
 
 /// Returns the rates of a broker. As in Kafka, only those that were set at run time count.
-#[must_use]
 pub fn resolve_replication_rates(dynamic: DynamicValues<'_>) -> ReplicationRates {
     let rate = |key: &str| {
         let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
@@ -67,7 +66,6 @@ pub struct ThrottledReplicas {
 
 impl ThrottledReplicas {
     /// Reads the settings of a topic. Returns `None` if they throttle nothing.
-    #[must_use]
     pub fn of_topic(settings: &BTreeMap<String, String>) -> Option<Self> {
         let read = |key: &str| Replicas::read(settings.get(key).map_or("", String::as_str));
         let (leaders, followers) =
@@ -77,13 +75,11 @@ impl ThrottledReplicas {
     }
 
     /// Returns true if this leader of a partition must limit what it sends.
-    #[must_use]
     pub fn hold_for_leader(&self, partition: PartitionIndex, leader: BrokerId) -> bool {
         self.leaders.contain(partition, leader)
     }
 
     /// Returns true if this follower of a partition must limit what it takes in.
-    #[must_use]
     pub fn hold_for_follower(&self, partition: PartitionIndex, follower: BrokerId) -> bool {
         self.followers.contain(partition, follower)
     }

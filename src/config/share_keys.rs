@@ -208,7 +208,6 @@ pub enum OffsetReset {
 
 impl OffsetReset {
     /// Parses the value of the setting. Durations are those of ISO 8601, with days as the largest unit.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "latest" => return Some(Self::Latest),
@@ -259,7 +258,6 @@ pub struct ShareSettings {
 
 impl ShareSettings {
     /// Returns the settings of a group that has these settings of its own.
-    #[must_use]
     pub fn resolve(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
         let value = |name| group_value(broker, own, name);
         let integer =
@@ -280,7 +278,6 @@ impl ShareSettings {
     }
 
     /// Returns the delay after the failure of delivery number `deliveries`. The first delay may exceed the limit.
-    #[must_use]
     pub fn backoff_ms(&self, deliveries: i16) -> i64 {
         (self.backoff_first_ms << (deliveries - 1).clamp(0, 31)).min(self.backoff_max_ms.max(self.backoff_first_ms))
     }

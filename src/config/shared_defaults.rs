@@ -38,7 +38,6 @@ const OWN: &[Source] = &[Source::DynamicBroker, Source::StaticBroker];
 const OF_FILE: &[Source] = &[Source::StaticBroker];
 
 /// Returns true for a key of one of these settings.
-#[must_use]
 pub fn is_key(name: &str) -> bool {
     Setting::of(name).is_some()
 }
@@ -54,13 +53,11 @@ pub struct BrokerDefaults {
 
 impl BrokerDefaults {
     /// Returns the request that asks a broker for them.
-    #[must_use]
     pub fn request(broker: i32) -> DescribeConfigsRequest {
         Self::request_for(broker, SETTINGS.iter())
     }
 
     /// Returns the request for those that release 0.4.0 tells another broker, which may lack the permission DescribeConfigs.
-    #[must_use]
     pub fn request_to_older_broker(broker: i32) -> DescribeConfigsRequest {
         Self::request_for(broker, SETTINGS.iter().filter(|setting| setting.protects_records()))
     }
@@ -132,7 +129,6 @@ impl BrokerDefaults {
 
     /// Returns the effective values that are not the defaults, each under the key that takes precedence. Secrets and the location
     /// of the object store are left out.
-    #[must_use]
     pub fn chosen(&self) -> BTreeMap<String, String> {
         let values = SETTINGS.iter().filter(|setting| !setting.is_private()).filter_map(|setting| {
             let value = self.find(setting, EFFECTIVE).filter(|value| *value != setting.default)?;
@@ -143,7 +139,6 @@ impl BrokerDefaults {
 
     /// Returns the canonical form of a `value` that another cluster had for `key`, if this broker should take it over: the broker has
     /// no value of its own, and the default is another one that puts no fewer records at risk.
-    #[must_use]
     pub fn would_take(&self, key: &str, value: &str) -> Option<String> {
         let setting = Setting::of(key).filter(|setting| setting.key.name == key && !setting.is_private())?;
         let value = setting.canonical(key, value).ok().filter(|value| *value != setting.default)?;
@@ -173,7 +168,6 @@ pub struct Difference {
 
 impl Difference {
     /// Returns true if it affects security or backups.
-    #[must_use]
     pub fn is_serious(&self) -> bool {
         KeyScope::of(self.key).is_some_and(KeyScope::must_agree)
     }
@@ -196,13 +190,11 @@ fn values_of(
 }
 
 /// Returns the settings whose effective values differ between these brokers.
-#[must_use]
 pub fn differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
     differences_in(brokers, EFFECTIVE)
 }
 
 /// Returns the settings in which the files differ without effect, because a stored value overrides them.
-#[must_use]
 pub fn overridden_differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
     let (effective, mut of_files) = (differences(brokers), differences_in(brokers, OF_FILE));
     of_files.retain(|one| effective.iter().all(|other| other.key != one.key));
@@ -255,7 +247,6 @@ pub fn join(
 
 /// Returns the settings that the files of all `others` have, and for which a broker has no value at all: as `key=value`, or only
 /// the key if the value is not told.
-#[must_use]
 pub fn lacking(own: &BrokerDefaults, others: &BTreeMap<i32, BrokerDefaults>) -> Vec<String> {
     let unset = SETTINGS.iter().filter(|setting| own.find(setting, EFFECTIVE).is_none());
     let lacking = unset.filter_map(|setting| {

@@ -27,7 +27,6 @@ pub struct Mistyped {
 
 impl Mistyped {
     /// Examines a setting of a broker. `home` is the user's home directory, if it is known.
-    #[must_use]
     pub fn find(key: &str, value: &str, home: Option<&str>) -> Option<Self> {
         // Any character may be meant in a password, and in the regular expressions of mapping rules.
         obeyed_key(key).filter(|definition| definition.kind != Kind::Password)?;

@@ -30,7 +30,6 @@ pub(super) fn has_no_effect_in_file(key: &str) -> bool {
 
 impl BrokerConfig {
     /// Returns the node's part in its cluster, in a sentence.
-    #[must_use]
     pub fn part_in_cluster(&self) -> String {
         let quorum = &self.quorum;
         let roles = match (quorum.is_broker, quorum.is_controller) {
@@ -61,7 +60,6 @@ impl BrokerConfig {
     }
 
     /// Returns one sentence about everything that was accepted without effect; `None` if there is nothing.
-    #[must_use]
     pub fn unused_notice(&self) -> Option<String> {
         let keys: Vec<&str> = self.unused.iter().map(|unused| unused.key.as_str()).collect();
         let settings = (!keys.is_empty()).then(|| format!("settings without effect: {}", keys.join(", ")));
@@ -72,7 +70,6 @@ impl BrokerConfig {
     }
 
     /// Returns a sentence about each setting that may not do what it seems to, and how to mend that.
-    #[must_use]
     pub fn notices(&self) -> Vec<String> {
         let all = [
             self.data_dir_notice(),

@@ -18,7 +18,6 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, PropertiesError> {
 }
 
 /// Returns the text of bytes without a mark: as UTF-8 or, if they are not that, as ISO-8859-1.
-#[must_use]
 pub fn utf8_or_latin1(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.into(),

@@ -187,20 +187,17 @@ fn is_true(value: Option<&str>) -> bool {
 }
 
 /// Returns true if a topic with these settings of its own is tiered. The setting has no default at the broker.
-#[must_use]
 pub fn is_enabled(own: &BTreeMap<String, String>) -> bool {
     is_true(own.get(ENABLE).map(String::as_str))
 }
 
 /// Returns the [`GENERATION`] of a topic with these settings of its own.
-#[must_use]
 pub fn generation(own: &BTreeMap<String, String>) -> u32 {
     own.get(GENERATION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 impl BrokerConfig {
     /// Returns true if this node has an object store.
-    #[must_use]
     pub fn has_object_store(&self) -> bool {
         self.explicit(URL).is_some_and(|url| !url.trim().is_empty())
     }
@@ -222,7 +219,6 @@ impl BrokerConfig {
     }
 
     /// Returns the bytes that each shard may hold for uploads and downloads.
-    #[must_use]
     pub fn tiering_bytes_of_shard(&self) -> u64 {
         if !self.has_object_store() {
             return 0;

@@ -115,7 +115,6 @@ pub(super) fn effective(
 }
 
 /// Returns the effective settings of a topic's log, and its `min.insync.replicas`.
-#[must_use]
 pub fn resolve_topic(
     broker: &BrokerConfig,
     dynamic: DynamicValues<'_>,

@@ -89,7 +89,6 @@ pub(super) fn recognize_all(settings: &[(String, String)]) -> Recognition {
 }
 
 /// Returns the settings that are accepted and have no effect, whether the others are valid or not.
-#[must_use]
 pub fn unused_settings(settings: &[(String, String)]) -> Vec<Unused> {
     recognize_all(settings).unused
 }
@@ -105,13 +104,11 @@ pub(super) fn is_accepted_unread(key: &str, value: &str) -> bool {
 }
 
 /// Returns true if the value of a key decides about anything, so that variables in it must be replaced.
-#[must_use]
 pub fn is_value_used(key: &str) -> bool {
     obeyed_key(key).is_some() || refused_key(key).is_some()
 }
 
 /// Returns true if the value of a key is a password or a private key. Certificates are none, although nobody is shown them.
-#[must_use]
 pub fn is_password(key: &str) -> bool {
     obeyed_key(key).is_some_and(|d| d.kind == Kind::Password) && !key.contains("certificate")
 }

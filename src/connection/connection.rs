@@ -123,13 +123,11 @@ impl Client {
     }
 
     /// Returns the broker's `host:port`, as the caller of [`Client::connect`] gave it.
-    #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
     /// Returns the APIs that the broker supports, in the order of their keys: key, lowest and highest version.
-    #[must_use]
     pub fn supported_versions(&self) -> Vec<(i16, i16, i16)> {
         let mut supported: Vec<_> = self.versions.iter().map(|(key, (min, max))| (*key, *min, *max)).collect();
         supported.sort_unstable();

@@ -22,14 +22,12 @@ pub enum CoordinatorKind {
 }
 
 /// Creates the request for the coordinator of `key`, in the form of `version`.
-#[must_use]
 pub fn coordinator_request(kind: CoordinatorKind, key: &str, version: i16) -> FindCoordinatorRequest {
     let (request, key) = (FindCoordinatorRequest::default().with_key_type(kind as i8), key.to_owned().into());
     if version >= KEYS_VERSION { request.with_coordinator_keys(vec![key]) } else { request.with_key(key) }
 }
 
 /// Returns the coordinator that a response names, or its error code.
-#[must_use]
 pub fn coordinator_of(response: FindCoordinatorResponse, version: i16) -> Coordinator {
     let FindCoordinatorResponse { error_code, error_message, node_id, host, port, coordinators, .. } = response;
     let found = Coordinator::default().with_node_id(node_id).with_host(host).with_port(port);
@@ -54,7 +52,6 @@ impl Client {
 }
 
 /// Returns the id of a group as messages have it.
-#[must_use]
 pub fn group_id(group: &str) -> GroupId {
     GroupId(group.to_owned().into())
 }
@@ -72,7 +69,6 @@ pub struct Commit<'a> {
 
 impl Commit<'_> {
     /// Creates a commit that has only an offset.
-    #[must_use]
     pub const fn at(next: i64) -> Self {
         Self { next, leader_epoch: -1, metadata: "" }
     }

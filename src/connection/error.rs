@@ -68,7 +68,6 @@ pub enum ClientError {
 impl ClientError {
     /// True if the connection cannot be opened, broke, or did not answer in time: the same request may succeed later,
     /// on a new connection.
-    #[must_use]
     pub fn is_disconnect(&self) -> bool {
         match self {
             Self::Connect { .. } => true,

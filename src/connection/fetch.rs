@@ -78,7 +78,6 @@ pub fn fetched(response: FetchResponse) -> impl Iterator<Item = FetchedBatches> 
 }
 
 /// Creates a request for an offset of each of some partitions, which are given by topic.
-#[must_use]
 pub fn list_offsets_request(
     wanted: &BTreeMap<&str, Vec<i32>>,
     spec: OffsetSpec,
@@ -102,7 +101,6 @@ pub fn list_offsets_request(
 }
 
 /// Returns the offset or Kafka's error code by topic and partition.
-#[must_use]
 pub fn listed_offsets(response: &ListOffsetsResponse) -> BTreeMap<(String, i32), Result<i64, i16>> {
     let mut found = BTreeMap::new();
     for topic in &response.topics {

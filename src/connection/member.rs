@@ -36,7 +36,6 @@ pub type Assignment = BTreeMap<String, Vec<i32>>;
 
 /// Decodes the assignment of a member of a classic group; empty if the bytes, which any client may have written, are not a
 /// ConsumerProtocolAssignment.
-#[must_use]
 pub fn classic_assignment(bytes: &[u8]) -> Assignment {
     assigned_partitions(bytes)
         .into_iter()
@@ -65,25 +64,21 @@ pub struct Member {
 
 impl Member {
     /// Creates a member that has not joined. In a classic group, `id` is empty, because the coordinator chooses it.
-    #[must_use]
     pub fn new(group: &str, id: String) -> Self {
         Self { group: group_id(group), id: id.into(), epoch: JOINING }
     }
 
     /// Returns the group id.
-    #[must_use]
     pub fn group(&self) -> &str {
         &self.group
     }
 
     /// Returns the member id.
-    #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
     /// Returns the generation or the member epoch; 0 before the member has joined.
-    #[must_use]
     pub const fn epoch(&self) -> i32 {
         self.epoch
     }
@@ -100,7 +95,6 @@ impl Member {
 impl Member {
     /// Creates the request that joins the group with a [`subscription`](super::subscription). Its response comes only after
     /// the other members have joined.
-    #[must_use]
     pub fn join(&self, subscription: Bytes, session_timeout_ms: i32, rebalance_timeout_ms: i32) -> JoinGroupRequest {
         let protocol = JoinGroupRequestProtocol::default().with_name(PROTOCOL.into()).with_metadata(subscription);
         JoinGroupRequest::default()
@@ -165,7 +159,6 @@ impl Member {
     }
 
     /// Creates a heartbeat.
-    #[must_use]
     pub fn heartbeat(&self) -> HeartbeatRequest {
         let request = HeartbeatRequest::default().with_group_id(self.group.clone());
         request.with_generation_id(self.epoch).with_member_id(self.id.clone())
@@ -185,7 +178,6 @@ impl Member {
     }
 
     /// Creates the request that leaves the group, so that the other members need not wait for the session timeout.
-    #[must_use]
     pub fn leave(&self) -> LeaveGroupRequest {
         let member = MemberIdentity::default().with_member_id(self.id.clone()).with_reason(None);
         LeaveGroupRequest::default().with_group_id(self.group.clone()).with_members(vec![member])
@@ -195,7 +187,6 @@ impl Member {
 /// The protocols in which the coordinator assigns the partitions: KIP-848 for consumers, KIP-932 for share groups.
 impl Member {
     /// Creates a heartbeat which says that nothing has changed.
-    #[must_use]
     pub fn consumer_heartbeat(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(self.group.clone())
@@ -221,7 +212,6 @@ impl Member {
     }
 
     /// Creates a heartbeat of a member of a share group that reads `topic`.
-    #[must_use]
     pub fn share_heartbeat(&self, topic: &str) -> ShareGroupHeartbeatRequest {
         ShareGroupHeartbeatRequest::default()
             .with_group_id(self.group.clone())
@@ -243,7 +233,6 @@ impl Member {
     }
 
     /// Returns a copy whose heartbeat leaves the group. The next heartbeat of this member joins it again.
-    #[must_use]
     pub fn leaving(&mut self) -> Self {
         self.epoch = JOINING;
         Self { epoch: LEAVING, ..self.clone() }

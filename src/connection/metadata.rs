@@ -47,13 +47,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Returns the `host:port` of a broker; `None` if the cluster has no such broker.
-    #[must_use]
     pub fn address_of(&self, node: i32) -> Option<&str> {
         self.nodes.iter().find(|n| n.id == node).map(|n| n.address.as_str())
     }
 
     /// Returns the node id of a partition's leader, or -1 if it has none; `None` if there is no such partition.
-    #[must_use]
     pub fn leader_of(&self, topic: &str, partition: i32) -> Option<i32> {
         self.topics.get(topic)?.leaders.get(usize::try_from(partition).ok()?).copied()
     }
@@ -65,7 +63,6 @@ pub fn topic_name(topic: &str) -> TopicName {
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.
-#[must_use]
 pub fn host_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

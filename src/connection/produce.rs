@@ -46,7 +46,6 @@ pub struct ProduceRefusal {
 
 impl ProduceRefusal {
     /// Returns the message about the first faulty record, or else the one about the batch.
-    #[must_use]
     pub fn reason(&self) -> &str {
         self.records.first().map(|(_, why)| why).filter(|why| !why.is_empty()).unwrap_or(&self.message)
     }

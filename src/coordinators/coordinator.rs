@@ -114,14 +114,12 @@ impl<A, O> Default for Effects<A, O> {
 
 impl<A, O> Effects<A, O> {
     /// Creates the effects of a step, for a log that takes batches of up to this many bytes.
-    #[must_use]
     pub fn within(batch_bytes_max: usize) -> Self {
         let (records, answers, orders, cuts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         Self { records, transaction: None, answers, orders, cuts, batch_bytes_max }
     }
 
     /// Returns the size in bytes of the largest batch that the log takes.
-    #[must_use]
     pub const fn batch_bytes_max(&self) -> usize {
         self.batch_bytes_max
     }
@@ -143,7 +141,6 @@ impl<A, O> Effects<A, O> {
 
     /// Returns true if the log takes each part as a batch. Otherwise it refuses the step, and the coordinator has to be
     /// loaded again: no request may cause that.
-    #[must_use]
     pub fn fit(&self) -> bool {
         let size = |part: &[Record]| {
             let records = part.iter().enumerate().map(|(index, record)| record.size_in_batch(index));

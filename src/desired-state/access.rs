@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Says why a denial denies nothing, and what to write instead. `are_groups_off` is true if that is known.
-#[must_use]
 pub fn ineffective_denial(acl: &Acl, are_groups_off: bool) -> Option<String> {
     let (Principal { kind, name: who }, name) = (&acl.principal, &acl.name);
     let is_wildcard = acl.pattern == PatternKind::Literal && name == WILDCARD;
@@ -61,7 +60,6 @@ pub struct Rights(Acls);
 
 impl Rights {
     /// Takes the ACLs and roles of a state.
-    #[must_use]
     pub fn of(state: &State, are_groups_on: bool) -> Self {
         let mut acls = Acls::default();
         acls.roles_mut().configure(ENABLE, Some(&are_groups_on.to_string()));
@@ -87,14 +85,12 @@ impl Rights {
     }
 
     /// Returns true if groups and roles have an effect after a plan.
-    #[must_use]
     pub fn are_groups_on_after(&self, plan: &Plan) -> bool {
         let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
         plan.settings.get(ENABLE).map_or(self.0.roles().are_enabled(), |edit| edit.to.as_ref().is_some_and(is_true))
     }
 
     /// Names the changes after which clients may do more, although no ACL was added for them.
-    #[must_use]
     pub fn exposures(&self, plan: &Plan) -> Vec<String> {
         let [_, Self(after)] = self.during(plan);
         let is_denial = |acl: &&Acl| acl.permission == Permission::Deny;
@@ -117,7 +113,6 @@ impl Rights {
     }
 
     /// Returns a principal that the user may be, and that could no longer change ACLs during or after a plan.
-    #[must_use]
     pub fn locked_out(&self, plan: &Plan, user: &User) -> Option<Principal> {
         let stages = self.during(plan);
         // Alter restores every other permission, and a run begins with Describe.

@@ -75,7 +75,6 @@ struct Planner<'a> {
 }
 
 /// Compares a file with a cluster, of which `mirrored` are the topics that a mirror fills.
-#[must_use]
 pub fn plan(file: &File, cluster: &State, mirrored: &BTreeSet<String>, prunes: bool) -> Plan {
     let mut planner = Planner { file, prunes, plan: Plan::default() };
     planner.settings(cluster);

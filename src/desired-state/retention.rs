@@ -12,7 +12,6 @@ pub const KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes"
 pub type Changes = BTreeMap<String, Option<String>>;
 
 /// Returns true for one of [`KEYS`], and for a setting of brokers that gives one its default.
-#[must_use]
 pub fn decides(key: &str) -> bool {
     KEYS.iter().any(|own| *own == key || synonyms(own).iter().any(|(name, _)| *name == key))
 }
@@ -29,7 +28,6 @@ pub struct Sources(pub BTreeMap<(String, i8), String>);
 impl Sources {
     /// Returns the rules that these changes make stricter: on the broker that has told the values, or on one without values of
     /// its own, which would hide the changes.
-    #[must_use]
     pub fn cut_by(&self, of_topic: &Changes, of_cluster: &Changes) -> Option<Cut> {
         let mut of_others = self.clone();
         of_others.0.retain(|(_, source), _| *source != Source::DynamicBroker.wire());
@@ -71,7 +69,6 @@ impl Sources {
     }
 
     /// Returns the rules that are stricter `after` a change; `None` if none is.
-    #[must_use]
     pub fn tightened(&self, after: &Self) -> Option<Cut> {
         let lowered = |key| after.limit(key).filter(|new| self.limit(key).is_none_or(|old| *new < old));
         let is_tiered = |sources: &Self| sources.effective("remote.storage.enable").0.eq_ignore_ascii_case("true");
@@ -114,7 +111,6 @@ impl Cut {
     pub const ALL: Self = Self { age_ms: None, bytes: None, may_hit_any: true };
 
     /// Returns how many records of a partition are at risk. For a size, all records are taken to be equally large.
-    #[must_use]
     pub fn records(&self, log: Log) -> i64 {
         let all = log.end.saturating_sub(log.start).max(0);
         let by_age = self.age_ms.map(|_| log.first_young.map_or(all, |first| first.saturating_sub(log.start)));

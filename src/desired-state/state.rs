@@ -60,19 +60,16 @@ impl Prefixes {
     }
 
     /// Returns true if a name is claimed.
-    #[must_use]
     pub fn claim(&self, name: &str) -> bool {
         self.0.iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// Returns true if an ACL is only about resources with claimed names.
-    #[must_use]
     pub fn claim_acl(&self, acl: &Acl) -> bool {
         self.claim(if acl.resource == ResourceKind::Cluster { "" } else { &acl.name })
     }
 
     /// Returns true if each part of an entity is a claimed user or client id.
-    #[must_use]
     pub fn claim_quota(&self, entity: &QuotaEntity) -> bool {
         let is_claimed = |part: &EntityPart| self.claim(if let EntityPart::Named(name) = part { name } else { "" });
         [&entity.user, &entity.client_id].into_iter().flatten().all(is_claimed)
@@ -111,7 +108,6 @@ pub struct File {
 
 impl File {
     /// Returns a problem at the line of an item. A setting that the file lacks has the line of its topic or section.
-    #[must_use]
     pub fn problem(&self, item: &Item, message: impl Into<String>) -> Problem {
         let parent = match item {
             Item::TopicSetting(topic, _) => Item::Topic(topic.clone()),
@@ -148,25 +144,21 @@ impl fmt::Display for Problem {
 }
 
 /// Returns true for the topics in which Coreline's or Kafka's brokers keep their own state.
-#[must_use]
 pub fn is_of_brokers(topic: &str) -> bool {
     [OFFSETS_TOPIC, STATE_TOPIC, AUDIT_TOPIC, "__share_group_state", "__remote_log_metadata"].contains(&topic)
 }
 
 /// Returns true for those topics, and for that of the schema registry.
-#[must_use]
 pub fn is_internal(topic: &str) -> bool {
     is_of_brokers(topic) || topic == schema_ids::TOPIC
 }
 
 /// Returns true for the settings of a topic that a reassignment or a restore sets while it runs.
-#[must_use]
 pub fn is_transient(key: &str) -> bool {
     key == RESTORING_FROM || key.ends_with(".replication.throttled.replicas")
 }
 
 /// Returns true for a password or a key, and for a URL with credentials.
-#[must_use]
 pub fn is_secret(key: &str, value: &str) -> bool {
     let has_credentials = |rest: &str| {
         let authority = rest.split(['/', ',']).next().unwrap_or_default();

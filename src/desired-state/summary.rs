@@ -19,7 +19,6 @@ pub enum Action {
 
 impl Action {
     /// Returns its name in JSON.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -69,7 +68,6 @@ impl fmt::Display for Change {
 }
 
 /// Returns an ACL with the words of the file, such as `allow User:alice Read on topic orders`.
-#[must_use]
 pub fn acl_in_words(acl: &Acl) -> String {
     let permission = if acl.permission == Permission::Allow { "allow" } else { "deny" };
     let host = if acl.host == WILDCARD { String::new() } else { format!(" from {}", acl.host) };
@@ -82,7 +80,6 @@ fn values<T: fmt::Display>(from: Option<T>, to: Option<T>) -> String {
 }
 
 /// Returns all changes.
-#[must_use]
 pub fn changes(plan: &Plan) -> Vec<Change> {
     let mut all = Vec::new();
     let mut add = |action, kind, name: &str, details| all.push(Change { action, kind, name: name.to_owned(), details });

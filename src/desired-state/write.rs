@@ -9,7 +9,6 @@ use coreline_security::quota::EntityPart;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Writes YAML.
-#[must_use]
 pub fn to_yaml(state: &State, prefixes: &Prefixes) -> String {
     let claimed: Vec<String> = prefixes.0.iter().map(|prefix| quoted(prefix)).collect();
     let mut lines = vec![

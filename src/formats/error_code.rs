@@ -18,19 +18,16 @@ macro_rules! codes {
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
             /// Returns Kafka's name, such as `UNKNOWN_TOPIC_OR_PARTITION`.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $kafka,)* }
             }
 
             /// Returns a description: one sentence without a full stop.
-            #[must_use]
             pub const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
             /// Returns the code with this number, if Kafka defines one.
-            #[must_use]
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code { $($code => Some(Self::$name),)* _ => None }
             }
@@ -181,13 +178,11 @@ codes! {
 
 impl ErrorCode {
     /// Returns the code's number on the wire.
-    #[must_use]
     pub const fn code(self) -> i16 {
         self as i16
     }
 
     /// Returns true for anything but [`ErrorCode::None`].
-    #[must_use]
     pub const fn is_error(self) -> bool {
         !matches!(self, Self::None)
     }
@@ -224,13 +219,11 @@ pub struct CommandError {
 
 impl CommandError {
     /// Creates an error with this code and message.
-    #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
     /// Returns the error for a command that came too late.
-    #[must_use]
     pub fn stopping() -> Self {
         Self::new(ErrorCode::NotController, "The node is stopping.")
     }

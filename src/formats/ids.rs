@@ -87,7 +87,6 @@ impl Offset {
 
 /// Hashes a number, so that neighbours end up far apart (SplitMix64, public domain).
 #[inline]
-#[must_use]
 pub fn mix(n: u64) -> u64 {
     let n = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let n = (n ^ (n >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -58,7 +58,6 @@ pub struct Client {
 
 impl Client {
     /// Creates a client. Without `tls`, it can open only `http://` addresses.
-    #[must_use]
     pub fn new(tls: Option<Arc<ClientConfig>>, limits: Limits) -> Self {
         Self { tls, limits, idle: Arc::default(), on_copy: |_| {} }
     }
@@ -126,7 +125,6 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Returns true for an `http://` address.
-#[must_use]
 pub fn is_plain(uri: &Uri) -> bool {
     uri.scheme_str() == Some("http")
 }

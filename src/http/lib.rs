@@ -51,7 +51,6 @@ pub enum HttpError {
 
 impl HttpError {
     /// Returns the error of the socket or of TLS that has caused this one.
-    #[must_use]
     pub fn io_cause(&self) -> Option<&io::Error> {
         let first: &(dyn Error + 'static) = match self {
             Self::Connect(error) => &**error,

@@ -53,7 +53,6 @@ pub(crate) fn basic(user: &[u8]) -> HeaderValue {
 
 impl Proxy {
     /// Parses `http://host:port` or `http://user:password@host:port`; `None` if the URL has another form.
-    #[must_use]
     pub fn parse(url: &str) -> Option<Self> {
         let rest = url.strip_prefix("http://")?;
         let (user, host) = rest.rsplit_once('@').map_or((None, rest), |(user, host)| (Some(user), host));

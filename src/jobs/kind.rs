@@ -56,7 +56,6 @@ impl Kind {
     ];
 
     /// Returns the name in metrics and in JSON.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Replication => "replication",
@@ -87,7 +86,6 @@ impl Kind {
     }
 
     /// Returns the next step for a job that has not said what it waits for.
-    #[must_use]
     pub const fn next_step(self) -> &'static str {
         match self {
             Self::Compaction | Self::Retention | Self::Scrub => "check the disk and the log of this broker",

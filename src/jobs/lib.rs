@@ -105,14 +105,12 @@ impl Jobs {
     }
 
     /// Returns the jobs that are stuck, in the order in which they got their work.
-    #[must_use]
     pub fn stuck(&self) -> Vec<Stuck> {
         let now = (self.0.now)();
         self.0.busy.borrow().values().filter_map(|progress| progress.borrow().stuck(now)).collect()
     }
 
     /// Returns the number of stuck jobs, and a few of each kind.
-    #[must_use]
     pub fn report(&self) -> Report {
         let (now, mut report) = ((self.0.now)(), Report::default());
         for progress in self.0.busy.borrow().values().map(|progress| progress.borrow()) {
@@ -211,7 +209,6 @@ impl Job {
     }
 
     /// Returns true if the job is reported as stuck.
-    #[must_use]
     pub fn is_stuck(&self) -> bool {
         self.progress.borrow().stuck_work((self.board.now)()).is_some()
     }

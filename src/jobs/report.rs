@@ -41,7 +41,6 @@ impl Report {
     }
 
     /// Returns the kind and the message of each [warning](crate::Jobs::set_warnings).
-    #[must_use]
     pub fn warnings(&self) -> &[(&'static str, String)] {
         &self.warnings
     }
@@ -58,7 +57,6 @@ impl Report {
     }
 
     /// Returns the number of stuck jobs of a kind.
-    #[must_use]
     pub fn count(&self, kind: Kind) -> usize {
         self.kinds[kind as usize].count
     }

@@ -58,7 +58,6 @@ pub(crate) fn closing_acl(left_out: &Acl, after: &Acls) -> Option<Acl> {
 
 impl Guard {
     /// Returns `None` if the node has no authorizer.
-    #[must_use]
     pub fn of(config: &BrokerConfig) -> Option<Self> {
         let principal = |to: &ClientSecurity| match to {
             ClientSecurity { login: Some(login), .. } => (!login.user.is_empty()).then(|| Principal::user(&login.user)),
@@ -70,7 +69,6 @@ impl Guard {
 
     /// Says who would lose ClusterAction or Alter on the cluster if the ACLs became `after`: a node, the last operator, or a
     /// principal that this cluster has itself given that permission.
-    #[must_use]
     pub fn locked_out(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
         let before = &image.security.acls;
         let copied: BTreeSet<&Copied> = image.mirrors.all_copies().collect();
@@ -102,7 +100,6 @@ impl Guard {
     }
 
     /// Names the topics of this cluster itself that are open to everyone now, and would not be with the ACLs `after`.
-    #[must_use]
     pub fn closed_topics(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
         let own = image.visible_topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
         let closed =
@@ -119,14 +116,12 @@ impl Guard {
 
     /// Returns ACLs that keep topics closed whose ACLs at the source, `there`, are all missing from those here, `after`. Any ACL
     /// closes a topic, so each one only denies, to a user that does not exist.
-    #[must_use]
     pub fn closing_acls(&self, there: &Acls, after: &Acls, topics: &BTreeSet<&str>) -> Vec<Acl> {
         let exposed = topics.iter().filter(|topic| self.is_open(after, topic) && !self.is_open(there, topic));
         exposed.map(|topic| placeholder(ResourceKind::Topic, PatternKind::Literal, topic)).collect()
     }
 
     /// Returns true if every client may use a topic, because no ACL is about it.
-    #[must_use]
     pub fn is_open(&self, acls: &Acls, topic: &str) -> bool {
         self.rules.allows_without_acl
             && acls.decide((&unnamed(), None), Operation::Read, (ResourceKind::Topic, topic)) == Verdict::NoAcl
@@ -134,7 +129,6 @@ impl Guard {
 }
 
 /// Says that somebody would lose a permission on the cluster, and how to prevent that.
-#[must_use]
 pub fn lockout_message(who: &str, operation: Operation) -> String {
     format!(
         "the source's ACLs would take {} on this cluster away from {who}. If that is intended, remove the permission here. \
@@ -145,7 +139,6 @@ pub fn lockout_message(who: &str, operation: Operation) -> String {
 }
 
 /// Returns the ACLs that this cluster has once a link has followed its source.
-#[must_use]
 pub fn acls_after(image: &ClusterImage, link: &str, source: &SourceSecurity) -> Acls {
     let mut after = (*image.security.acls).clone();
     for record in security_records(image, link, source) {

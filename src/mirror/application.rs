@@ -47,7 +47,6 @@ impl Surroundings {
     }
 
     /// Returns the internal topics of the Streams applications with these ids.
-    #[must_use]
     pub fn internal_topics(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
         let is_internal = |topic: &&String| {
             let is_changelog = topic.ends_with("-changelog");
@@ -61,7 +60,6 @@ impl Surroundings {
     }
 
     /// Returns the topics that some groups read.
-    #[must_use]
     pub fn read_by(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
         groups.iter().filter_map(|id| self.groups.get(id)).flat_map(|facts| facts.offsets.keys().cloned()).collect()
     }
@@ -135,7 +133,6 @@ impl Move {
 
     /// Returns the move that the promotion of a whole mirror must record, because other mirrors of its source go on copying all
     /// ACLs and quotas. It has no groups: they may still read the topics of those mirrors at the source.
-    #[must_use]
     pub fn of_whole(image: &ClusterImage, name: &str) -> Option<Self> {
         let mirrors = &image.mirrors;
         let source = &mirrors.links.get(name)?.source_cluster_id;
@@ -216,7 +213,6 @@ impl Move {
     }
 
     /// Returns the topics whose records or offsets the groups need here.
-    #[must_use]
     pub fn needs(&self, around: &Surroundings) -> BTreeSet<String> {
         let mut needed = around.read_by(&self.waiting);
         needed.extend(around.internal_topics(&self.waiting));
@@ -300,7 +296,6 @@ impl Move {
     }
 
     /// Returns the other links of the source that copy offsets of these groups.
-    #[must_use]
     pub fn other_links(
         image: &ClusterImage,
         link: &str,
@@ -317,7 +312,6 @@ impl Move {
     /// Returns the groups that read the topics without being named: those that are taken along, and those that are left behind.
     /// A consumer that assigns its partitions is no member, so only one that has nothing left to read counts as idle. A Streams
     /// application stays with its internal topics, and a share group with its dead-letter topic.
-    #[must_use]
     pub fn other_readers(
         &self,
         image: &ClusterImage,
@@ -348,7 +342,6 @@ impl Move {
     }
 
     /// Returns why the groups cannot move yet.
-    #[must_use]
     pub fn obstacle(&self, around: &Surroundings) -> Option<String> {
         self.named.groups.iter().find_map(|id| match around.groups.get(id)? {
             GroupFacts { has_members: true, .. } => Some(format!(
@@ -360,7 +353,6 @@ impl Move {
     }
 
     /// Returns true if all that was named has moved before.
-    #[must_use]
     pub fn is_recorded(&self, image: &ClusterImage, link: &Link) -> bool {
         let mut all = Application::default();
         image.mirrors.applications_from(&link.source_cluster_id).for_each(|(_, known)| all.merge(known));
@@ -370,7 +362,6 @@ impl Move {
     }
 
     /// Returns the whole application, and what the operator should know about those that stay.
-    #[must_use]
     pub fn decide(
         &self,
         image: &ClusterImage,
@@ -430,7 +421,6 @@ impl Move {
 }
 
 /// Returns the principal of a user that is named with or without its type.
-#[must_use]
 pub fn principal(user: &str) -> String {
     if user.starts_with("User:") { user.to_owned() } else { Principal::user(user).to_string() }
 }

@@ -32,7 +32,6 @@ pub struct Copies {
 
 impl Copies {
     /// Returns what this cluster has copied from the one with this id.
-    #[must_use]
     pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
         let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().collect();
         let mut copies = Self {
@@ -51,7 +50,6 @@ impl Copies {
     }
 
     /// Encodes it as JSON, like the metadata that it comes from.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("it has no maps").into()
     }
@@ -101,7 +99,6 @@ pub(crate) fn in_words(acl: &Acl) -> String {
 }
 
 /// Names the ACLs with a permission that the source has added for applications that have moved here, which a mirror does not copy.
-#[must_use]
 pub fn withheld(
     image: &ClusterImage,
     cluster_id: &str,

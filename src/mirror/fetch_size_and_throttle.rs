@@ -58,7 +58,6 @@ pub const UNLIMITED: u64 = u64::MAX;
 /// ```text
 /// throttle 1000, demands [0, 1, 100, unlimited, unlimited]   shares [0, 12, 100, 444, 444]
 /// ```
-#[must_use]
 pub fn shares(throttle: u64, demands: &[u64]) -> Vec<u64> {
     let mut order: Vec<usize> = (0..demands.len()).filter(|at| demands[*at] > 0).collect();
     order.sort_by_key(|at| demands[*at]);

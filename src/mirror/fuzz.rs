@@ -88,7 +88,6 @@ fn seed<Q: Request>(response: &Q::Response) -> Vec<Vec<u8>> {
 }
 
 /// Returns a valid input for each version of each API, with one element in each array.
-#[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     fn one<T: Default>(fill: impl FnOnce(T) -> T) -> Vec<T> {
         vec![fill(T::default())]

@@ -20,7 +20,6 @@ pub struct EnabledRoles {
 
 impl EnabledRoles {
     /// Returns `None` while groups are disabled.
-    #[must_use]
     pub fn of(roles: &Roles) -> Option<Self> {
         let members = || roles.memberships().map(|(role, user)| (role.to_owned(), user.to_owned())).collect();
         roles.are_enabled().then(|| Self { claim: roles.claim().to_owned(), members: members() })
@@ -65,7 +64,6 @@ fn members_of<'a>(groups: &BTreeSet<&str>, members: impl Iterator<Item = &'a (St
 }
 
 /// Compares the groups of a source, which has these ACLs, with those `here`.
-#[must_use]
 pub fn compare(acls: &BTreeSet<Acl>, source: &SourceGroups, here: &Roles) -> Differences {
     let (denied, allowed) = (groups_with(acls, Permission::Deny), groups_with(acls, Permission::Allow));
     if denied.is_empty() && allowed.is_empty() {

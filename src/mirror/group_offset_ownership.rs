@@ -30,7 +30,6 @@ pub struct Handover {
 
 impl Handover {
     /// Returns what this cluster has got from the one with this id.
-    #[must_use]
     pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
         let mut handover = Self::default();
         for (_, application) in image.mirrors.applications_from(cluster_id) {
@@ -54,7 +53,6 @@ impl Handover {
     }
 
     /// Returns true if a group has stayed at the former source when a topic left.
-    #[must_use]
     pub fn has_left_behind(&self, group: &str, topic: &str) -> bool {
         self.single_topics.contains(topic) && !self.moved.contains(group)
     }
@@ -76,7 +74,6 @@ pub enum Owner {
 
 impl Owner {
     /// Returns the owner of a committed offset in a partition of a mirrored topic.
-    #[must_use]
     pub fn of_committed(topic: &MirroredTopic, index: i32, offset: i64, is_copy: bool) -> Self {
         if is_copy {
             Self::Source
@@ -90,7 +87,6 @@ impl Owner {
     }
 
     /// Returns the owner of a start offset of a share group. Before a reversal, its members were rightly here.
-    #[must_use]
     pub fn of_start(topic: &MirroredTopic, has_had_members: bool) -> Self {
         if has_had_members && topic.rewinds.is_empty() { Self::Here } else { Self::SourceIfKnown }
     }
@@ -120,7 +116,6 @@ pub enum Step {
 
 impl Offsets {
     /// Returns the change that is due. With `can_mark`, a commit marks the offset as a copy.
-    #[must_use]
     pub fn step(self, can_mark: bool) -> Option<Step> {
         let Self { source, before, here, end } = self;
         assert!(end >= 0 && source.is_none_or(|source| source >= 0), "{self:?}");

@@ -22,13 +22,11 @@ pub struct Lag {
 
 impl Lag {
     /// Begins to measure.
-    #[must_use]
     pub const fn new(now: Duration) -> Self {
         Self { complete_at: now, awaited: None }
     }
 
     /// Returns the time up to which the mirror is known to have all that the source had acknowledged.
-    #[must_use]
     pub const fn complete_at(self) -> Duration {
         self.complete_at
     }

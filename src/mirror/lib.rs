@@ -61,7 +61,6 @@ pub mod verify;
 pub use coreline_formats::log::synthetic_batches as own_batches;
 
 /// Joins the first few of some texts, and counts the others.
-#[must_use]
 pub fn first_few(texts: &[String], separator: &str) -> String {
     const SHOWN: usize = 5;
     let shown = texts[..texts.len().min(SHOWN)].join(separator);

@@ -129,25 +129,21 @@ impl Cursor {
     }
 
     /// Returns the offset to fetch from.
-    #[must_use]
     pub fn fetch_offset(&self) -> i64 {
         self.skip.as_ref().map_or(self.end - i64::from(self.unconfirmed.is_some()), |(start, _)| *start)
     }
 
     /// Returns the log end after the accepted batches.
-    #[must_use]
     pub const fn end(&self) -> i64 {
         self.end
     }
 
     /// Returns the last batch that the source has returned, and that is in the log here.
-    #[must_use]
     pub const fn last_fetched(&self) -> Option<RecordBatchHeader> {
         self.last_fetched
     }
 
     /// Returns true if the log here is known to be a prefix of the source's.
-    #[must_use]
     pub const fn is_confirmed(&self) -> bool {
         self.unconfirmed.is_none()
     }

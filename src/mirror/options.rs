@@ -54,7 +54,6 @@ impl Options {
     }
 
     /// Returns a request for an action with these options, which a broker that would ignore them refuses.
-    #[must_use]
     pub fn request(&self, action: Action, request: AlterMirrorRequest) -> AlterMirrorRequest {
         if *self == Self::default() {
             return AlterMirrorRequest { action: action as i8, ..request };

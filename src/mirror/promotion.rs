@@ -3,7 +3,6 @@
 use coreline_formats::protocol::mirror::{PartitionRow, TopicRow, partition_state};
 
 /// Returns why a planned promotion of a topic must wait. `source_ends` are the high watermarks at the source.
-#[must_use]
 pub fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> {
     let name = &topic.name;
     if source_ends.len() != topic.partitions.len() {
@@ -28,7 +27,6 @@ pub fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> {
 }
 
 /// Describes what may be missing after a forced promotion of a topic.
-#[must_use]
 pub fn losses(topic: &TopicRow) -> Vec<String> {
     let name = &topic.name;
     let mut lines: Vec<String> = topic.note.iter().map(|note| format!("{name}: {note}")).collect();

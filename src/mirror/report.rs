@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 const PROBLEMS_MAX: usize = 20;
 
 /// Describes a link. It has nothing of the security settings.
-#[must_use]
 pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progress) -> MirrorRow {
     let Progress { partitions, written_at_source, mut problems } = progress;
     let mut reported: BTreeMap<_, _> = partitions.into_iter().map(|(id, row)| ((id, row.index), row)).collect();
@@ -79,7 +78,6 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
 }
 
 /// Returns the details of some links as JSON, by name.
-#[must_use]
 pub fn details(image: &ClusterImage, rows: &[MirrorRow]) -> Appended {
     details_with_states(image, rows, &[])
 }

@@ -28,7 +28,6 @@ use coreline_formats::protocol::mirror::Origin;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the topics that are or were mirrored from the cluster with this id.
-#[must_use]
 pub fn origins(image: &ClusterImage, source_cluster_id: &str) -> Vec<Origin> {
     let links = image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == source_cluster_id);
     let origin = |(id, topic): (TopicId, &std::sync::Arc<MirroredTopic>)| Origin {
@@ -45,7 +44,6 @@ pub fn origins(image: &ClusterImage, source_cluster_id: &str) -> Vec<Origin> {
 }
 
 /// Returns the topics that a link can take over, and why it cannot take over others. `origins` are those of the source.
-#[must_use]
 pub fn reversible(
     image: &ClusterImage,
     selection: &Selection,
@@ -92,7 +90,6 @@ pub fn reversible(
 }
 
 /// Returns the promoted topics of a link that its source has reversed, each with the time of its promotion.
-#[must_use]
 pub fn reversed_at_source(image: &ClusterImage, link: &str, origins: &[Origin]) -> Vec<(TopicId, i64)> {
     let reverses = |(id, since_ms): &(TopicId, i64)| {
         let promoted = image.mirrors.topic(*id).filter(|t| t.link == link && t.state == TopicState::Promoted);
@@ -116,7 +113,6 @@ pub enum Next {
 ///
 /// A compacted partition with a surplus is set aside as a whole, and copied again: any replica may have removed a mirrored
 /// record because the surplus has its key.
-#[must_use]
 pub fn next_step(rewind: &Rewind, me: BrokerId, log_end: i64, is_compacted: bool) -> Next {
     let had_surplus = log_end > rewind.common_end || !rewind.copies.is_empty();
     let to = if is_compacted && had_surplus { 0 } else { rewind.common_end };
@@ -130,7 +126,6 @@ pub fn next_step(rewind: &Rewind, me: BrokerId, log_end: i64, is_compacted: bool
 }
 
 /// Describes the records of a topic that were set aside.
-#[must_use]
 pub fn set_aside(name: &str, topic: &MirroredTopic) -> Vec<String> {
     let line = |(index, rewind): (usize, &Rewind)| {
         let copy = rewind.copies.iter().max_by_key(|copy| copy.end)?;

@@ -69,7 +69,6 @@ pub struct Preview {
 
 impl Preview {
     /// Describes it for an operator.
-    #[must_use]
     pub fn lines(&self, now_ms: i64) -> Vec<String> {
         let mut lines = Vec::from_iter(self.application.as_ref().map(|all| format!("Would move: {}", all.in_words())));
         for Reader { group, topics, is_active, members } in &self.readers {

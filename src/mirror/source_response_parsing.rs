@@ -42,7 +42,6 @@ pub struct Leader {
 
 impl Leader {
     /// Returns true if this leader has replaced a known one. Without epochs, any other broker may have.
-    #[must_use]
     pub const fn succeeds(self, known: Self) -> bool {
         self.epoch > known.epoch || self.epoch < 0 && self.broker != known.broker
     }
@@ -67,7 +66,6 @@ pub struct Topic {
 
 impl Topic {
     /// Returns true if this is another topic than the one that had `id`. A source without ids cannot tell.
-    #[must_use]
     pub fn replaces(&self, id: Uuid) -> bool {
         self.id != id && !self.id.is_nil() && !id.is_nil()
     }
@@ -88,7 +86,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// Reads a response.
-    #[must_use]
     pub fn of(response: &MetadataResponse) -> Self {
         let brokers = response.brokers.iter().take(BROKERS_MAX).filter_map(|broker| {
             Some((broker.node_id.0, Endpoint { host: broker.host.to_string(), port: u16::try_from(broker.port).ok()? }))
@@ -117,7 +114,6 @@ impl Cluster {
     }
 
     /// Returns the leader of a partition, if it is online.
-    #[must_use]
     pub fn leader(&self, topic: &str, index: i32) -> Option<Leader> {
         let leader = self.topics.get(topic)?.leaders.get(usize::try_from(index).ok()?)?;
         self.brokers.contains_key(&leader.broker).then_some(*leader)
@@ -127,7 +123,6 @@ impl Cluster {
 /// Returns the id under which a source is known. `reported` is the one in its metadata, which may be empty, and `known` that of
 /// the link, which is empty for a new one. A source without an id is named after its first address, so that the copied ACLs of
 /// two such sources stay apart.
-#[must_use]
 pub fn cluster_id_of(reported: &str, known: &str, bootstrap: &str) -> String {
     match reported {
         "" if known.starts_with(WITHOUT_ID) => known.to_owned(),
@@ -137,7 +132,6 @@ pub fn cluster_id_of(reported: &str, known: &str, bootstrap: &str) -> String {
 }
 
 /// Returns true if Kafka's bit field of authorized operations has this one, or if the source has not told.
-#[must_use]
 pub const fn allows(operations: i32, operation: Operation) -> bool {
     operations == i32::MIN || operations & (1 << operation as i32) != 0
 }
@@ -153,7 +147,6 @@ pub struct Settings {
 
 impl Settings {
     /// Reads the settings of one topic, including those that it inherits from the source's brokers.
-    #[must_use]
     pub fn of(configs: &[DescribeConfigsResourceResult]) -> Self {
         let mut settings = Self::default();
         for config in configs.iter().filter(|config| !LOCAL.iter().any(|local| config.name.starts_with(local))) {
@@ -195,7 +188,6 @@ pub fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, Strin
 }
 
 /// Reads the quotas of the kinds that Coreline has.
-#[must_use]
 pub fn read_quotas(response: &DescribeClientQuotasResponse) -> Vec<(QuotaEntity, QuotaKey, QuotaLimit)> {
     let entries = response.entries.iter().flatten().filter_map(|entry| {
         let mut entity = QuotaEntity::default();

@@ -38,7 +38,6 @@ const COMMIT_POLL: Duration = Duration::from_millis(2);
 const PRODUCER_FIELDS: Range<usize> = 43..57;
 
 /// Returns why clients cannot use a topic.
-#[must_use]
 pub fn incomplete_message(topic: &str) -> String {
     format!("Topic {topic} is not completely restored. Wait for `coreline restore --topic`, or run it again.")
 }

@@ -66,7 +66,6 @@ impl Selection {
     }
 
     /// Returns true if a topic is selected. Those that begin with `__` belong to the brokers of one cluster.
-    #[must_use]
     pub fn has_topic(&self, name: &str) -> bool {
         if schema_ids::is_registry_topic(name) {
             self.has_schemas
@@ -76,19 +75,16 @@ impl Selection {
     }
 
     /// Returns true if the exclusion matches `_schemas`, which is copied all the same: patterns such as `_.*` are meant for other topics.
-    #[must_use]
     pub fn overrules_exclusion(&self) -> bool {
         self.has_schemas && self.topics.1.as_ref().is_some_and(|not| not.is_match(schema_ids::TOPIC))
     }
 
     /// Returns true if a group is selected.
-    #[must_use]
     pub fn has_group(&self, id: &str) -> bool {
         self.groups.has(id)
     }
 
     /// Returns true if an ACL is selected. One that denies always is, because a user could gain a permission without it.
-    #[must_use]
     pub fn has_acl(&self, acl: &Acl) -> bool {
         acl.permission == Permission::Deny || self.principals.has(&acl.principal.to_string())
     }
@@ -213,7 +209,6 @@ impl Surveyor {
 
 /// Returns true for the topics from which Kafka Streams deletes records as soon as it has processed them: repartition topics,
 /// and those of foreign-key joins, whose names are in lower case if the join has a name.
-#[must_use]
 pub fn is_purged_by_streams(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let parts = ["-subscription-registration-", "-subscription-response-"];
@@ -279,7 +274,6 @@ pub fn complete(image: &ClusterImage, topic: &mut SourceTopic, settings: Setting
 }
 
 /// Names the permissions at the source that a link needs and lacks.
-#[must_use]
 pub fn missing_permissions(link: &Link, selection: &Selection, source: &Cluster) -> Vec<String> {
     let mut missing = Vec::new();
     for operation in [Operation::Read, Operation::DescribeConfigs] {

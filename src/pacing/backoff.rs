@@ -17,7 +17,6 @@ pub struct Backoff {
 
 impl Backoff {
     /// Creates the backoff for a first attempt. No pause exceeds `longest`, not even the first one.
-    #[must_use]
     pub const fn new(first: Duration, longest: Duration) -> Self {
         let first = if first.as_nanos() < longest.as_nanos() { first } else { longest };
         Self { first, longest, next: first }
@@ -40,7 +39,6 @@ impl Backoff {
     }
 
     /// Returns true if the failures have lasted so long that the pauses no longer grow.
-    #[must_use]
     pub fn is_at_longest(&self) -> bool {
         self.next == self.longest
     }

@@ -51,13 +51,11 @@ impl Default for RateLimiter {
 
 impl RateLimiter {
     /// Creates a limiter that nothing is owed to.
-    #[must_use]
     pub const fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second: AtomicU64::new(bytes_per_second), paid_at: AtomicU64::new(0) }
     }
 
     /// Returns the rate in bytes per second.
-    #[must_use]
     pub fn rate(&self) -> u64 {
         self.bytes_per_second.load(Relaxed)
     }
@@ -76,13 +74,11 @@ impl RateLimiter {
     }
 
     /// Returns when all bytes so far are paid for.
-    #[must_use]
     pub fn paid_at(&self) -> Duration {
         Duration::from_nanos(self.paid_at.load(Relaxed))
     }
 
     /// Returns how long it is until the next transfer may begin, unless the rate changes; [`Duration::MAX`] if that is 0.
-    #[must_use]
     pub fn wait(&self, now: Duration) -> Duration {
         if self.rate() == 0 { Duration::MAX } else { self.paid_at().saturating_sub(now) }
     }

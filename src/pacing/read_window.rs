@@ -44,7 +44,6 @@ impl Default for ReadWindow {
 
 impl ReadWindow {
     /// Returns the bytes that may be in flight.
-    #[must_use]
     pub fn bytes(&self, now: Duration) -> usize {
         match now < self.applies_until {
             true if self.disturbed >= PERIOD - PROBES => BYTES_MIN,

@@ -71,13 +71,11 @@ pub enum About {
 
 impl About {
     /// Returns the topic whose rights are enough for this subject, besides those of [`TOPIC`].
-    #[must_use]
     pub fn topic(subject: &str) -> Option<&str> {
         topic_of(subject).map(|(topic, _)| topic)
     }
 
     /// Returns the name in the ACLs of a subject: that of its topic, or its own.
-    #[must_use]
     pub fn acl_name(subject: &str) -> String {
         Self::topic(subject).map_or_else(|| format!("{SUBJECT_PREFIX}{}", subject::split(subject).1), str::to_owned)
     }
@@ -85,7 +83,6 @@ impl About {
 
 /// Returns what a [qualified](RestRequest::qualified) request does, and what it is about. An unknown path is about everything:
 /// whoever may not see everything does not learn which paths exist.
-#[must_use]
 pub fn needed(request: &RestRequest) -> (Access, About) {
     let is_question = matches!(request.parts()[..], ["subjects", _] | ["compatibility", ..]);
     let access = match request.method {
@@ -119,7 +116,6 @@ pub fn needed(request: &RestRequest) -> (Access, About) {
 
 /// Returns true for the requests with which serializers get, look up or register a schema that another one imports. Each
 /// answers with one version.
-#[must_use]
 pub fn is_for_one_version(request: &RestRequest) -> bool {
     matches!(
         (request.method, &request.parts()[..]),
@@ -130,7 +126,6 @@ pub fn is_for_one_version(request: &RestRequest) -> bool {
 
 /// Returns the request without the parts whose answer would depend on subjects that its sender may not see. Lists are
 /// cut into pages after these were left out, and nobody learns whether a schema is in such a subject.
-#[must_use]
 pub fn without_hidden(request: &RestRequest, about: &About, sees: impl Fn(&str) -> bool) -> RestRequest {
     let mut request = request.clone();
     request.query.retain_mut(|(name, value)| match (about, name.as_str()) {
@@ -148,7 +143,6 @@ pub fn without_hidden(request: &RestRequest, about: &About, sees: impl Fn(&str) 
 /// Returns what the body of a request needs besides [`needed`]. Whoever sends a schema must be allowed to read what it refers
 /// to: the answer may say what is in there. An id of the sender's choice could be that of a deleted schema in any subject, or
 /// the last one that there is. A registration with `force` is like one at the compatibility level `NONE`.
-#[must_use]
 pub fn needed_by_body(request: &RestRequest) -> Vec<(Access, About)> {
     #[derive(Deserialize)]
     struct Body {

@@ -35,13 +35,11 @@ pub struct TopicRecord {
 }
 
 /// Returns the record that changes nothing. Whoever has read it has read everything before it.
-#[must_use]
 pub fn noop() -> TopicRecord {
     TopicRecord { key: NOOP_KEY.to_vec(), value: None }
 }
 
 /// Returns true for the key of [`noop`].
-#[must_use]
 pub const fn is_noop(key: &[u8]) -> bool {
     matches!(key, NOOP_KEY)
 }

@@ -37,19 +37,16 @@ pub struct RestRequest {
 
 impl RestRequest {
     /// Returns the parts of the path, to match them with a pattern.
-    #[must_use]
     pub fn parts(&self) -> Vec<&str> {
         self.path.iter().map(String::as_str).collect()
     }
 
     /// Returns a parameter; `None` if the request does not have it.
-    #[must_use]
     pub fn parameter(&self, name: &str) -> Option<&str> {
         self.query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns true if a parameter is set to `true`.
-    #[must_use]
     pub fn flag(&self, name: &str) -> bool {
         self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -104,7 +101,6 @@ pub struct RestAnswer {
 
 impl RestAnswer {
     /// Answers with a value.
-    #[must_use]
     pub fn ok(body: Value) -> Self {
         Self { status: 200, body }
     }

@@ -19,19 +19,16 @@ macro_rules! named {
             pub const ALL: &'static [Self] = &[$(Self::$value,)*];
 
             /// Returns the name in the REST interface.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$value => $name,)* }
             }
 
             /// Returns the value with this name, in any case; `None` if there is none.
-            #[must_use]
             pub fn parse(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|value| value.name().eq_ignore_ascii_case(name))
             }
 
             /// Returns all names, for errors that say what was expected.
-            #[must_use]
             pub fn names() -> String {
                 Self::ALL.iter().map(|value| value.name()).collect::<Vec<_>>().join(", ")
             }
@@ -126,20 +123,17 @@ pub struct RestError {
 
 impl RestError {
     /// Creates an error from its number, which begins with the status if it has five digits.
-    #[must_use]
     pub fn new(code: i32, message: impl Into<String>) -> Self {
         let status = u16::try_from(if code >= 10_000 { code / 100 } else { code }).unwrap_or(500);
         Self { status, code, message: message.into() }
     }
 
     /// Creates the error for a request that may succeed when it is repeated.
-    #[must_use]
     pub fn unavailable(message: impl Into<String>) -> Self {
         Self::new(503, message)
     }
 
     /// Returns true for an [outage](Self::unavailable), which says nothing about the request.
-    #[must_use]
     pub const fn is_unavailable(&self) -> bool {
         self.status == 503
     }

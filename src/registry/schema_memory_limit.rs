@@ -129,7 +129,6 @@ impl Budget {
     }
 
     /// Keeps a schema until newer ones need the memory, or not at all if it is too large.
-    #[must_use]
     pub fn keep(&self, schema: &Arc<Counted>) -> Weak<Counted> {
         if let Some(for_others) = (self.counts.limit.load(Relaxed) / CACHED_ONE_IN).checked_sub(schema.share.bytes) {
             let mut cache = self.cache();

@@ -10,27 +10,23 @@ pub use coreline_formats::log::schema_ids::{Identifier, PREFIX_LEN, header_name,
 
 /// Returns a key or value as if its schema were named in a prefix. `header` is the value of its [`header_name`] header, which has
 /// the same format as a prefix, including the message indexes of Protobuf.
-#[must_use]
 pub fn with_prefix<'a>(header: Option<&[u8]>, bytes: &'a [u8]) -> Cow<'a, [u8]> {
     header.map_or(Cow::Borrowed(bytes), |header| [header, bytes].concat().into())
 }
 
 /// Returns the integer that Kafka's `LongSerializer` would have written as these bytes, if they also look like a prefix: all
 /// positive integers below 2^56 do.
-#[must_use]
 pub fn ambiguous_integer(bytes: &[u8]) -> Option<i64> {
     split(bytes).and(bytes.try_into().ok()).map(i64::from_be_bytes)
 }
 
 /// Returns the id of the schema, and the data; `None` if the bytes begin in another way.
-#[must_use]
 pub fn split(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     schema_ids::split(bytes).map(|(id, data)| (SchemaId(id), data))
 }
 
 /// Returns the topic whose keys (`true`) or values have the schemas of a subject, by the rule that serializers follow unless they
 /// are told another one; `None` for a subject with another name. The context of the subject makes no difference.
-#[must_use]
 pub fn topic_of(subject: &str) -> Option<(&str, bool)> {
     let (_, subject) = subject::split(subject);
     let key = subject.strip_suffix("-key").map(|topic| (topic, true));

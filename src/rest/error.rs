@@ -57,7 +57,6 @@ impl ApiError {
     }
 
     /// Converts an error code of a broker, with the broker's message if there is one.
-    #[must_use]
     pub fn of_kafka(error: ErrorCode, message: Option<&str>) -> Self {
         use ErrorCode as E;
         let cause = Cause::of(error.code());
@@ -108,7 +107,6 @@ impl ApiError {
     }
 
     /// Returns the HTTP status.
-    #[must_use]
     pub const fn status(&self) -> u16 {
         match self.code {
             code::RETRIABLE => 503,
@@ -118,7 +116,6 @@ impl ApiError {
     }
 
     /// Returns true if the same request may succeed later.
-    #[must_use]
     pub const fn is_retriable(&self) -> bool {
         self.code == code::RETRIABLE
     }
@@ -131,7 +128,6 @@ impl ApiError {
 }
 
 /// Returns the beginning of a client's text in quotes, for a message.
-#[must_use]
 pub fn quoted(text: &str) -> String {
     match text.char_indices().nth(QUOTED_CHARS) {
         Some((end, _)) => format!("{:?}…", &text[..end]),

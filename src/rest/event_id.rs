@@ -6,7 +6,6 @@ pub fn format(positions: impl Iterator<Item = (i32, i64)>) -> String {
 }
 
 /// Returns the partitions of an id with their offsets; `None` if the text is no id.
-#[must_use]
 pub fn parse(text: &str) -> Option<Vec<(i32, i64)>> {
     let pair = |pair: &str| {
         let (partition, offset) = pair.split_once(':')?;

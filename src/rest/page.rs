@@ -71,7 +71,6 @@ pub struct Page {
 
 impl Page {
     /// Creates an empty page.
-    #[must_use]
     pub const fn new(layout: Layout, format: Format, limit: Size) -> Self {
         let size = Size { bytes: 0, records: 0 };
         Self { layout, format, text: Vec::new(), size, limit, text_bytes: TEXT_BYTES, is_full: false }
@@ -84,25 +83,21 @@ impl Page {
     }
 
     /// Returns the number of records.
-    #[must_use]
     pub const fn records(&self) -> usize {
         self.size.records
     }
 
     /// Returns true if the page has no record.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
     /// Returns true if the page has left out a record because of its size, or has at least `data_bytes` of keys and values.
-    #[must_use]
     pub const fn has_at_least(&self, data_bytes: usize) -> bool {
         self.is_full || self.size.bytes >= data_bytes
     }
 
     /// Returns the text. The last event lacks the blank line that ends it, so that the caller can add an id.
-    #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         if self.layout == Layout::Array {
             self.text.extend_from_slice(if self.text.is_empty() { b"[]" } else { b"]" });

@@ -40,7 +40,6 @@ pub(crate) fn main_error(outcomes: &[Outcome]) -> Option<&ApiError> {
 }
 
 /// Returns the status of a response: 200 if all records are stored, 207 if some are, else that of the main error.
-#[must_use]
 pub fn status_of(outcomes: &[Outcome]) -> u16 {
     match main_error(outcomes) {
         None => 200,
@@ -76,19 +75,16 @@ pub struct Delivery {
 }
 
 /// Returns the highest partition that an entry names.
-#[must_use]
 pub fn highest_partition(entries: &[Entry]) -> Option<i32> {
     entries.iter().flatten().filter_map(|draft| draft.partition).max()
 }
 
 /// Returns the memory that entries and their results take besides their data. It is many times the size of tiny records.
-#[must_use]
 pub fn bookkeeping_bytes(entries: &[Entry]) -> usize {
     512 * entries.len() + 64 * entries.iter().flatten().map(|draft| draft.record.headers.len()).sum::<usize>()
 }
 
 /// Returns true if an entry has a key or value that must be encoded with a schema.
-#[must_use]
 pub fn has_schemas(entries: &[Entry]) -> bool {
     entries.iter().flatten().any(|draft| draft.schemas.iter().any(Option::is_some))
 }
@@ -96,7 +92,6 @@ pub fn has_schemas(entries: &[Entry]) -> bool {
 impl Delivery {
     /// Assigns records to the partitions of a topic that has `partitions`. A key selects the same one as in Kafka's Java client.
     /// Records with neither a partition nor a key go to `keyless`.
-    #[must_use]
     pub fn new(entries: Vec<Entry>, partitions: i32, keyless: i32) -> Self {
         let mut delivery = Self { outcomes: vec![None; entries.len()], queues: BTreeMap::new() };
         for (index, entry) in entries.into_iter().enumerate() {
@@ -122,7 +117,6 @@ impl Delivery {
     }
 
     /// Returns true if every record has an outcome.
-    #[must_use]
     pub fn is_done(&self) -> bool {
         self.queues.is_empty()
     }
@@ -200,7 +194,6 @@ impl Delivery {
 
     /// Returns the outcome of each record. Those that have none yet fail with the last error of their partition, or else with
     /// `unfinished`.
-    #[must_use]
     pub fn finish(mut self, unfinished: &ApiError) -> Vec<Outcome> {
         for queue in self.queues.values() {
             let Some(error) = &queue.last_error else { continue };

@@ -42,7 +42,6 @@ impl Format {
     pub const ALL: [Self; 6] = [Self::Binary, Self::Json, Self::String, Self::Avro, Self::JsonSchema, Self::Protobuf];
 
     /// Returns the name in version 3. Version 2 has it in lower case.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Binary => "BINARY",
@@ -55,7 +54,6 @@ impl Format {
     }
 
     /// Returns the media type of version 2; `None` if that version does not have the format.
-    #[must_use]
     pub const fn media_type(self) -> Option<&'static str> {
         match self {
             Self::Binary => Some("application/vnd.kafka.binary.v2+json"),
@@ -68,13 +66,11 @@ impl Format {
     }
 
     /// Returns the format with a name, in any case.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))
     }
 
     /// Returns true if the data begin with a schema id.
-    #[must_use]
     pub const fn has_schema(self) -> bool {
         matches!(self, Self::Avro | Self::JsonSchema | Self::Protobuf)
     }

@@ -29,19 +29,16 @@ impl Splitter {
     }
 
     /// Returns the number of bytes that were not taken yet.
-    #[must_use]
     pub fn buffered(&self) -> usize {
         self.buffer.len()
     }
 
     /// Returns true if [`Splitter::take`] would return a record.
-    #[must_use]
     pub const fn has_records(&self) -> bool {
         self.records > 0
     }
 
     /// Returns true if more records are buffered than [`Splitter::take`] returns at a time.
-    #[must_use]
     pub const fn is_full(&self) -> bool {
         self.records == RECORDS_MAX
     }

@@ -83,7 +83,6 @@ fn parse_record(cursor: &mut Cursor<'_>, body: &Bytes, format: Format, now_ms: i
 }
 
 /// Returns the status and the body of the response. If no record is stored, the body is an error response, too.
-#[must_use]
 pub fn response(outcomes: &[Outcome], schema_ids: [Option<i32>; 2]) -> (u16, Vec<u8>) {
     let mut out = Vec::with_capacity(72 * outcomes.len() + 64);
     out.extend_from_slice(b"{\"offsets\":[");

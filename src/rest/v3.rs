@@ -213,7 +213,6 @@ pub struct DataReport {
 }
 
 /// Describes the key and the value of each entry, once they are encoded. `schemas` is empty if no entry has a schema.
-#[must_use]
 pub fn describe(entries: &[Entry], schemas: &[[Option<Arc<UsedSchema>>; 2]]) -> Vec<[Option<DataReport>; 2]> {
     let of_entry = |(index, entry): (usize, &Entry)| {
         [0, 1].map(|side| {
@@ -237,7 +236,6 @@ pub struct Reports {
 
 impl Reports {
     /// Prepares the reports of a topic.
-    #[must_use]
     pub fn new(cluster_id: &str, topic: &str) -> Self {
         let mut place = b",\"cluster_id\":".to_vec();
         write_string(&mut place, cluster_id);
@@ -327,7 +325,6 @@ impl DataReport {
 }
 
 /// Returns the code of an error in version 3.
-#[must_use]
 pub const fn error_code(error: &ApiError) -> u32 {
     if error.code == code::TOPIC_NOT_FOUND { code::V3_TOPIC_NOT_FOUND } else { error.code }
 }

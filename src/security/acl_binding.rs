@@ -83,7 +83,6 @@ coded! {
 
 impl ResourceKind {
     /// Returns what can be done with a resource of this kind, as clients that ask for authorized operations are told.
-    #[must_use]
     pub const fn operations(self) -> &'static [Operation] {
         use Operation as O;
         match self {
@@ -109,7 +108,6 @@ impl ResourceKind {
 
 impl Operation {
     /// Returns true if an ACL that allows `self` allows `wanted`, too.
-    #[must_use]
     pub fn implies(self, wanted: Self) -> bool {
         match wanted {
             _ if self == wanted || self == Self::All => true,
@@ -141,7 +139,6 @@ pub struct Acl {
 
 impl Acl {
     /// Returns true if the ACL is about the resource with this kind and name.
-    #[must_use]
     pub fn is_about(&self, kind: ResourceKind, name: &str) -> bool {
         self.resource == kind
             && match self.pattern {
@@ -151,7 +148,6 @@ impl Acl {
     }
 
     /// Returns its resource and its rule, for logs.
-    #[must_use]
     pub fn in_words(&self) -> (String, String) {
         let Self { resource, pattern, name, principal, host, operation, permission } = self;
         let (permission, operation) = (permission.name(), operation.name());
@@ -194,7 +190,6 @@ pub struct AclFilter {
 
 impl AclFilter {
     /// Returns true if the filter finds the ACL.
-    #[must_use]
     pub fn finds(&self, acl: &Acl) -> bool {
         let has_name = self.name.as_ref().is_none_or(|name| match self.pattern {
             PatternFilter::Match => acl.is_about(acl.resource, name),

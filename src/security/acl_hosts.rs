@@ -4,7 +4,6 @@ use crate::acl_binding::WILDCARD;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Reads an address as Java or Rust print it. Both may write the same IPv6 address in different ways.
-#[must_use]
 pub fn address(text: &str) -> Option<IpAddr> {
     let without_scope = text.split_once('%').map_or(text, |(address, _)| address);
     without_scope.parse().ok().map(|address: IpAddr| address.to_canonical())
@@ -42,7 +41,6 @@ pub enum Hosts {
 
 impl Hosts {
     /// Reads the host of an ACL: `*`, an address, or a range such as `10.0.0.0/8`.
-    #[must_use]
     pub fn parse(host: &str) -> Self {
         if host == WILDCARD {
             return Self::All;
@@ -56,7 +54,6 @@ impl Hosts {
     }
 
     /// Returns true if a client with this address is one of them.
-    #[must_use]
     pub fn includes(self, client: Option<IpAddr>) -> bool {
         match self {
             Self::All => true,

@@ -216,7 +216,6 @@ pub struct Acls {
 
 impl Acls {
     /// Returns the roles, and the settings about groups.
-    #[must_use]
     pub const fn roles(&self) -> &Roles {
         &self.roles
     }
@@ -227,7 +226,6 @@ impl Acls {
     }
 
     /// Returns true if groups are enabled, and a client is in the one with this principal.
-    #[must_use]
     pub fn is_member(&self, client: Client<'_>, group: &Principal) -> bool {
         self.roles.are_enabled()
             && group.is_group()
@@ -264,13 +262,11 @@ impl Acls {
     }
 
     /// Returns how many there are.
-    #[must_use]
     pub const fn count(&self) -> usize {
         self.count
     }
 
     /// Returns those that a filter finds, sorted.
-    #[must_use]
     pub fn find<'a>(&'a self, filter: &AclFilter) -> Vec<&'a Acl> {
         self.search(filter).1
     }
@@ -324,7 +320,6 @@ impl Acls {
     }
 
     /// Returns true if an ACL exists.
-    #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
         let Some(of_kind) = self.kinds.get(&acl.resource) else { return false };
         let by_name = match acl.pattern {
@@ -350,13 +345,11 @@ impl Acls {
     }
 
     /// Returns a number that changes with every change of the ACLs, or of the users whom they are for.
-    #[must_use]
     pub const fn version(&self) -> u64 {
         self.version ^ self.roles.version()
     }
 
     /// Decides whether a client may do something with a resource.
-    #[must_use]
     pub fn decide<'a>(
         &'a self,
         client: impl Into<Client<'a>>,
@@ -387,7 +380,6 @@ impl Acls {
     }
 
     /// Returns the ACLs that allow or deny a client an operation on a resource, sorted: the reasons of [`Self::decide`].
-    #[must_use]
     pub fn matching<'a>(
         &'a self,
         client: impl Into<Client<'a>>,
@@ -405,7 +397,6 @@ impl Acls {
 
     /// Returns true if ACLs allow a client an operation on some resource of a kind. Implied operations do not count, as
     /// in Kafka.
-    #[must_use]
     pub fn allow_on_any<'a>(&self, client: impl Into<Client<'a>>, operation: Operation, kind: ResourceKind) -> bool {
         let client = client.into();
         let Some(of_kind) = self.kinds.get(&kind) else { return false };

@@ -48,7 +48,6 @@ pub enum Resource<'a> {
 
 impl<'a> Resource<'a> {
     /// Returns kind and name, as ACLs have them.
-    #[must_use]
     pub fn parts(self) -> (ResourceKind, &'a str) {
         match self {
             // Local logs hold schemas too, and must not open them to anybody else.
@@ -63,7 +62,6 @@ impl<'a> Resource<'a> {
     }
 
     /// Returns the error code for a client that may not use the resource.
-    #[must_use]
     pub const fn refusal(self) -> ErrorCode {
         match self {
             Self::Topic(_) => ErrorCode::TopicAuthorizationFailed,
@@ -75,7 +73,6 @@ impl<'a> Resource<'a> {
     }
 
     /// Returns Kafka's error message for a client that may not use the resource.
-    #[must_use]
     pub const fn message(self) -> &'static str {
         match self {
             Self::Topic(_) => "Topic authorization failed.",
@@ -98,7 +95,6 @@ pub struct AuthorizerRules {
 
 impl AuthorizerRules {
     /// Returns true if `super.users` names a client, or one of its groups.
-    #[must_use]
     pub fn has_super_user(&self, acls: &Acls, client: Client<'_>) -> bool {
         self.super_users.iter().any(|named| named == client.principal || acls.is_member(client, named))
     }
@@ -119,7 +115,6 @@ pub struct Refused {
 
 impl Refused {
     /// Creates the value for one operation.
-    #[must_use]
     pub fn new(operation: Operation, resource: Resource<'_>) -> Self {
         let (kind, name) = resource.parts();
         let name = name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
@@ -157,7 +152,6 @@ impl ClientRights {
 
     /// Returns true if an ACL whose name begins with `prefix` allows the client something, and no ACL denies it. This is for
     /// names that were added to a kind of resource, to which neither wider ACLs nor the lack of ACLs must give access.
-    #[must_use]
     pub fn allow_within(&self, prefix: &str, operation: Operation, resource: Resource<'_>) -> bool {
         let (client, resource) = (self.client(), resource.parts());
         self.is_super_user
@@ -166,7 +160,6 @@ impl ClientRights {
     }
 
     /// Returns true if the client may do something.
-    #[must_use]
     pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_super_user
             || match self.acls.decide(self.client(), operation, resource.parts()) {
@@ -177,7 +170,6 @@ impl ClientRights {
     }
 
     /// Returns true if the client may do something with at least one resource of a kind.
-    #[must_use]
     pub fn allow_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
         let who = self.client();
         self.is_super_user
@@ -189,7 +181,6 @@ impl ClientRights {
     }
 
     /// Returns a number that is another one when the cluster's ACLs or roles are others.
-    #[must_use]
     pub fn version(&self) -> u64 {
         self.acls.version()
     }
@@ -207,13 +198,11 @@ pub struct Rights(Option<Rc<Checked>>);
 
 impl Rights {
     /// Returns the rights of every client where there is no authorizer: they may do everything.
-    #[must_use]
     pub const fn unlimited() -> Self {
         Self(None)
     }
 
     /// Returns the rights of a client that connects from `host`: an IP address, as Java prints it.
-    #[must_use]
     pub fn new(rules: &Arc<AuthorizerRules>, acls: &Arc<Acls>, identity: &Identity, host: &Arc<str>) -> Self {
         let client = ClientRights {
             rules: Arc::clone(rules),
@@ -246,19 +235,16 @@ impl Rights {
     }
 
     /// Returns true if the node has an authorizer.
-    #[must_use]
     pub const fn are_limited(&self) -> bool {
         self.0.is_some()
     }
 
     /// Returns the rights in a form that may go to other cores; `None` without an authorizer.
-    #[must_use]
     pub fn of_client(&self) -> Option<ClientRights> {
         self.0.as_ref().map(|checked| checked.client.clone())
     }
 
     /// Returns true if the client may do something, and remembers for the log if it may not.
-    #[must_use]
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let may = self.sees(operation, resource);
         if !may && let Some(checked) = &self.0 {
@@ -292,19 +278,16 @@ impl Rights {
 
     /// Returns true if the client may do something, without a line in the log if it may not: for lists that leave out
     /// what the client may not see.
-    #[must_use]
     pub fn sees(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.0.as_ref().is_none_or(|checked| checked.client.allow(operation, resource))
     }
 
     /// Returns true if the client may do something with at least one resource of a kind, without a line in the log.
-    #[must_use]
     pub fn may_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
         self.0.as_ref().is_none_or(|checked| checked.client.allow_on_any(operation, kind))
     }
 
     /// Returns what the client may do with a resource, one bit for each operation, at the place of its number.
-    #[must_use]
     pub fn operations(&self, resource: Resource<'_>) -> i32 {
         let all = resource.parts().0.operations().iter();
         all.filter(|operation| self.sees(**operation, resource))
@@ -312,7 +295,6 @@ impl Rights {
     }
 
     /// Takes what was refused.
-    #[must_use]
     pub fn take_refused(&self) -> Vec<Refused> {
         self.0.as_ref().map(|checked| checked.refused.take()).unwrap_or_default()
     }

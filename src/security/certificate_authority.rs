@@ -64,7 +64,6 @@ impl Authority {
     }
 
     /// Returns the authority's certificate in PEM, which everybody needs who should trust it.
-    #[must_use]
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
@@ -90,14 +89,12 @@ impl Authority {
     }
 
     /// Returns when the authority's own certificate expires, in seconds since 1970.
-    #[must_use]
     pub fn not_after(&self) -> Option<i64> {
         Some(parse(certificates_of(self.certificate.as_bytes()).first()?)?.validity().not_after.timestamp())
     }
 
     /// Returns the name and the hosts of a result of [`Self::issue`]; `None` for any other text, and for the certificate of
     /// another authority.
-    #[must_use]
     pub fn owner_of(&self, pem: &str) -> Option<(String, Vec<String>)> {
         let (own, found) = (certificates_of(self.certificate.as_bytes()), certificates_of(pem.as_bytes()));
         let (own, found) = (parse(own.first()?)?, parse(found.first()?)?);

@@ -14,13 +14,11 @@ macro_rules! coded {
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// Returns the number in the protocol.
-            #[must_use]
             pub const fn code(self) -> i8 {
                 self as i8
             }
 
             /// Returns the value with this number in the protocol.
-            #[must_use]
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)+
@@ -29,7 +27,6 @@ macro_rules! coded {
             }
 
             /// Returns Kafka's name.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)+

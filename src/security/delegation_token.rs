@@ -45,7 +45,6 @@ pub struct DelegationToken {
 impl DelegationToken {
     /// Returns the token's HMAC, by which clients name it to renew or end it. It is not stored: whoever knows
     /// `delegation.token.secret.key` can compute it.
-    #[must_use]
     pub fn hmac(&self, secret_key: &Secret) -> Secret {
         let key = hmac::Key::new(hmac::HMAC_SHA512, secret_key.expose());
         let signed = hmac::sign(&key, self.id.as_bytes());
@@ -53,25 +52,21 @@ impl DelegationToken {
     }
 
     /// Returns the password of clients that log in with the token: its HMAC in base64.
-    #[must_use]
     pub fn password(&self, secret_key: &Secret) -> Secret {
         Secret::new(STANDARD.encode(self.hmac(secret_key).expose()))
     }
 
     /// Returns true if nobody can use the token any more.
-    #[must_use]
     pub fn has_ended(&self, now_ms: i64) -> bool {
         self.expires_ms < now_ms || self.max_ms < now_ms
     }
 
     /// Returns true if somebody may renew the token or end it.
-    #[must_use]
     pub fn may_be_renewed_by(&self, principal: &Principal) -> bool {
         self.owner == *principal || self.renewers.contains(principal)
     }
 
     /// Returns true if somebody may see the token without any further right.
-    #[must_use]
     pub fn concerns(&self, principal: &Principal) -> bool {
         self.requester == *principal || self.may_be_renewed_by(principal)
     }
@@ -103,7 +98,6 @@ pub struct TokenRequest {
 
 impl TokenRules {
     /// Makes a new token.
-    #[must_use]
     pub fn create(&self, id: String, request: TokenRequest, now_ms: i64) -> DelegationToken {
         let TokenRequest { owner, requester, renewers, lifetime_ms } = request;
         let max_ms = now_ms.saturating_add(at_most(self.lifetime_ms_max, lifetime_ms));
@@ -121,7 +115,6 @@ impl TokenRules {
     }
 
     /// Returns the token with this HMAC.
-    #[must_use]
     pub fn find<'a>(&self, tokens: &'a CowMap<String, DelegationToken>, hmac: &[u8]) -> Option<&'a DelegationToken> {
         let (_, id) = hmac.split_at_checked(MAC_LEN)?;
         tokens.get(std::str::from_utf8(id).ok()?).filter(|token| token.hmac(&self.secret_key).is(hmac))
@@ -172,7 +165,6 @@ pub fn end_after(
 }
 
 /// Returns true if a client may ask for tokens, and see them: it has proved who it is, and not with a token.
-#[must_use]
 pub fn may_handle_tokens(client: &Identity) -> bool {
     let is_anonymous = *client.principal == Principal::anonymous();
     !client.by_token

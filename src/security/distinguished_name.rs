@@ -19,7 +19,6 @@ const NAMES: [(&str, &str); 9] = [
 
 /// Returns the subject of a certificate in DER, such as `CN=alice,OU=sales,C=DE`; `None` if the certificate is
 /// malformed.
-#[must_use]
 pub fn subject(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let parts = certificate.subject().iter_rdn();

@@ -134,7 +134,6 @@ pub fn fuzz_login_as_client(data: &[u8]) {
 }
 
 /// Returns messages of a client for [`fuzz_login_as_server`], valid but for the password.
-#[must_use]
 pub fn seeds_of_clients() -> Vec<Vec<u8>> {
     // In base64, these are the random bytes of one side, and a proof of zeros.
     let (nonce, proof) = ("A".repeat(32), "A".repeat(43) + "=");
@@ -155,7 +154,6 @@ pub fn seeds_of_clients() -> Vec<Vec<u8>> {
 }
 
 /// Returns messages of a server for [`fuzz_login_as_client`], valid but for the signature.
-#[must_use]
 pub fn seeds_of_servers() -> Vec<Vec<u8>> {
     let greeting = format!("r={},s=c2FsdA==,i=4096", "A".repeat(64));
     vec![
@@ -169,7 +167,6 @@ pub fn seeds_of_servers() -> Vec<Vec<u8>> {
 }
 
 /// Returns the certificates of a PEM text, in DER.
-#[must_use]
 pub fn certificates_in(pem: &str) -> Vec<Vec<u8>> {
     certificates_of(pem.as_bytes()).iter().map(|certificate| certificate.to_vec()).collect()
 }

@@ -86,7 +86,6 @@ fn refuse(error: GssError) -> Refusal {
 
 impl GssapiServer {
     /// Begins. `rules` make the client's name of its principal.
-    #[must_use]
     pub fn new(context: Box<dyn GssContext>, rules: Arc<KerberosRules>) -> Self {
         Self { context, stage: Stage::Proof, rules }
     }

@@ -71,7 +71,6 @@ impl JaasEntry {
     }
 
     /// Returns the option with this name as text.
-    #[must_use]
     pub fn text(&self, name: &str) -> Option<&str> {
         std::str::from_utf8(self.options.get(name)?.expose()).ok()
     }

@@ -38,7 +38,6 @@ pub struct KeyId(pub u64);
 
 impl KeyId {
     /// Returns the key with which a stored value is encrypted; `None` for a plain value.
-    #[must_use]
     pub fn of(stored: &[u8]) -> Option<Self> {
         split(stored).map(|(id, _)| id)
     }
@@ -74,19 +73,16 @@ impl Place {
     }
 
     /// Returns the places of the stored key and of the server key of a SCRAM credential.
-    #[must_use]
     pub fn of_scram(user: &str, hash: ScramHash) -> [Self; 2] {
         ["stored key", "server key"].map(|part| Self::of(&["scram", user, &hash.code().to_string(), part]))
     }
 
     /// Returns the place of a security setting of a mirror whose source has these addresses.
-    #[must_use]
     pub fn of_mirror(bootstrap: &str, setting: &str) -> Self {
         Self::of(&["mirror", bootstrap, setting])
     }
 
     /// Returns the place of a dynamic setting of a broker.
-    #[must_use]
     pub fn of_setting(broker: i32, setting: &str) -> Self {
         Self::of(&["setting", &broker.to_string(), setting])
     }
@@ -153,7 +149,6 @@ impl Keyring {
     }
 
     /// Returns the ids of the keys.
-    #[must_use]
     pub const fn ids(&self) -> &KeyIds {
         &self.ids
     }
@@ -223,7 +218,6 @@ impl Keyring {
 #[doc(hidden)] // For the tests of other crates.
 impl Keyring {
     /// Returns the keys that consist of one repeated character each.
-    #[must_use]
     pub fn of(wanted: Option<char>, old: &[char]) -> Self {
         let key = |letter: &char| letter.to_string().repeat(KEY_LEN_MIN);
         let old = old.iter().map(key).collect::<Vec<_>>().join(",");

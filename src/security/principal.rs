@@ -22,37 +22,31 @@ pub struct Principal {
 
 impl Principal {
     /// Returns the principal of a user.
-    #[must_use]
     pub fn user(name: impl Into<String>) -> Self {
         Self { kind: USER.to_owned(), name: name.into() }
     }
 
     /// Returns the principal of a group or role.
-    #[must_use]
     pub fn group(name: impl Into<String>) -> Self {
         Self { kind: GROUP.to_owned(), name: name.into() }
     }
 
     /// Returns true for a group or role.
-    #[must_use]
     pub fn is_group(&self) -> bool {
         self.kind == GROUP
     }
 
     /// Returns the principal of clients that have not authenticated.
-    #[must_use]
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }
 
     /// Returns true for a user: the only type whose members can authenticate.
-    #[must_use]
     pub fn is_user(&self) -> bool {
         self.kind == USER
     }
 
     /// Parses `type:name`; `None` if the text has no colon.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once(':')?;
         Some(Self { kind: kind.to_owned(), name: name.to_owned() })
@@ -81,7 +75,6 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the identity of a client that has not authenticated.
-    #[must_use]
     pub fn anonymous(protocol: SecurityProtocol) -> Self {
         Self { principal: Arc::new(Principal::anonymous()), protocol, by_token: false, groups: Groups::default() }
     }

@@ -51,7 +51,6 @@ impl PrincipalMapping {
     }
 
     /// Returns the name of the client with this subject; `None` if no rule applies.
-    #[must_use]
     pub fn name(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),

@@ -22,7 +22,6 @@ impl SecurityProtocol {
     pub const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
     /// Returns Kafka's name.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -33,19 +32,16 @@ impl SecurityProtocol {
     }
 
     /// Returns the protocol with this name, in capital or small letters.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name.trim()))
     }
 
     /// Returns true if connections are encrypted.
-    #[must_use]
     pub const fn uses_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
     /// Returns true if clients authenticate with SASL.
-    #[must_use]
     pub const fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -82,7 +78,6 @@ impl Mechanism {
     pub const WITH_PASSWORDS: [Self; 3] = [Self::ALL[0], Self::ALL[1], Self::ALL[2]];
 
     /// Returns the registered name.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -93,7 +88,6 @@ impl Mechanism {
     }
 
     /// Returns the mechanism with this name.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }

@@ -45,7 +45,6 @@ impl QuotaKey {
     ];
 
     /// Returns Kafka's name.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::ProducerByteRate => "producer_byte_rate",
@@ -57,7 +56,6 @@ impl QuotaKey {
     }
 
     /// Returns the key with this name.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|key| key.name() == name)
     }
@@ -104,13 +102,11 @@ pub struct QuotaLimit(u64);
 
 impl QuotaLimit {
     /// Creates a limit; `None` if the number cannot be one.
-    #[must_use]
     pub fn new(value: f64) -> Option<Self> {
         (value.is_finite() && value > 0.0).then(|| Self(value.to_bits()))
     }
 
     /// Returns the number.
-    #[must_use]
     pub const fn get(self) -> f64 {
         f64::from_bits(self.0)
     }
@@ -164,19 +160,16 @@ pub struct Quotas(BTreeMap<QuotaEntity, BTreeMap<QuotaKey, QuotaLimit>>);
 
 impl Quotas {
     /// Returns true if there are none, so that nothing has to be counted.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the limits of an entity; exactly those that were set for it.
-    #[must_use]
     pub fn of(&self, entity: &QuotaEntity) -> Option<&BTreeMap<QuotaKey, QuotaLimit>> {
         self.0.get(entity)
     }
 
     /// Returns the limits that hold for a client.
-    #[must_use]
     pub fn of_client(&self, user: &str, client_id: &str) -> BTreeMap<QuotaKey, ClientLimit> {
         let mut found = BTreeMap::new();
         for (by_user, by_client_id) in PRECEDENCE {
@@ -190,7 +183,6 @@ impl Quotas {
     }
 
     /// Returns how many connections an address may open in a second; `None` if it has no limit.
-    #[must_use]
     pub fn of_address(&self, address: IpAddr) -> Option<QuotaLimit> {
         let parts = [EntityPart::Named(address.to_string()), EntityPart::Default];
         parts.into_iter().find_map(|part| {

@@ -59,7 +59,6 @@ pub struct QuotaWindows {
 
 impl QuotaWindows {
     /// Returns how fast a quota may be used. The amounts are bytes, nanoseconds on a core, partitions and connections.
-    #[must_use]
     pub fn rate(&self, key: QuotaKey, limit: QuotaLimit) -> Rate {
         let Self { clients, controller } = *self;
         let complete = clients.nanos(clients.number.saturating_sub(1));
@@ -84,7 +83,6 @@ pub struct Account {
 
 impl Account {
     /// Returns true if everything is paid for: the account is as good as a new one.
-    #[must_use]
     pub fn is_settled(self, now_nanos: u64) -> bool {
         self.paid_at <= ticks(now_nanos)
     }
@@ -103,14 +101,12 @@ pub struct Rate {
 
 impl Rate {
     /// Creates a rate with room for what is paid for in `room_nanos`.
-    #[must_use]
     pub fn new(per_second: f64, room_nanos: u64, wait_max_nanos: u64) -> Self {
         let ticks_each = ticks(NANOS) as f64 / per_second;
         Self { ticks_each, room: ticks(room_nanos), wait_max: ticks(wait_max_nanos) }
     }
 
     /// Returns how much may be used at once after a pause.
-    #[must_use]
     pub fn at_once(&self) -> f64 {
         self.room as f64 / self.ticks_each
     }

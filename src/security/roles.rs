@@ -66,13 +66,11 @@ impl Groups {
     }
 
     /// Returns the groups of a credential from which none could be read. They allow nothing, and the denials of all groups apply.
-    #[must_use]
     pub fn unknown() -> Self {
         Self::default().with_claim(Some(""))
     }
 
     /// Returns true for [`Self::unknown`].
-    #[must_use]
     pub fn are_unknown(&self) -> bool {
         self.is_empty() && self.claim() == Some("")
     }
@@ -83,7 +81,6 @@ impl Groups {
 
     /// Returns the claim of an access token from which the set was read. It is empty if no claim could be read, and `None` if
     /// the set is not from an access token.
-    #[must_use]
     pub fn claim(&self) -> Option<&str> {
         self.claim.as_deref()
     }
@@ -96,7 +93,6 @@ impl Groups {
 
     /// Returns true if there is nothing to pass on. An empty set from a token is not blank: under another claim, the
     /// token could have had groups.
-    #[must_use]
     pub const fn is_blank(&self) -> bool {
         self.is_empty() && self.claim.is_none()
     }
@@ -107,13 +103,11 @@ impl Groups {
     }
 
     /// Returns true for the empty set.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.names.is_none()
     }
 
     /// Returns true if a group is in the set.
-    #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         self.contains_hashed(hash_of(GROUP, name), name)
     }
@@ -123,7 +117,6 @@ impl Groups {
     }
 
     /// Encodes the set for another node, as JSON.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("it has only strings")
     }
@@ -178,13 +171,11 @@ pub struct Roles {
 
 impl Roles {
     /// Returns true if ACLs for groups have an effect.
-    #[must_use]
     pub const fn are_enabled(&self) -> bool {
         self.is_enabled
     }
 
     /// Returns the name of the claim with the groups. It is empty if tokens have no say.
-    #[must_use]
     pub fn claim(&self) -> &str {
         self.claim.as_deref().unwrap_or(DEFAULT_CLAIM)
     }
@@ -200,13 +191,11 @@ impl Roles {
     }
 
     /// Returns the roles of a user, whether or not they are enabled.
-    #[must_use]
     pub fn of_user(&self, name: &str) -> &Groups {
         self.by_user.get(name).unwrap_or(&NO_GROUPS)
     }
 
     /// As [`Self::of_user`]. Only users have roles.
-    #[must_use]
     pub fn of(&self, principal: &Principal) -> &Groups {
         if principal.is_user() { self.of_user(&principal.name) } else { &NO_GROUPS }
     }
@@ -217,7 +206,6 @@ impl Roles {
     }
 
     /// Returns the number of users who have a role.
-    #[must_use]
     pub fn user_count(&self) -> usize {
         self.by_user.len()
     }
@@ -262,7 +250,6 @@ impl Roles {
 
     /// Returns true if groups are enabled and come from a claim that a token does not have. [`Self::groups_in`] then finds none,
     /// which is right only if the provider omits the claim for users without groups.
-    #[must_use]
     pub fn is_claim_missing(&self, claims: &Map<String, Value>) -> bool {
         let name = self.claim();
         self.is_enabled

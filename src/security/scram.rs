@@ -30,7 +30,6 @@ pub struct ScramCredential {
 
 impl ScramCredential {
     /// Computes the credential from a salted password, as AlterUserScramCredentials sends it.
-    #[must_use]
     pub fn from_salted(hash: ScramHash, salted_password: &Secret, salt: Vec<u8>, iterations: u32) -> Self {
         let stored_key = hash.digest(client_key(hash, salted_password).expose());
         let server_key = hash.sign(salted_password, b"Server Key");
@@ -39,7 +38,6 @@ impl ScramCredential {
 
     /// Computes the credential from a password, with as few iterations as allowed: for passwords that nobody can guess.
     /// This takes milliseconds: call it on a helper thread.
-    #[must_use]
     pub fn from_random_password(hash: ScramHash, password: &Secret, salt: Vec<u8>) -> Self {
         let iterations = *ITERATIONS.start();
         let salted = salted_password(hash, password, &salt, NonZeroU32::new(iterations).expect("not zero"));
@@ -48,7 +46,6 @@ impl ScramCredential {
 
     /// Returns true if this is the credential of a password, which a user has sent as it is. This takes milliseconds: call
     /// it on a helper thread.
-    #[must_use]
     pub fn is_of(&self, hash: ScramHash, password: &Secret) -> bool {
         let Some(iterations) = NonZeroU32::new(self.iterations) else { return false };
         let salted = salted_password(hash, password, &self.salt, iterations);
@@ -58,7 +55,6 @@ impl ScramCredential {
     /// Makes up the credential of a user who does not exist, so that nobody can tell that from a wrong password. It is
     /// the same one each time, and looks like that of another user, `like`. Nothing that clients are told may depend on
     /// the keys of a real user: they could try passwords with it.
-    #[must_use]
     pub fn made_up(secret: &Secret, hash: ScramHash, user: &str, like: Option<&Self>) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA512, secret.expose());
         let random = hmac::sign(&key, &[&[hash.code() as u8][..], user.as_bytes()].concat());
@@ -91,7 +87,6 @@ impl ScramCredential {
 }
 
 /// Salts and hashes a password. This takes milliseconds: call it on a helper thread.
-#[must_use]
 pub fn salted_password(hash: ScramHash, password: &Secret, salt: &[u8], iterations: NonZeroU32) -> Secret {
     let algorithm = match hash {
         ScramHash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,

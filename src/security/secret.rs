@@ -12,19 +12,16 @@ pub struct Secret(Vec<u8>);
 
 impl Secret {
     /// Hides bytes.
-    #[must_use]
     pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
         Self(bytes.into())
     }
 
     /// Returns the bytes, for the few places that compute with them.
-    #[must_use]
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
 
     /// Returns true if other bytes are the same.
-    #[must_use]
     pub fn is(&self, bytes: &[u8]) -> bool {
         self.0.ct_eq(bytes).into()
     }

@@ -39,7 +39,6 @@ pub struct Authenticated {
 
 impl Authenticated {
     /// Returns a user whose credential says nothing else.
-    #[must_use]
     pub fn user(name: impl Into<String>) -> Self {
         Self { principal: Principal::user(name), by_token: false, until_ms: None, groups: Groups::default() }
     }
@@ -227,19 +226,16 @@ pub struct Login {
 
 impl Login {
     /// Begins with a client that has not authenticated.
-    #[must_use]
     pub fn new(mechanisms: Vec<Mechanism>) -> Self {
         Self { mechanisms, proved: None, state: State::Begun }
     }
 
     /// Continues with a client that has authenticated on another core.
-    #[must_use]
     pub fn done(mechanisms: Vec<Mechanism>, proved: Mechanism) -> Self {
         Self { mechanisms, proved: Some(proved), state: State::Done }
     }
 
     /// Returns what the client must send next.
-    #[must_use]
     pub fn expected(&self) -> Expected {
         match self.state {
             State::Begun => Expected::Handshake,
@@ -251,7 +247,6 @@ impl Login {
     }
 
     /// Returns the mechanism with which the client has authenticated last.
-    #[must_use]
     pub fn proved(&self) -> Option<Mechanism> {
         self.proved
     }
@@ -262,7 +257,6 @@ impl Login {
     }
 
     /// Returns what becomes of a request.
-    #[must_use]
     pub fn turn(&self, asked: Asked) -> Turn {
         match (&self.state, asked) {
             (State::Begun, Asked::Versions { again: false }) => Turn::Handler,
@@ -306,7 +300,6 @@ impl Login {
     }
 
     /// Returns the access token that [`Credentials::access_token`] must check for the next [`Login::token`].
-    #[must_use]
     pub fn access_token<'a>(&self, message: &'a [u8]) -> Option<&'a str> {
         match &self.state {
             State::Exchanging { exchange, .. } => exchange.access_token(message),
@@ -315,7 +308,6 @@ impl Login {
     }
 
     /// Moves the login out, so that another thread can take a token. Nothing may follow until it is back.
-    #[must_use]
     pub fn lend(&mut self) -> Self {
         let meanwhile = Self { mechanisms: Vec::new(), proved: self.proved, state: State::Failed };
         std::mem::replace(self, meanwhile)

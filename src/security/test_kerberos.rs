@@ -14,13 +14,11 @@ pub struct FakeContext {
 
 impl FakeContext {
     /// Returns the context of a client.
-    #[must_use]
     pub fn of_client(key: &'static [u8], is_mutual: bool) -> Box<dyn GssContext> {
         Box::new(Self { key, is_mutual, is_client: true, steps: 0 })
     }
 
     /// Returns the context of a server.
-    #[must_use]
     pub fn of_server(key: &'static [u8], is_mutual: bool) -> Box<dyn GssContext> {
         Box::new(Self { key, is_mutual, is_client: false, steps: 0 })
     }

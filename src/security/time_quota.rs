@@ -24,19 +24,16 @@ pub struct TimeQuota(Option<Arc<dyn TimeAccount>>);
 
 impl TimeQuota {
     /// Creates the quota of a client with this account.
-    #[must_use]
     pub fn new(account: impl TimeAccount + 'static) -> Self {
         Self(Some(Arc::new(account)))
     }
 
     /// Returns the quota of the request that is being handled. A task that its handler has started gets none.
-    #[must_use]
     pub fn of_request() -> Self {
         CURRENT.with_borrow(Clone::clone)
     }
 
     /// Returns true if the client has such a quota.
-    #[must_use]
     pub fn is_limited(&self) -> bool {
         self.0.is_some()
     }

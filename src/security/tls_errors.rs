@@ -9,7 +9,6 @@ use std::{fmt, io};
 pub struct ConnectionError(pub Error);
 
 /// Describes an error for the side that has connected: a node, or a command.
-#[must_use]
 pub fn in_words(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("the server's certificate {}", certificate_problem(error)),
@@ -29,7 +28,6 @@ pub fn in_words(error: &Error) -> String {
 }
 
 /// Describes why the handshake of a client has failed, for the log of the listener.
-#[must_use]
 pub fn of_client(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => {
@@ -46,20 +44,17 @@ pub fn of_client(error: &Error) -> String {
 }
 
 /// Returns the TLS error that has caused an I/O error; `None` if there is none.
-#[must_use]
 pub fn cause(error: &io::Error) -> Option<&Error> {
     let inner = error.get_ref()?;
     inner.downcast_ref().or_else(|| inner.downcast_ref().map(|ConnectionError(error)| error))
 }
 
 /// Describes the TLS error that has caused an I/O error, as [`in_words`] does; `None` if there is none.
-#[must_use]
 pub fn cause_in_words(error: &io::Error) -> Option<String> {
     cause(error).map(in_words)
 }
 
 /// Returns true if the peer sends this alert because a certificate is missing or not acceptable.
-#[must_use]
 pub const fn is_about_certificate(alert: AlertDescription) -> bool {
     matches!(
         alert,

@@ -12,7 +12,6 @@ use rustls::{Error, RootCertStore};
 
 /// Returns warnings about the key store of a listener that starts nevertheless: keys that are ignored, and certificates
 /// that other nodes and the commands will reject even if they trust the issuer.
-#[must_use]
 pub fn key_store_warnings(settings: &TlsSettings, files: &StoreFiles, now: UnixTime) -> Vec<String> {
     use rustls::CertificateError::{InvalidPurpose, UnknownIssuer};
     let Some(store) = &settings.key_store else { return Vec::new() };
@@ -41,7 +40,6 @@ pub fn key_store_warnings(settings: &TlsSettings, files: &StoreFiles, now: UnixT
 }
 
 /// Returns the items of `ssl.cipher.suites` that are not used, because they are unknown or not safe.
-#[must_use]
 pub fn unknown_cipher_suites(settings: &TlsSettings) -> Vec<&str> {
     let known = default_provider().cipher_suites;
     let is_known = |name: &str| known.iter().any(|suite| java_name(suite) == name);
@@ -49,7 +47,6 @@ pub fn unknown_cipher_suites(settings: &TlsSettings) -> Vec<&str> {
 }
 
 /// Returns true if a certificate in DER has expired. `now` is the time since 1970, in seconds.
-#[must_use]
 pub fn has_expired(certificate: &[u8], now: u64) -> bool {
     let parsed = x509_parser::parse_x509_certificate(certificate);
     parsed.is_ok_and(|(_, parsed)| parsed.validity().not_after.timestamp() < i64::try_from(now).unwrap_or(i64::MAX))

@@ -51,7 +51,6 @@ pub struct Guess([u8; 16]);
 
 impl Guess {
     /// Identifies a message that has both.
-    #[must_use]
     pub fn of(message: &[u8]) -> Self {
         Self(*digest(&SHA256, message).as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
     }

@@ -14,7 +14,6 @@ pub struct Backlog {
 
 impl Backlog {
     /// Returns how long the oldest record has waited: 0 without one, and `None` if that is unknown.
-    #[must_use]
     pub fn age_ms(self, wall_ms: i64) -> Option<i64> {
         if self.lag == 0 { Some(0) } else { self.oldest_ms.map(|oldest_ms| wall_ms.saturating_sub(oldest_ms).max(0)) }
     }

@@ -14,7 +14,6 @@ pub struct Batches(VecDeque<Bytes>);
 
 impl Batches {
     /// Begins with the first batch of `pieces`.
-    #[must_use]
     pub fn new(pieces: Vec<Bytes>) -> Self {
         Self(pieces.into())
     }
@@ -137,7 +136,6 @@ impl Delivery {
     }
 
     /// Returns the number of acquired records.
-    #[must_use]
     pub fn count(&self) -> i64 {
         self.acquired.iter().map(|range| range.last - range.first + 1).sum()
     }

@@ -118,7 +118,6 @@ impl Writer<'_> {
 ///
 /// # Panics
 /// If `dead` is empty.
-#[must_use]
 pub fn build(
     origin: &Origin,
     dead: &[Unfinished],

@@ -142,7 +142,6 @@ pub struct SharePartition {
 impl SharePartition {
     /// Continues from a stored state. Offsets from `common_end` on are forgotten: the log was truncated, or the start offset
     /// was set beyond its end, and other records have these offsets or will get them.
-    #[must_use]
     pub fn restore(snapshot: &Snapshot, common_end: i64, settings: Arc<ShareSettings>) -> Self {
         let end = snapshot.end.min(common_end);
         let mut partition = Self {
@@ -185,7 +184,6 @@ impl SharePartition {
     }
 
     /// Returns the state to store. As in Kafka, a delivery that a failover interrupts is not counted.
-    #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         self.assert_invariants();
         let mut unfinished: Vec<Unfinished> = Vec::new();
@@ -205,49 +203,41 @@ impl SharePartition {
     }
 
     /// Returns the share-partition start offset: all records before it are finished.
-    #[must_use]
     pub fn start(&self) -> i64 {
         self.ranges.first_key_value().map_or(self.end, |(first, _)| *first)
     }
 
     /// Returns the offset from which no record was delivered.
-    #[must_use]
     pub const fn end(&self) -> i64 {
         self.end
     }
 
     /// Returns the leader epochs of the records that were delivered.
-    #[must_use]
     pub const fn lineage(&self) -> &Lineage {
         &self.lineage
     }
 
     /// Returns the number of ranges in memory, which is at most that of the unfinished records.
-    #[must_use]
     pub fn ranges(&self) -> usize {
         self.ranges.len()
     }
 
     /// Returns the number of records that were delivered and are not finished.
-    #[must_use]
     pub const fn unfinished(&self) -> i64 {
         self.unfinished
     }
 
     /// Returns the number of records that wait for the dead-letter topic.
-    #[must_use]
     pub const fn dead(&self) -> i64 {
         self.dead
     }
 
     /// Returns the number of offsets before `log_end` that are not finished.
-    #[must_use]
     pub fn lag(&self, log_end: i64) -> i64 {
         self.unfinished + (log_end - self.end).max(0)
     }
 
     /// Returns how many records could be acquired now, if the log can be read up to `readable_end`.
-    #[must_use]
     pub fn acquirable(&self, readable_end: i64) -> i64 {
         let room = self.settings.record_locks.min(UNFINISHED_MAX) - self.unfinished;
         let again = self.next_available(0).filter(|first| *first < readable_end).map_or(0, |_| self.available);
@@ -258,7 +248,6 @@ impl SharePartition {
     ///
     /// A short backlog is divided equally, and so are the free locks among slow consumers. Fast consumers return their
     /// locks at once, so dividing them would only multiply the requests: 200 consumers would get 10 records each.
-    #[must_use]
     pub fn fair_share(&self, readable_end: i64, rivals: usize) -> i64 {
         let part = |records: i64| (records as u64).div_ceil(rivals as u64 + 1).max(1) as i64;
         let portion = (self.pace.records * PORTION_MS / self.pace.held_ms.max(1.0)) as i64;
@@ -267,7 +256,6 @@ impl SharePartition {
     }
 
     /// Returns the first offset from `from` on that could be acquired now.
-    #[must_use]
     pub fn next_offset(&self, from: i64, readable_end: i64) -> Option<i64> {
         let has_room = self.unfinished < self.settings.record_locks.min(UNFINISHED_MAX);
         let new = Some(self.end).filter(|end| has_room && *end >= from);
@@ -498,7 +486,6 @@ impl SharePartition {
     }
 
     /// Returns when [`Self::expire`] is due next.
-    #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
         self.ranges.values().filter_map(|range| deadline(&range.state)).min()
     }

@@ -38,7 +38,6 @@ pub struct ShareSession {
 
 impl ShareSession {
     /// Creates the session of a request with the epoch [`OPEN`].
-    #[must_use]
     pub const fn new(key: SessionKey) -> Self {
         Self { key, epoch: OPEN, partitions: BTreeSet::new(), unsent: Vec::new() }
     }

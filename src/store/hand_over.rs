@@ -61,7 +61,6 @@ pub struct Withdrawn(Rc<Partition>);
 
 impl Withdrawn {
     /// Returns the partition.
-    #[must_use]
     pub fn id(&self) -> PartitionId {
         self.0.id
     }

@@ -165,7 +165,6 @@ impl Default for CleanerOptions {
 
 impl StoreOptions {
     /// The defaults for a shard: a journal of 4 × 64 MiB, up to 128 MiB of unflushed and 64 MiB of cached bytes.
-    #[must_use]
     pub fn new(data_dir: impl Into<PathBuf>, shard: u16, fatal: FatalHook) -> Self {
         Self {
             data_dir: data_dir.into(),
@@ -259,7 +258,6 @@ pub struct PartitionSpec {
 
 impl PartitionSpec {
     /// Returns the name that clients use for the topic.
-    #[must_use]
     pub fn topic_name(&self) -> &Arc<str> {
         self.config.topic_name.as_ref().unwrap_or(&self.topic)
     }
@@ -764,7 +762,6 @@ pub struct TopicIntake {
 
 impl TopicIntake {
     /// Returns what was appended to two stores together.
-    #[must_use]
     pub fn merge(one: Vec<(TopicId, Self)>, other: Vec<(TopicId, Self)>) -> Vec<(TopicId, Self)> {
         if one.is_empty() {
             return other;

@@ -32,7 +32,6 @@ pub struct VerifyFrom {
 
 impl VerifyFrom {
     /// Begins with the segment that holds `offset`.
-    #[must_use]
     pub const fn segment_of(offset: i64) -> Self {
         Self { offset, place: None }
     }

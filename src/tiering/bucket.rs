@@ -90,7 +90,6 @@ impl Bucket {
     }
 
     /// Returns the id of the cluster.
-    #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }

@@ -16,7 +16,6 @@ pub struct Object(PartitionId, Entry);
 
 impl Object {
     /// Returns its size.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.1.index_at.saturating_add(self.1.index_len.into())
     }

@@ -14,7 +14,6 @@ pub fn fuzz(bytes: &[u8]) {
 }
 
 /// Returns a valid input of each format for [`fuzz`].
-#[must_use]
 pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let batch = BatchBuilder::default().push(5, None, Some(b"a")).push(6, None, None).build(Offset(0), LeaderEpoch(0));
     let batches = Batches { records: batch.into(), end: 2, aborted: vec![(ProducerId(1), Offset(0))] };

@@ -92,13 +92,11 @@ impl Manifest {
     }
 
     /// Returns true if the log has these offsets, and the last one is still that of the leader epoch `last_epoch`.
-    #[must_use]
     pub fn has(&self, offsets: &Range<i64>, last_epoch: Option<LeaderEpoch>) -> bool {
         offsets.is_empty() || self.start <= offsets.start && self.reaches(offsets.end, last_epoch)
     }
 
     /// Returns true if the log ends at `end` or later, and the offset before `end` has no other leader epoch than `last_epoch`.
-    #[must_use]
     pub fn reaches(&self, end: i64, last_epoch: Option<LeaderEpoch>) -> bool {
         end <= self.end && self.epochs.epoch_of(Offset(end - 1)).zip(last_epoch).is_none_or(|(now, then)| now == then)
     }

@@ -295,13 +295,11 @@ impl Manifest {
     }
 
     /// Returns the size of the uploaded batches.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         bytes_of(self.live_entries()).saturating_sub(self.expired_bytes)
     }
 
     /// Estimates the size of the uploaded batches with some offsets. Within an entry, all records count as equally large.
-    #[must_use]
     pub fn bytes_within(&self, offsets: Range<i64>) -> u64 {
         let part = |entry: &Entry| {
             let shared = entry.end.min(offsets.end) - entry.name.base.max(offsets.start);
@@ -311,13 +309,11 @@ impl Manifest {
     }
 
     /// Returns the size of the batches that were set aside.
-    #[must_use]
     pub fn set_aside_bytes(&self) -> u64 {
         bytes_of(&self.set_aside)
     }
 
     /// Returns true if the object store has records of the log.
-    #[must_use]
     pub fn has_records(&self) -> bool {
         !self.live_entries().is_empty()
     }

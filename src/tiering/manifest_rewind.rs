@@ -37,7 +37,6 @@ pub struct Origin {
 
 impl Origin {
     /// Returns the origin of a topic in the metadata of a backup, which the incarnation with this metadata index has taken.
-    #[must_use]
     pub fn new(backup_index: u64, image: &ClusterImage, topic: TopicId) -> Self {
         let generation = image.topic_by_id(topic).map_or(u32::MAX, |topic| generation(&topic.configs));
         Self { restore: restore_of(backup_index), generation }

@@ -27,7 +27,6 @@ pub struct Incarnation {
 
 impl Incarnation {
     /// Returns the incarnation that has these metadata.
-    #[must_use]
     pub const fn of(image: &ClusterImage) -> Self {
         Self { lineage: image.object_store.lineage, restore: restore_of(image.index) }
     }

@@ -225,7 +225,6 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// Returns true if an incarnation that has lost the store wrote a backup with this metadata index, as of the last check.
-    #[must_use]
     pub fn supersedes(&self, metadata_index: u64) -> bool {
         self.proof.owner.get().is_some_and(|owner| {
             let restore = restore_of(metadata_index);

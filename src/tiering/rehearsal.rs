@@ -32,7 +32,6 @@ const READS_ONLY: &str = "this cluster is a rehearsal, which only reads the obje
 pub(crate) const OVERDUE_OBJECTS_MAX: u64 = 128;
 
 /// Returns the id of production, if `cluster_id` is that of a rehearsal.
-#[must_use]
 pub fn production_of(cluster_id: &str) -> Option<&str> {
     let (number, production) = cluster_id.strip_prefix("rehearsal-")?.split_once("-of-")?;
     (number.len() == 8 && number.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(production)
@@ -44,7 +43,6 @@ fn start_setting(id: PartitionId) -> String {
 }
 
 /// Returns the log start offset that a tiered partition of a rehearsal has in the backup.
-#[must_use]
 pub fn start_in_backup(image: &ClusterImage, id: PartitionId) -> Option<i64> {
     image.topic_by_id(id.topic)?.configs.get(&start_setting(id))?.parse().ok()
 }

@@ -37,7 +37,6 @@ pub struct SetAside {
 
 impl SetAside {
     /// Returns the name of the object within the folder of its partition.
-    #[must_use]
     pub fn name(&self) -> String {
         self.entry.name.to_string()
     }

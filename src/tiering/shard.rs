@@ -396,7 +396,6 @@ impl<R: Runtime> Tiers<R> {
 
     /// Returns the manifest of a partition that leads in `epoch` with these settings, and whose local log begins at
     /// `local_start`, if it is in memory.
-    #[must_use]
     pub fn known_manifest(
         &self,
         id: PartitionId,
@@ -443,13 +442,11 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// Returns true if the cluster is a [rehearsal](crate::rehearsal).
-    #[must_use]
     pub const fn is_rehearsal(&self) -> bool {
         self.is_rehearsal
     }
 
     /// Returns the object store, with timeouts.
-    #[must_use]
     pub fn store(&self) -> Rc<dyn ObjectStore> {
         Rc::clone(&self.bucket.store)
     }

@@ -104,7 +104,6 @@ impl Costs {
     }
 
     /// Returns one line of the text report.
-    #[must_use]
     pub fn text(&self) -> String {
         format!(
             "  broker counters: {} requests; per request: {:.1} allocations, {:.2} system calls; copied in user \

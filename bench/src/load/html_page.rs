@@ -37,7 +37,6 @@ pub(super) fn page_start(notes: &[String]) -> String {
 }
 
 /// Renders the page. `notes` are lines about the runs, shown at the top.
-#[must_use]
 pub fn html_page(results: &[RunResult], notes: &[String]) -> String {
     let mut systems: Vec<&str> = Vec::new();
     let mut works: Vec<&str> = Vec::new();

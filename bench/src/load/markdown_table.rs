@@ -37,7 +37,6 @@ const PROBE_COLUMNS: &[Column] = &[
 ];
 
 /// Renders a table of the loads and one of the probes. Runs with the same label stand together, after a row with their medians.
-#[must_use]
 pub fn markdown_table(results: &[RunResult]) -> String {
     let is_probe = |r: &&RunResult| r.first_answer_seconds.is_some();
     let loads: Vec<&RunResult> = results.iter().filter(|r| !is_probe(r)).collect();

@@ -69,7 +69,6 @@ impl Latency {
     }
 
     /// Returns the latency at one of the percentiles in `percentiles_us`; `None` for other percentiles.
-    #[must_use]
     pub fn at(&self, percent: f64) -> Option<u64> {
         self.percentiles_us.iter().find(|(p, _)| (p - percent).abs() < 1e-9).map(|(_, us)| *us)
     }
@@ -168,19 +167,16 @@ impl RunResult {
     }
 
     /// Returns the megabytes (10^6) of values per second.
-    #[must_use]
     pub fn megabytes_per_second(&self) -> f64 {
         self.bytes as f64 / 1e6 / self.seconds.max(1e-9)
     }
 
     /// Returns the CPU seconds of the broker per GiB (2^30) of values.
-    #[must_use]
     pub fn cpu_seconds_per_gib(&self) -> Option<f64> {
         self.broker_cpu_seconds.filter(|_| self.bytes > 0).map(|s| s / (self.bytes as f64 / f64::from(1 << 30)))
     }
 
     /// Returns the text report.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         let rate = self.records as f64 / self.seconds.max(1e-9);

@@ -68,7 +68,6 @@ pub struct ProcessUsed {
 }
 
 /// Reads what this process has used from the operating system; a value that cannot be read is 0.
-#[must_use]
 pub fn process_usage() -> ProcessUsed {
     // SAFETY: a call without pointers.
     #[allow(unsafe_code)]
@@ -156,7 +155,6 @@ pub fn check_directory(directory: &Path) -> Result<(), HostProblem> {
 /// Returns how many bytes of memory to register with each executor's ring (`io_memory` of glommio's builder), so that
 /// all executors together stay below the limit of locked memory. Further buffers come from the allocator and are
 /// slightly slower.
-#[must_use]
 pub fn io_memory_per_shard(shards: usize) -> usize {
     const BYTES_MAX: u64 = 8 << 20;
     let (soft, _) = memlock_limit();
@@ -225,7 +223,6 @@ pub fn give_back_freed_memory() {
 
 /// Raises the soft limit of open descriptors to the hard limit, which needs no privilege, and returns the resulting
 /// limit. Many systems start processes with 1,024, because `select` supports no more.
-#[must_use]
 pub fn raise_open_files() -> u64 {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the struct is live and writable.

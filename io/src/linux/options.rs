@@ -19,7 +19,6 @@ pub enum Backend {
 
 impl Backend {
     /// Returns the backend's name, for logs and metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uring => "io_uring",

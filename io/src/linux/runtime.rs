@@ -44,7 +44,6 @@ fn process_start() -> Instant {
 
 impl LinuxRuntime {
     /// Returns the number of unfinished tasks.
-    #[must_use]
     pub fn tasks(&self) -> usize {
         with_backend!(self, runtime => runtime.tasks())
     }

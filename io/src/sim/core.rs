@@ -38,7 +38,6 @@ thread_local! {
 
 /// Returns the node whose task is being polled on this thread, and the virtual time: `(0, …)` for the first node that was
 /// created. `None` outside of the tasks of nodes. With it, log lines can say where they come from.
-#[must_use]
 pub fn polled_node() -> Option<(usize, Monotonic)> {
     POLLED.get()
 }

@@ -129,7 +129,6 @@ impl DiskFaults {
     }
 
     /// Returns how many times a rule has applied to an operation.
-    #[must_use]
     pub fn hits(&self) -> u64 {
         self.hits
     }

@@ -188,13 +188,11 @@ impl std::fmt::Debug for SimWorld {
 
 impl SimWorld {
     /// Creates an empty world.
-    #[must_use]
     pub fn new(seed: u64, options: SimOptions) -> Self {
         Self { core: Core::new(seed, options) }
     }
 
     /// Returns the seed.
-    #[must_use]
     pub fn seed(&self) -> u64 {
         self.core.seed
     }
@@ -212,7 +210,6 @@ impl SimWorld {
     }
 
     /// Returns a handle that a task of this world may own, such as the driver of a test.
-    #[must_use]
     pub fn handle(&self) -> SimHandle {
         SimHandle { core: self.core.clone() }
     }
@@ -237,26 +234,22 @@ impl SimWorld {
     }
 
     /// Returns the virtual time.
-    #[must_use]
     pub fn now(&self) -> Monotonic {
         self.core.now()
     }
 
     /// Returns the number of polls so far.
-    #[must_use]
     pub fn steps(&self) -> u64 {
         self.core.steps()
     }
 
     /// Returns a hash of all events so far and their order. Two runs with the same hash were the same.
-    #[must_use]
     pub fn trace_hash(&self) -> u64 {
         self.core.trace_hash()
     }
 
     /// Returns a random number generator for the driver of a test. Drawing from it does not change the world's own
     /// choices.
-    #[must_use]
     pub fn rng(&self) -> SimRng {
         self.core.rng.fork()
     }
@@ -307,7 +300,6 @@ impl SimHandle {
     }
 
     /// Returns the virtual time.
-    #[must_use]
     pub fn now(&self) -> Monotonic {
         self.core.now()
     }

@@ -171,25 +171,21 @@ impl SimNode {
     pub const MOUNTS: &'static str = "/mnt";
 
     /// Returns the node's name.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.state.name
     }
 
     /// Returns the node's address, 10.0.0.n.
-    #[must_use]
     pub fn ip(&self) -> IpAddr {
         self.state.ip()
     }
 
     /// Creates a runtime for the current process. The node must be up (asserted).
-    #[must_use]
     pub fn runtime(&self) -> SimRuntime {
         self.runtime_on(0)
     }
 
     /// Works like [`SimNode::runtime`], for tasks on one processor: see [`SimNode::stop_processor`].
-    #[must_use]
     pub fn runtime_on(&self, processor: usize) -> SimRuntime {
         assert!(self.is_up(), "node {} is down: restart it first", self.state.name);
         let incarnation = self.state.incarnation.get();
@@ -197,7 +193,6 @@ impl SimNode {
     }
 
     /// Returns true if the node's process runs.
-    #[must_use]
     pub fn is_up(&self) -> bool {
         self.state.is_up()
     }
@@ -225,7 +220,6 @@ impl SimNode {
 
     /// Returns the exit code and message if the process has ended itself with [`super::exit_node`] since the last
     /// restart.
-    #[must_use]
     pub fn exited(&self) -> Option<NodeExit> {
         self.state.exit.borrow().clone()
     }
@@ -261,7 +255,6 @@ impl SimNode {
     }
 
     /// Returns what the node's wall clock shows, in milliseconds since the Unix epoch.
-    #[must_use]
     pub fn wall_ms(&self) -> i64 {
         self.state.wall_ms(&self.core)
     }
@@ -298,7 +291,6 @@ impl SimNode {
     }
 
     /// Returns how many bytes of files the node's processes have read so far.
-    #[must_use]
     pub fn read_bytes(&self) -> u64 {
         self.state.disk.read_bytes()
     }
@@ -310,13 +302,11 @@ impl SimNode {
     }
 
     /// Returns the paths and lengths of all files.
-    #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
         self.state.disk.files()
     }
 
     /// Returns the contents of a file, as a process would read them now.
-    #[must_use]
     pub fn file_contents(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
         self.state.disk.contents(path.as_ref())
     }

@@ -20,7 +20,6 @@ pub(crate) const fn mix(value: u64) -> u64 {
 
 impl SimRng {
     /// Creates a generator whose numbers depend only on `seed`.
-    #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: Cell::new(mix(seed ^ 0x9e37_79b9_7f4a_7c15)) }
     }

@@ -27,13 +27,11 @@ impl std::fmt::Debug for SimRuntime {
 
 impl SimRuntime {
     /// Returns true if the process of this runtime still runs.
-    #[must_use]
     pub fn is_alive(&self) -> bool {
         self.node.is_alive(self.incarnation)
     }
 
     /// Returns the address of the node.
-    #[must_use]
     pub fn ip(&self) -> std::net::IpAddr {
         self.node.ip()
     }

@@ -12,7 +12,6 @@ const COUNT: &str = "CORELINE_SEEDS";
 ///
 /// # Panics
 /// If such a variable is not a number.
-#[must_use]
 pub fn seeds(usual: u64) -> Range<u64> {
     chosen(usual, |name| {
         let text = std::env::var(name).ok()?;

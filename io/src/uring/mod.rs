@@ -78,7 +78,6 @@ impl std::fmt::Debug for UringRuntime {
 impl UringRuntime {
     /// Creates the runtime of the executor that runs the calling task. `durable` must come from its thread. Panics outside
     /// an executor.
-    #[must_use]
     pub fn new(options: LinuxOptions, durable: DurableWrites) -> Self {
         let idle = idle::Idle::new(options.polling).expect("an eventfd for a new executor");
         if !options.other_dirs.is_empty() {

@@ -104,13 +104,11 @@ impl<P: MeshProtocol> std::fmt::Debug for Mesh<P> {
 
 impl<P: MeshProtocol> Mesh<P> {
     /// Returns the id of this shard.
-    #[must_use]
     pub fn me(&self) -> ShardId {
         self.0.me
     }
 
     /// Returns the number of shards.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.0.peers.len()
     }
@@ -173,7 +171,6 @@ impl<P: MeshProtocol> Mesh<P> {
     }
 
     /// Returns the totals of the messages that this shard has sent.
-    #[must_use]
     pub fn counters(&self) -> MeshCounters {
         self.0.counters.get()
     }
@@ -297,7 +294,6 @@ impl<P: MeshProtocol> ReplyTo<P> {
     }
 
     /// Returns the shard that sent the request.
-    #[must_use]
     pub fn caller(&self) -> ShardId {
         self.to
     }

@@ -60,19 +60,16 @@ impl Mood {
 }
 
 /// A word or two that stand out, such as a state.
-#[must_use]
 pub fn badge(mood: Mood, text: impl Render) -> Markup {
     html! { span.badge.(mood.class()) { (text) } }
 }
 
 /// A sentence for the user, above everything else.
-#[must_use]
 pub fn notice(mood: Mood, text: impl Render) -> Markup {
     html! { p.notice.(mood.class()) { (text) } }
 }
 
 /// Names with their values.
-#[must_use]
 pub fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
     html! {
         dl.facts {
@@ -96,7 +93,6 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator
 }
 
 /// Formats a number with a comma for each thousand.
-#[must_use]
 pub fn number(number: i64) -> String {
     let digits = number.unsigned_abs().to_string();
     let mut text = if number < 0 { "-".to_owned() } else { String::new() };
@@ -110,7 +106,6 @@ pub fn number(number: i64) -> String {
 }
 
 /// Shows a time that is given in milliseconds since the epoch.
-#[must_use]
 pub fn moment(ms: i64) -> Markup {
     match Timestamp::from_millisecond(ms) {
         Ok(moment) => {
@@ -122,7 +117,6 @@ pub fn moment(ms: i64) -> Markup {
 }
 
 /// Says roughly how long something has lasted.
-#[must_use]
 pub fn age(duration: Duration) -> String {
     let minutes = duration.as_secs() / 60;
     match minutes {
@@ -133,7 +127,6 @@ pub fn age(duration: Duration) -> String {
 }
 
 /// Shows a part of a whole, from 0 to 1, as a bar and in percent.
-#[must_use]
 pub fn meter(part: f64) -> Markup {
     let percent = format!("{:.0} %", part * 100.0);
     html! {
@@ -143,13 +136,11 @@ pub fn meter(part: f64) -> Markup {
 }
 
 /// Returns the class that colours a part of a whole, from 0 to 1, in a heat map.
-#[must_use]
 pub fn heat(part: f64) -> String {
     format!("heat-{}", (part.clamp(0.0, 1.0) * 9.0).round() as u8)
 }
 
 /// Names the time that the charts of a timeline show: an hour, or less if the node has not measured for so long.
-#[must_use]
 pub fn period<K: Ord>(timeline: &Timeline<K>) -> String {
     let ends = timeline.times().next().zip(timeline.times().last());
     match ends.map(|(first, last)| last.saturating_sub(first) / 60_000) {
@@ -160,14 +151,12 @@ pub fn period<K: Ord>(timeline: &Timeline<K>) -> String {
 }
 
 /// Draws values over time, the oldest on the left. `label` says what they are, for those who cannot see them.
-#[must_use]
 pub fn chart(values: &[Option<f64>], label: &str) -> Markup {
     let most = values.iter().flatten().fold(f64::MIN_POSITIVE, |most, value| most.max(*value));
     chart_up_to(most, values, label)
 }
 
 /// Draws values like [`chart`], with `most` at the top.
-#[must_use]
 pub fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Markup {
     // A single value is a line, too.
     let twice = [values.first().copied().flatten(); 2];
@@ -197,7 +186,6 @@ pub fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Markup {
 
 /// Makes the address of a page: the parts of its path, and its parameters. Names that may have any character, such as
 /// those of groups, are parameters: browsers change a path with `..` in it.
-#[must_use]
 pub fn address(path: &[&str], parameters: &[(&str, &str)]) -> String {
     let parts = path.iter().map(|part| format!("/{}", utf8_percent_encode(part, PLAIN)));
     let parameters = parameters.iter().fold(Params::default(), |all, (name, value)| all.with(name, value));
@@ -205,7 +193,6 @@ pub fn address(path: &[&str], parameters: &[(&str, &str)]) -> String {
 }
 
 /// A box of the class `cards`: what it is about, the answer, and more about that.
-#[must_use]
 pub fn card(about: &str, answer: impl Render, more: impl Render) -> Markup {
     html! {
         div.card {
@@ -218,7 +205,6 @@ pub fn card(about: &str, answer: impl Render, more: impl Render) -> Markup {
 
 /// The heading of a column by which a list can be sorted: a link that sets the parameter `sort`. The first column in the list's
 /// own order has the name "".
-#[must_use]
 pub fn sorts(query: &Params, column: &str, heading: &str) -> Markup {
     let is_chosen = query.get("sort").unwrap_or_default() == column;
     html! {
@@ -229,7 +215,6 @@ pub fn sorts(query: &Params, column: &str, heading: &str) -> Markup {
 }
 
 /// Returns the address of the same page with other parameters.
-#[must_use]
 pub fn listed(query: &Params) -> String {
     // An empty address would keep the parameters that there are.
     let query = query.to_query();
@@ -237,7 +222,6 @@ pub fn listed(query: &Params) -> String {
 }
 
 /// A field that filters the list below it by the parameter `q`. The other parameters stay, but for the page.
-#[must_use]
 pub fn filter(query: &Params, hint: &str) -> Markup {
     html! {
         form.filter method="get" {
@@ -250,7 +234,6 @@ pub fn filter(query: &Params, hint: &str) -> Markup {
 }
 
 /// Returns which rows of a list are on the page that the parameter `page` names, from 1.
-#[must_use]
 pub fn rows_of_page(query: &Params, total: usize) -> Range<usize> {
     let page = query.get("page").and_then(|page| page.parse().ok()).unwrap_or(1_usize).max(1);
     let first = (page - 1).saturating_mul(ROWS).min(total);
@@ -258,7 +241,6 @@ pub fn rows_of_page(query: &Params, total: usize) -> Range<usize> {
 }
 
 /// Says which rows are shown, with links to those before and after them.
-#[must_use]
 pub fn pager(query: &Params, shown: &Range<usize>, total: usize) -> Markup {
     let page = shown.start / ROWS + 1;
     let link = |page: usize, text: &str| html! { a href=(query.with("page", page).to_query()) { (text) } };

@@ -110,7 +110,6 @@ impl Latencies {
     }
 
     /// Returns the p99 of Produce requests over all brokers in the last measurement, in nanoseconds; `None` if there were none.
-    #[must_use]
     pub fn produce_p99(&self) -> Option<i64> {
         let rows = self
             .newest

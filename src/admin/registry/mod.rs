@@ -73,7 +73,6 @@ pub struct Decoded {
 impl Decoded {
     /// Returns true if the bytes could not be decoded, and probably only happen to begin like a prefix: they may be a number,
     /// or begin with 5 zeros.
-    #[must_use]
     pub fn is_coincidence(&self, bytes: &[u8]) -> bool {
         self.value.is_err() && (self.schema.0 <= 0 || wire::ambiguous_integer(bytes).is_some())
     }
@@ -264,13 +263,11 @@ impl SharedRegistry {
     /// Decodes a record's key or value, if it begins with the id of a schema, or with the GUID of a registered one. For a schema
     /// that a header names, see [`wire::with_prefix`]. This may parse the schema, or wait for a newer one: call it on a thread
     /// that may block.
-    #[must_use]
     pub fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
         self.decode_if(bytes, |schema, data| Ok((schema.decode(data)?, None)), |_, _| Ok(()))
     }
 
     /// Does the same for a page, if its user may read the schema: whoever writes records can put any id into them.
-    #[must_use]
     pub fn decode_for(&self, user: &User, bytes: &[u8]) -> Option<Decoded> {
         let decode = |schema: &Parsed, data: &[u8]| -> Result<_, String> {
             let value = schema.decode_within(data, PAGE_RECORD_BYTES)?;

@@ -49,7 +49,6 @@ impl<H: BalancerHost> Balancer<H> {
     }
 
     /// Returns the shard.
-    #[must_use]
     pub fn host(&self) -> &H {
         &self.host
     }
@@ -67,7 +66,6 @@ impl<H: BalancerHost> Balancer<H> {
     }
 
     /// Returns the state of the balancer in numbers, if this shard is the one that runs it.
-    #[must_use]
     pub fn figures(&self) -> Option<Figures> {
         let (host, image) = (self.host(), self.host.image());
         let runs_it = host.id() == host.last_shard() && crate::runner(&image) == Some(host.node_id());

@@ -50,7 +50,6 @@ impl std::fmt::Debug for ControllerHandle {
 impl ControllerHandle {
     /// Creates the handle of the controller's own shard. It passes commands to `submit`, and calls of the quorum to
     /// `call_quorum`.
-    #[must_use]
     pub fn new(
         image: Arc<ClusterImage>,
         submit: impl Fn(Command) -> LocalBoxFuture<'static, Result<Outcome, CommandError>> + 'static,
@@ -85,7 +84,6 @@ impl ControllerHandle {
     }
 
     /// Creates the handle of any other shard. It sends commands through the mesh.
-    #[must_use]
     pub fn remote(image: Arc<ClusterImage>, mesh: Mesh<BrokerMesh>) -> Self {
         let other = mesh.clone();
         let submit = move |command: Command| -> LocalBoxFuture<'static, _> {
@@ -162,7 +160,6 @@ impl ControllerHandle {
     }
 
     /// Returns the newest image on this shard.
-    #[must_use]
     pub fn image(&self) -> Arc<ClusterImage> {
         self.0.image.borrow().clone()
     }

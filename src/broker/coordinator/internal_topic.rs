@@ -41,7 +41,6 @@ impl InternalTopic {
     /// The replication factor is the setting, or less where there are fewer brokers: the active controller adds the
     /// others when there are more. Kafka refuses to create the topic in that case, and no group or transaction works
     /// until the setting or the cluster is changed.
-    #[must_use]
     pub fn new_topic(&self, config: &BrokerConfig, brokers: usize) -> NewTopic {
         self.new_topic_with(config, DynamicValues::default(), brokers)
     }

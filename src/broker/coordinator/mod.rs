@@ -126,7 +126,6 @@ impl<R: Runtime, K: Kind> std::fmt::Debug for Coordinators<R, K> {
 
 impl<R: Runtime, K: Kind> Coordinators<R, K> {
     /// Creates the coordinators of a shard and begins to load them.
-    #[must_use]
     pub(crate) fn new(shard: Rc<Shard<R>>, kind: K) -> Rc<Self> {
         let coordinators = Rc::new(Self {
             kind,

@@ -10,7 +10,6 @@ fn java_hash(text: &str) -> i32 {
 ///
 /// # Panics
 /// If `partitions` is not positive.
-#[must_use]
 pub fn partition_of(id: &str, partitions: i32) -> i32 {
     assert!(partitions > 0, "a topic has partitions");
     // As Kafka's `Utils.abs`: the smallest integer has no positive counterpart and becomes 0.

@@ -50,7 +50,6 @@ impl std::fmt::Debug for ConnectionMover {
 
 impl ConnectionMover {
     /// Creates the mover of the shard `here`. Without a `board`, it does not place connections by load.
-    #[must_use]
     pub fn new(
         here: ShardId,
         rules: SteeringRules,
@@ -65,7 +64,6 @@ impl ConnectionMover {
     }
 
     /// Returns the counters, which this mover goes on updating.
-    #[must_use]
     pub fn counts(&self) -> Rc<Cell<RoutingCounts>> {
         Rc::clone(&self.counts)
     }
@@ -86,7 +84,6 @@ impl ConnectionMover {
     }
 
     /// Returns the steering of a connection that was just accepted.
-    #[must_use]
     pub fn new_steering(&self, now: Monotonic) -> Steering {
         Steering::new(&self.rules, now)
     }

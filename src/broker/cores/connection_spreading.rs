@@ -82,7 +82,6 @@ pub struct LoadBoard(Arc<[Core]>);
 
 impl LoadBoard {
     /// Creates the board of a node whose shards have published nothing yet.
-    #[must_use]
     pub fn new(shards: usize) -> Self {
         Self((0..shards).map(|_| Core::default()).collect())
     }
@@ -105,7 +104,6 @@ impl Spreader {
     ///
     /// # Panics
     /// If the board has no such shard, or the period is 0.
-    #[must_use]
     pub fn new(here: ShardId, board: LoadBoard, period: Duration) -> Self {
         let (here, period_nanos) = (usize::from(here.0), u64::try_from(period.as_nanos()).unwrap_or(u64::MAX));
         assert!(here < board.0.len() && period_nanos > 0, "shard {here} of {}, period {period:?}", board.0.len());

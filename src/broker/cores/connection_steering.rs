@@ -38,7 +38,6 @@ pub struct SteeringRules {
 
 impl SteeringRules {
     /// Connections stay where they are, unless a follower asks for a core.
-    #[must_use]
     pub fn never() -> Self {
         Self { requests_min: u32::MAX, ..Self::default() }
     }
@@ -82,13 +81,11 @@ impl Touched {
     }
 
     /// Returns true if the request uses a partition of another shard than `here`.
-    #[must_use]
     pub fn includes_other_than(&self, here: ShardId) -> bool {
         self.0.iter().any(|(shard, _)| *shard != here)
     }
 
     /// Returns true if the request uses no partition.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -111,7 +108,6 @@ pub struct Steering {
 
 impl Steering {
     /// Creates the record of a connection that was just accepted.
-    #[must_use]
     pub fn new(rules: &SteeringRules, now: Monotonic) -> Self {
         Self { weights: Vec::new(), requests: 0, since: now, stay: rules.stay_min, load: ConnectionLoad::default() }
     }
@@ -138,7 +134,6 @@ impl Steering {
 
     /// Returns the shard to which the connection should move, or `None` if it should stay on `here`. Call this after
     /// each request.
-    #[must_use]
     pub fn target(&self, rules: &SteeringRules, now: Monotonic, here: ShardId) -> Option<ShardId> {
         let here = usize::from(here.0);
         let total = self.total();
@@ -153,7 +148,6 @@ impl Steering {
     }
 
     /// Returns true if the connection may be placed by load: it uses several shards, and has stayed long enough.
-    #[must_use]
     pub fn may_spread(&self, rules: &SteeringRules, now: Monotonic) -> bool {
         let most = self.weights.iter().copied().max().map_or(0, u64::from);
         let stayed = now.since(self.since) >= self.stay.max(rules.load_period * 2);
@@ -161,7 +155,6 @@ impl Steering {
     }
 
     /// Returns how much of the recent requests was for a shard.
-    #[must_use]
     pub fn weight(&self, shard: ShardId) -> u32 {
         self.weights.get(usize::from(shard.0)).copied().unwrap_or_default()
     }
@@ -191,7 +184,6 @@ const ONE: u64 = 1_000_000_000;
 
 impl LeaveBudget {
     /// Creates the budget of a shard that no connection has left yet.
-    #[must_use]
     pub fn new(rules: &SteeringRules, now: Monotonic) -> Self {
         let per_second = rules.leave_per_second;
         Self { per_second, available: u64::from(per_second) * ONE, updated: now }

@@ -56,19 +56,16 @@ impl CoreBrokers {
     }
 
     /// Returns the broker id of a core.
-    #[must_use]
     pub fn id(&self, shard: u16) -> BrokerId {
         BrokerId(self.node.0 + CORE_ID_STEP * i32::from(shard))
     }
 
     /// Returns the port of a core.
-    #[must_use]
     pub fn port(&self, shard: u16) -> u16 {
         self.first_port + shard
     }
 
     /// Returns the node of a broker that clients see. The id of each core leads to this node.
-    #[must_use]
     pub fn node_of(&self, id: BrokerId) -> BrokerId {
         if (0..self.shards).any(|shard| self.id(shard) == id) { self.node } else { id }
     }

@@ -103,7 +103,6 @@ impl PartitionGate {
     }
 
     /// Returns true while the partition moves.
-    #[must_use]
     pub fn is_closed(&self, id: PartitionId) -> bool {
         self.closed.get() == Some(id)
     }

@@ -4,7 +4,6 @@
 const HIDDEN: &str = "[hidden]";
 
 /// Replaces the user information and the query of each URL in a text.
-#[must_use]
 pub fn without_url_credentials(text: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((before, after)) = rest.split_once("://") {

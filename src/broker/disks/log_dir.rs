@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 /// Returns the absolute path of a directory, as in Kafka: clients do not know this process's working directory.
-#[must_use]
 pub fn absolute(dir: &Path) -> String {
     let path = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
     path.components().collect::<PathBuf>().to_string_lossy().into_owned()
@@ -79,37 +78,31 @@ impl LogDir {
     }
 
     /// Returns true unless the disk has failed or is missing.
-    #[must_use]
     pub fn is_online(&self) -> bool {
         self.failure.get().is_none()
     }
 
     /// Returns true if it is in `log.dirs`.
-    #[must_use]
     pub const fn is_configured(&self) -> bool {
         matches!(self.presence, Presence::Online | Presence::Offline(_))
     }
 
     /// Returns true if it is in `cordoned.log.dirs`.
-    #[must_use]
     pub fn is_cordoned(&self) -> bool {
         self.is_cordoned.load(Relaxed)
     }
 
     /// Returns the number of replicas that it holds.
-    #[must_use]
     pub fn replicas(&self) -> u64 {
         self.replicas.load(Relaxed)
     }
 
     /// Returns the bytes that were written to its journals and segments since startup.
-    #[must_use]
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Relaxed)
     }
 
     /// Returns its space as of the last second; `None` while it is offline.
-    #[must_use]
     pub fn space(&self) -> Option<DiskSpace> {
         let space = DiskSpace { free_bytes: self.free_bytes.load(Relaxed), size_bytes: self.size_bytes.load(Relaxed) };
         self.is_online().then_some(space)
@@ -131,7 +124,6 @@ impl LogDir {
     }
 
     /// Returns true if other nodes would serve its partitions much faster.
-    #[must_use]
     pub fn is_slower_than_peers(&self, now: Monotonic) -> bool {
         now.nanos < self.slower_until.load(Relaxed)
     }
@@ -141,7 +133,6 @@ impl LogDir {
     }
 
     /// Returns the most severe trouble.
-    #[must_use]
     pub fn trouble(&self, now: Monotonic) -> Option<Trouble> {
         if !self.is_online() {
             return Some(Trouble::Offline);
@@ -153,7 +144,6 @@ impl LogDir {
     }
 
     /// Returns what is wrong, and the next step.
-    #[must_use]
     pub fn describe(&self, trouble: Trouble) -> String {
         let (name, replicas) = (&self.name, self.replicas());
         let why = self.failure.get().map_or("", String::as_str);

@@ -87,7 +87,6 @@ impl Disks {
     }
 
     /// Returns the disk with this index.
-    #[must_use]
     pub fn dir(&self, disk: u16) -> &LogDir {
         &self.dirs[usize::from(disk)]
     }
@@ -103,7 +102,6 @@ impl Disks {
     }
 
     /// Returns the index of the disk that holds a replica.
-    #[must_use]
     pub fn disk_of(&self, id: PartitionId) -> Option<u16> {
         self.placements.get(id).map(|placement| placement.disk)
     }
@@ -248,13 +246,11 @@ impl Disks {
     }
 
     /// Returns the request for a replica.
-    #[must_use]
     pub fn move_of(&self, id: PartitionId) -> Option<Move> {
         locked(&self.moves).get(&id).copied()
     }
 
     /// Returns all requests.
-    #[must_use]
     pub fn moves(&self) -> Vec<(PartitionId, Move)> {
         locked(&self.moves).iter().map(|(id, wish)| (*id, *wish)).collect()
     }

@@ -252,7 +252,6 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Returns the disk whose store has a partition.
-    #[must_use]
     pub fn route(&self, id: PartitionId) -> Option<u16> {
         self.routes.borrow().get(&id).copied()
     }
@@ -297,7 +296,6 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Returns true if the disk of a partition hangs.
-    #[must_use]
     pub fn hangs(&self, id: PartitionId) -> bool {
         self.route(id).is_some_and(|disk| self.slot(disk).alarm.trouble() == Some(Trouble::Hung))
     }

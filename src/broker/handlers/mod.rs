@@ -158,7 +158,6 @@ pub struct Handlers<R: Runtime> {
 
 impl<R: Runtime> Handlers<R> {
     /// Creates the handlers of a shard. Call this once per shard: the handlers subscribe to events of the store.
-    #[must_use]
     pub fn new(shard: Rc<Shard<R>>) -> Rc<Self> {
         let fetch = FetchHandler::new(Rc::clone(&shard));
         let groups = groups::start(&shard);
@@ -181,13 +180,11 @@ impl<R: Runtime> Handlers<R> {
     }
 
     /// Returns the shard.
-    #[must_use]
     pub fn shard(&self) -> &Rc<Shard<R>> {
         &self.shard
     }
 
     /// Returns the replication of the shard.
-    #[must_use]
     pub fn replication(&self) -> &Replication<R> {
         &self.replication
     }

@@ -44,7 +44,6 @@ pub struct SilentCore {
 
 impl SilentCore {
     /// Begins to watch a core. Returns `None` if its processor time is unknown, so that it counts as stopped.
-    #[must_use]
     pub fn watch(id: ShardId) -> Option<Self> {
         let mut cores = cores();
         let core = cores.get_mut(&id)?;
@@ -54,13 +53,11 @@ impl SilentCore {
     }
 
     /// Does the same for core 0.
-    #[must_use]
     pub fn watch_first() -> Option<Self> {
         Self::watch(ShardId(0))
     }
 
     /// Says what the core is busy with, if it has run since [`Self::watch`]. The clock of a core ticks every 10 ms.
-    #[must_use]
     pub fn busy_with(&self) -> Option<String> {
         let cores = cores();
         let core = cores.get(&self.id)?;

@@ -131,7 +131,6 @@ fn line(status: Status, text: &str) -> EndpointPage {
 
 impl<R: Runtime> Endpoint<R> {
     /// Creates the endpoint of a node that starts. `helpers` run work that would hold the core.
-    #[must_use]
     pub fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
         let (phase, lock) = (Cell::new("loading metadata"), Semaphore::new(1));
         let (serving, began, history) = (OnceCell::new(), Notify::default(), History::default());

@@ -29,7 +29,6 @@ pub struct RequestInfo {
 
 impl RequestInfo {
     /// Copies the header fields of `request`, which took `bytes` on the wire.
-    #[must_use]
     pub fn of(request: &Request, bytes: usize) -> Self {
         let header = &request.header;
         Self {
@@ -54,7 +53,6 @@ pub struct Latencies {
 
 impl Latencies {
     /// Creates the latencies of the shard with this index, without any request.
-    #[must_use]
     pub fn new(shard: u16) -> Self {
         let histograms = RefCell::new(LatencyHistograms::new(shard, &BOUNDS_NANOS));
         Self { histograms, answered: RefCell::default(), stages: Cell::new(true) }
@@ -66,13 +64,11 @@ impl Latencies {
     }
 
     /// Begins the timeline of a request that was complete in memory at `now`.
-    #[must_use]
     pub fn begin(&self, now: Monotonic) -> Timeline {
         if self.stages.get() { Timeline::begin(now.nanos) } else { Timeline::unstamped() }
     }
 
     /// Returns the number of answered requests by API.
-    #[must_use]
     pub fn answered(&self) -> Vec<(ApiKey, u64)> {
         self.answered.borrow().iter().map(|(api, count)| (*api, *count)).collect()
     }
@@ -113,19 +109,16 @@ impl Latencies {
     }
 
     /// Returns the API key and the part of each histogram.
-    #[must_use]
     pub fn parts(&self) -> Vec<(i16, Part)> {
         self.histograms.borrow_mut().parts()
     }
 
     /// Returns one histogram at `now`; `None` if it has no request in this period.
-    #[must_use]
     pub fn row(&self, api: i16, part: Part, span: Span, now: Monotonic) -> Option<Row> {
         self.histograms.borrow_mut().row(api, part, span, now.nanos)
     }
 
     /// Returns the totals of each API since the start. Their buckets are those of [`BOUNDS_NANOS`].
-    #[must_use]
     pub fn totals(&self) -> Vec<(i16, Totals)> {
         self.histograms.borrow_mut().totals()
     }

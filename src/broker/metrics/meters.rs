@@ -122,7 +122,6 @@ impl Meters {
     }
 
     /// Returns the errors by API: the error's name and how many responses held it.
-    #[must_use]
     pub fn errors(&self) -> Vec<(ApiKey, &'static str, u64)> {
         self.errors.borrow().iter().map(|((api, _), (name, count))| (*api, *name, *count)).collect()
     }
@@ -133,7 +132,6 @@ impl Meters {
     }
 
     /// Returns the `most` heaviest clients and users of the last seconds.
-    #[must_use]
     pub fn heaviest_clients(&self, now: Monotonic, most: usize) -> Summary {
         self.clients.borrow().summary(now.nanos, most)
     }
@@ -148,13 +146,11 @@ impl Meters {
     }
 
     /// Returns the topics that Fetch requests have read.
-    #[must_use]
     pub fn fetched_topics(&self) -> Vec<TopicId> {
         self.fetches.borrow().keys().copied().collect()
     }
 
     /// Returns what Fetch requests have read from a topic.
-    #[must_use]
     pub fn fetches_of(&self, topic: TopicId) -> Option<TopicFetches> {
         self.fetches.borrow().get(&topic).copied()
     }
@@ -170,7 +166,6 @@ impl Meters {
     }
 
     /// Returns the counts of requests and moves, or `None` if connections do not move between shards.
-    #[must_use]
     pub fn routing(&self) -> Option<RoutingCounts> {
         self.routing.borrow().as_ref().map(|counts| counts.get())
     }

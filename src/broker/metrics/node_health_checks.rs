@@ -64,7 +64,6 @@ impl Problem {
     ];
 
     /// Returns the label of the problem in metrics.
-    #[must_use]
     pub const fn cause(&self) -> &'static str {
         let [stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk, offline_disk, no_key] =
             Self::CAUSES;
@@ -81,7 +80,6 @@ impl Problem {
     }
 
     /// Returns what is wrong, and the next step.
-    #[must_use]
     pub fn message(&self, data_dir: &Path) -> String {
         const CONTROLLERS: &str = "check that a majority of the controllers is running and reachable from this node";
         let directory = data_dir.display();

@@ -16,7 +16,6 @@ pub struct Steps<'a, R: Runtime> {
 
 impl<'a, R: Runtime> Steps<'a, R> {
     /// Begins the first step. `longest` is raised to the duration of longer steps.
-    #[must_use]
     pub fn begin(runtime: &'a R, longest: &'a Cell<Duration>) -> Self {
         Self { runtime, began: Cell::new(runtime.now()), longest }
     }

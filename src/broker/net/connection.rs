@@ -140,25 +140,21 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Returns the time at which the last request arrived or the last response was written.
-    #[must_use]
     pub fn last_active(&self) -> Monotonic {
         self.last_active.get()
     }
 
     /// Returns true while a request is handled or a response is pending.
-    #[must_use]
     pub fn is_working(&self) -> bool {
         self.busy.get() || self.pipeline.unfinished() > 0
     }
 
     /// Returns true if the connection has been told to close.
-    #[must_use]
     pub fn is_closing(&self) -> bool {
         self.closing.get()
     }
 
     /// Returns the client's address.
-    #[must_use]
     pub fn peer(&self) -> SocketAddr {
         self.session.borrow().peer
     }
@@ -174,7 +170,6 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Returns the listener through which the client came.
-    #[must_use]
     pub fn listener(&self) -> ListenerId {
         self.session.borrow().listener
     }

@@ -29,7 +29,6 @@ struct State {
 
 impl Presence {
     /// Returns true if the connection is closed, or the client has closed its direction of it.
-    #[must_use]
     pub fn is_gone(&self) -> bool {
         self.0.is_gone.get()
     }

@@ -113,13 +113,11 @@ pub struct FrameReader {
 
 impl FrameReader {
     /// Creates a reader for frames of up to `size_max` bytes. `unread` are bytes that were read before.
-    #[must_use]
     pub fn new(unread: BytesMut, size_max: usize, memory: RequestMemory) -> Self {
         Self { buf: unread, size_max, expected: Expected::Requests, memory, room: QUIET_BUFFER, reads: 0, copied: 0 }
     }
 
     /// Returns the bytes that were read and are not part of a returned frame.
-    #[must_use]
     pub fn into_unread(self) -> BytesMut {
         self.buf
     }
@@ -137,7 +135,6 @@ impl FrameReader {
 
     /// Returns the number of reads off the stream. If it does not change, the next frame arrived together with the one
     /// before.
-    #[must_use]
     pub fn reads(&self) -> u64 {
         self.reads
     }
@@ -148,7 +145,6 @@ impl FrameReader {
     }
 
     /// Returns true if the next frame has been read completely.
-    #[must_use]
     pub fn has_frame(&self) -> bool {
         matches!(self.next_size(), Ok(Some(size)) if self.buf.len() >= SIZE_LEN + size)
     }

@@ -97,13 +97,11 @@ pub struct ConnectionSlots(Arc<Shared>);
 
 impl ConnectionSlots {
     /// Creates a limit of `max` connections.
-    #[must_use]
     pub fn new(max: usize) -> Self {
         Self::limited(ConnectionRules::up_to(max))
     }
 
     /// Creates limits by these rules.
-    #[must_use]
     pub fn limited(rules: ConnectionRules) -> Self {
         let listeners = vec![ListenerCount::default(); rules.listeners.len()];
         Self(Arc::new(Shared { rules, counts: Mutex::new(Counts { listeners, ..Counts::default() }) }))
@@ -115,7 +113,6 @@ impl ConnectionSlots {
     }
 
     /// Returns the number of open connections.
-    #[must_use]
     pub fn open(&self) -> usize {
         self.counts().open
     }

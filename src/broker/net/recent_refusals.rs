@@ -39,7 +39,6 @@ impl RecentRefusals {
     }
 
     /// Returns the error with which a partition has refused an earlier request that is not forgotten.
-    #[must_use]
     pub fn before(&self, request: u64, partition: &NamedPartition) -> Option<ErrorCode> {
         self.refused.get(partition).filter(|(refused, _)| *refused < request).map(|(_, code)| *code)
     }

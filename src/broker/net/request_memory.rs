@@ -87,13 +87,11 @@ struct Counts {
 
 impl RequestMemory {
     /// Creates a limit of `total` bytes.
-    #[must_use]
     pub fn new(total: usize) -> Self {
         Self::sharing(total, OverLimit::default())
     }
 
     /// As [`RequestMemory::new`], with a permit that the shards of a process share.
-    #[must_use]
     pub fn sharing(total: usize, over_limit: OverLimit) -> Self {
         let reserve = (total / 4).max(COUNTED_WHOLE).min(total);
         Self(Rc::new(Counts {
@@ -112,13 +110,11 @@ impl RequestMemory {
     }
 
     /// Returns the number of free bytes.
-    #[must_use]
     pub fn available(&self) -> usize {
         self.0.total.saturating_sub(self.0.used())
     }
 
     /// Returns true if each connection should handle only one request at a time.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.0.used() >= self.0.total
     }
@@ -138,7 +134,6 @@ impl RequestMemory {
 
     /// Counts a response with records until it is sent. Responses use none of the requests' memory: a client that reads
     /// slowly must not keep others from writing.
-    #[must_use]
     pub fn count_response(&self, bytes: usize) -> CountedResponse {
         self.0.responses.set(self.0.responses.get() + bytes);
         CountedResponse { memory: Rc::clone(&self.0), bytes }
@@ -150,7 +145,6 @@ impl RequestMemory {
     }
 
     /// Returns true if a request waits for memory that another request may hold.
-    #[must_use]
     pub fn is_wanted(&self) -> bool {
         self.0.waiting.get() > 0
     }
@@ -213,20 +207,17 @@ enum Kind {
 
 impl Reservation {
     /// Returns the number of reserved bytes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns true while the records that are being sent to clients take as much memory as requests may use. Further
     /// responses must then be small.
-    #[must_use]
     pub fn must_respond_small(&self) -> bool {
         self.memory.responses.get() >= self.memory.total
     }
 
     /// Returns true if the request exceeds the limit. Such a request must not make others wait for its client.
-    #[must_use]
     pub fn is_over_limit(&self) -> bool {
         matches!(self.kind, Kind::OverLimit(_))
     }
@@ -247,7 +238,6 @@ impl Reservation {
     }
 
     /// Splits off a reservation of `bytes`, or of all if there are fewer. The permit to exceed the limit goes with it.
-    #[must_use]
     pub fn split_off(&mut self, bytes: usize) -> Self {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
@@ -256,7 +246,6 @@ impl Reservation {
     }
 
     /// Reserves `more` bytes for a half-read request if there is room for half-read requests.
-    #[must_use]
     pub fn try_grow(&mut self, more: usize) -> bool {
         if more == 0 || self.is_over_limit() {
             return true;

@@ -104,7 +104,6 @@ impl Pipeline {
     }
 
     /// Returns the number of responses that are not written yet.
-    #[must_use]
     pub fn unfinished(&self) -> usize {
         self.unfinished.get()
     }

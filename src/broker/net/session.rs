@@ -75,7 +75,6 @@ pub struct Session {
 
 impl Session {
     /// Creates the session of a connection that was just accepted.
-    #[must_use]
     pub fn new(peer: SocketAddr, identity: Identity, listener: ListenerId, core: Option<ShardId>) -> Self {
         let host = Arc::from(format!("/{}", peer.ip()));
         let (software, login, home, fetch_sessions, touched) = (None, None, None, Vec::new(), Touched::default());
@@ -105,7 +104,6 @@ impl Session {
     }
 
     /// Returns the client of a request.
-    #[must_use]
     pub fn client(&self, request: &Request) -> RequestClient {
         let (id, principal) = (request.header.client_id.clone(), Arc::clone(&self.identity.principal));
         RequestClient { address: self.peer, id, principal, api: request.api.key, is_http: self.gives_way }
@@ -176,20 +174,17 @@ pub struct RequestContext {
 impl RequestContext {
     /// Has the connection watch for its end until the handler returns. Call this in the handler's own task. A
     /// [pending](super::Handled::Pending) response is not watched.
-    #[must_use]
     pub fn watch_client(&self) -> Presence {
         self.presence.set_watched(true);
         self.presence.clone()
     }
 
     /// Returns the client that sent the request.
-    #[must_use]
     pub fn client(&self) -> RequestClient {
         self.session.borrow().client(&self.request)
     }
 
     /// Returns the same for the audit log.
-    #[must_use]
     pub fn actor(&self) -> Actor {
         self.client().into()
     }
@@ -212,14 +207,12 @@ impl RequestContext {
     }
 
     /// Returns the listener through which the client came.
-    #[must_use]
     pub fn listener(&self) -> ListenerId {
         self.session.borrow().listener
     }
 
     /// Returns true if responses to this client list what `shard` owns. A client that connected to a core's own port
     /// sees only what that core owns.
-    #[must_use]
     pub fn covers(&self, shard: ShardId) -> bool {
         self.session.borrow().core.is_none_or(|core| core == shard)
     }

@@ -52,7 +52,6 @@ pub struct RequestTimeline {
 
 impl RequestTimeline {
     /// Creates the timeline of a request whose handler begins. It continues `timeline`.
-    #[must_use]
     pub fn new(timeline: Timeline, work: Stage, client: RequestClient) -> Rc<Self> {
         Rc::new(Self { timeline: Cell::new(timeline), disk_waits: Cell::default(), work, client })
     }
@@ -76,7 +75,6 @@ impl RequestTimeline {
     }
 
     /// Returns the stages so far.
-    #[must_use]
     pub fn get(&self) -> Timeline {
         self.timeline.get()
     }
@@ -132,7 +130,6 @@ impl CurrentRequest {
     }
 
     /// Returns the timeline of the request whose handler is being polled, or `None` outside of handlers.
-    #[must_use]
     pub fn timeline(&self) -> Option<Rc<RequestTimeline>> {
         self.0.borrow().clone()
     }

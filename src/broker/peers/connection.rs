@@ -165,7 +165,6 @@ impl<R: Runtime> Connection<R> {
     }
 
     /// Returns the versions of a broker of another cluster. A node of this cluster is not asked, and seems to have none.
-    #[must_use]
     pub fn source_versions(&self) -> Rc<SourceVersions> {
         self.source_versions.clone().unwrap_or_default()
     }
@@ -176,26 +175,22 @@ impl<R: Runtime> Connection<R> {
     }
 
     /// Returns true if a response was above the limit.
-    #[must_use]
     pub fn had_oversize_response(&self) -> bool {
         self.shared.oversize.get().is_some()
     }
 
     /// Returns true if no request can be sent any more.
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.shared.closed.get()
     }
 
     /// Returns true if the next request should go on another connection: this one is closed, or the other node wants
     /// another login soon. Calls that are under way can finish.
-    #[must_use]
     pub fn is_used_up(&self) -> bool {
         self.is_closed() || self.until.is_some_and(|until| self.runtime.now() >= until)
     }
 
     /// Returns a cell that holds when the other node has last sent something; zero before its first byte.
-    #[must_use]
     pub fn heard(&self) -> Rc<Cell<Monotonic>> {
         Rc::clone(&self.shared.heard)
     }

@@ -145,14 +145,12 @@ impl<R: Runtime> std::fmt::Debug for Peers<R> {
 impl<R: Runtime> Peers<R> {
     /// Creates an empty set of connections to listeners with PLAINTEXT. Other nodes see `client_id` as the client of the
     /// requests.
-    #[must_use]
     pub fn new(runtime: R, helpers: Blocking, client_id: impl Into<String>) -> Rc<Self> {
         let security = Outgoing::new(ClientSecurity::default(), helpers.clone());
         Self::secure(runtime, NameLookups::new(helpers), security, client_id, TaskGroup::Replication)
     }
 
     /// Creates an empty set of connections that `security` makes secure. Their tasks are in `group`.
-    #[must_use]
     pub fn secure(
         runtime: R,
         names: NameLookups,
@@ -180,7 +178,6 @@ impl<R: Runtime> Peers<R> {
 
     /// Creates an empty set of connections to the brokers of another cluster. Their responses are checked before they are
     /// decoded, so only the versions that [`Self::source_versions`] chooses can be sent.
-    #[must_use]
     pub fn foreign(runtime: R, helpers: Blocking, security: ClientSecurity, client_id: String) -> Rc<Self> {
         let (security, names) = (Outgoing::foreign(security, helpers.clone()), NameLookups::new(helpers));
         let peers = Self::secure(runtime, names, security, client_id, TaskGroup::Replication);
@@ -195,7 +192,6 @@ impl<R: Runtime> Peers<R> {
     }
 
     /// Returns how many bytes the leaders of partitions have sent to this shard, which follows them.
-    #[must_use]
     pub fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes.get()
     }

@@ -47,7 +47,6 @@ fn lock(lookups: &Lookups) -> MutexGuard<'_, BTreeMap<String, Lookup>> {
 
 impl NameLookups {
     /// Looks names up on these threads.
-    #[must_use]
     pub fn new(helpers: Blocking) -> Self {
         Self { helpers, lookups: Arc::default() }
     }

@@ -104,7 +104,6 @@ impl<R: Runtime> std::fmt::Debug for Replication<R> {
 
 impl<R: Runtime> Replication<R> {
     /// Starts the replication of a shard. Call this once per shard: it subscribes to events of the store.
-    #[must_use]
     pub fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
         let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
@@ -218,7 +217,6 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
-    #[must_use]
     pub fn may_be_replaced(&self) -> bool {
         self.leader.may_be_replaced()
     }
@@ -241,7 +239,6 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Returns the shard.
-    #[must_use]
     pub fn shard(&self) -> &Rc<Shard<R>> {
         &self.shard
     }

@@ -22,7 +22,6 @@ pub struct LimitedLog {
 
 impl LimitedLog {
     /// Creates a log whose lines begin with `what`, such as `login failed`.
-    #[must_use]
     pub fn of(what: &'static str) -> Self {
         Self { what, limit: Arc::new(Mutex::new(LineLimit::new(LINES_MAX, SPAN))) }
     }
@@ -44,7 +43,6 @@ impl LimitedLog {
 
     /// Logs why a client was refused, or counts it. If this returns a time, [`LimitedLog::log_others`] must be called
     /// after it.
-    #[must_use]
     pub fn note(&self, now: Monotonic, peer: SocketAddr, why: &str) -> Option<Duration> {
         let now = now.since_start();
         let mut limit = self.limit();

@@ -95,13 +95,11 @@ pub struct ServerSecurity {
 
 impl ServerSecurity {
     /// Guards nothing: all listeners are PLAINTEXT, and clients may do everything.
-    #[must_use]
     pub fn plaintext() -> Arc<Self> {
         Self::new(Vec::new(), None)
     }
 
     /// Guards listeners, by their [`ListenerId`].
-    #[must_use]
     pub fn new(listeners: Vec<ListenerSecurity>, authorizer: Option<AuthorizerRules>) -> Arc<Self> {
         let passwords = listeners.iter().map(|_| PasswordGuard::default()).collect();
         let is_plain = listeners.iter().all(|listener| *listener == ListenerSecurity::default());
@@ -124,7 +122,6 @@ impl ServerSecurity {
     ///
     /// # Panics
     /// If the guard is shared already.
-    #[must_use]
     pub fn with_quota_windows(mut self: Arc<Self>, windows: QuotaWindows) -> Arc<Self> {
         Arc::get_mut(&mut self).expect("nobody shares it yet").ledger = Arc::new(Ledger::new(windows));
         self
@@ -134,7 +131,6 @@ impl ServerSecurity {
     ///
     /// # Panics
     /// If the guard is shared already.
-    #[must_use]
     pub fn counting_with(mut self: Arc<Self>, other: &Self) -> Arc<Self> {
         Arc::get_mut(&mut self).expect("nobody shares it yet").ledger = Arc::clone(&other.ledger);
         self
@@ -169,7 +165,6 @@ impl ServerSecurity {
 
     /// Returns a sentence with the cause and the next step while a listener has no keys of its identity provider, and
     /// therefore cannot authenticate OAUTHBEARER clients. It has no secret, so health checks may show it.
-    #[must_use]
     pub fn missing_provider_keys(&self) -> Option<String> {
         self.loaded.get()?.issuers.iter().flatten().find_map(|issuer| issuer.missing())
     }
@@ -180,7 +175,6 @@ impl ServerSecurity {
     }
 
     /// Returns the numbers of wrong passwords at these listeners, and at the HTTP side.
-    #[must_use]
     pub fn password_counts(&self) -> [PasswordCounts; 2] {
         [PasswordGuard::counts(&self.passwords), PasswordGuard::counts(self.http_passwords.get())]
     }
@@ -200,21 +194,18 @@ impl ServerSecurity {
     }
 
     /// Returns true if a client of the listener begins with a TLS handshake.
-    #[must_use]
     pub fn uses_tls(&self, listener: ListenerId) -> bool {
         self.of(listener).is_some_and(|settings| settings.tls.is_some())
     }
 
     /// Returns true while no further handshake may begin at a listener: new connections should wait in the kernel's
     /// backlog.
-    #[must_use]
     pub fn has_no_place(&self, listener: ListenerId) -> bool {
         let tls = self.loaded.get().and_then(|loaded| loaded.tls.get(listener.0)?.as_ref());
         tls.is_some_and(TlsServer::has_no_place)
     }
 
     /// Returns the identity of a client of a listener that has not authenticated.
-    #[must_use]
     pub fn stranger(&self, listener: ListenerId) -> Identity {
         Identity::anonymous(self.of(listener).map_or_else(Default::default, |settings| settings.protocol))
     }
@@ -240,7 +231,6 @@ impl ServerSecurity {
 
     /// Returns the gate of a connection; `None` if the listener does not use SASL. `before` is what the client has proved
     /// on another core.
-    #[must_use]
     pub fn gate(&self, listener: ListenerId, before: Option<LoggedIn>) -> Option<Gate> {
         let settings = self.of(listener).filter(|settings| settings.sasl.is_some())?;
         let issuer = self.loaded.get().and_then(|loaded| loaded.issuers.get(listener.0)?.clone());
@@ -285,7 +275,6 @@ impl ServerSecurity {
     }
 
     /// Returns the number of clients that have used something of a quota lately.
-    #[must_use]
     pub fn accounts(&self) -> usize {
         self.ledger.len()
     }

@@ -61,13 +61,11 @@ pub struct Outgoing {
 
 impl Outgoing {
     /// Creates the client's side of these settings.
-    #[must_use]
     pub fn new(settings: ClientSecurity, helpers: Blocking) -> Rc<Self> {
         Self::to(false, settings, helpers)
     }
 
     /// Does the same for the brokers of another cluster.
-    #[must_use]
     pub fn foreign(settings: ClientSecurity, helpers: Blocking) -> Rc<Self> {
         Self::to(true, settings, helpers)
     }
@@ -197,7 +195,6 @@ impl Outgoing {
 /// Returns why another node does not accept the certificate of this one; `None` if the error is another one. With TLS
 /// 1.3, that comes in the place of the first answer: this side of the handshake is complete before the other node looks
 /// at the certificate. It has read no request then.
-#[must_use]
 pub fn refused_certificate(error: &IoError) -> Option<String> {
     let cause = tls_errors::cause(&error.cause)?;
     matches!(cause, Error::AlertReceived(alert) if is_about_certificate(*alert)).then(|| tls_errors::in_words(cause))

@@ -17,13 +17,11 @@ pub struct OwnLogin {
 
 impl OwnLogin {
     /// Creates the login with these settings.
-    #[must_use]
     pub fn new(settings: ClientLogin) -> Self {
         Self { settings, tokens: AccessTokens::default() }
     }
 
     /// Returns the settings.
-    #[must_use]
     pub fn settings(&self) -> &ClientLogin {
         &self.settings
     }

@@ -31,7 +31,6 @@ impl PasswordGuard {
     }
 
     /// See [`WrongPasswords::judge`]. With an interval of 0, attempts are only counted.
-    #[must_use]
     pub fn judge(
         &self,
         now: Monotonic,
@@ -48,7 +47,6 @@ impl PasswordGuard {
 
     /// As [`Self::judge`], for a password that may yet turn out to be right. Then call [`Self::refund`], and otherwise
     /// [`Self::count_wrong`]. A withheld attempt needs neither.
-    #[must_use]
     pub fn charge(
         &self,
         now: Monotonic,

@@ -29,7 +29,6 @@ pub struct Owner {
 
 impl Owner {
     /// Returns how much may be used at once.
-    #[must_use]
     pub fn at_once(&self) -> f64 {
         self.rate.at_once()
     }
@@ -74,7 +73,6 @@ impl Default for Ledger {
 
 impl Ledger {
     /// Creates a ledger without accounts.
-    #[must_use]
     pub fn new(windows: QuotaWindows) -> Self {
         Self { windows, parts: std::array::from_fn(|_| Mutex::default()), names: RandomState::new() }
     }
@@ -107,13 +105,11 @@ impl Ledger {
     }
 
     /// Returns the number of accounts.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.parts.iter().map(|part| lock(part).accounts.len()).sum()
     }
 
     /// Returns true if there are none.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

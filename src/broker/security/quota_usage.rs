@@ -122,7 +122,6 @@ impl TimeAccount for Account {
 
 impl KnownQuotas {
     /// Returns true if the time of the client's requests is limited, as far as the connection knows.
-    #[must_use]
     pub fn limit_time(&self) -> bool {
         self.0.borrow().as_ref().is_some_and(|known| known.limits_time())
     }
@@ -241,14 +240,12 @@ impl Usage {
     }
 
     /// Returns true if the client has a quota.
-    #[must_use]
     pub fn is_counted(&self) -> bool {
         self.0.is_some()
     }
 
     /// Returns how many bytes of records a Fetch response may have. More would never fit into the client's quota. Never 0:
     /// a fetch that may have nothing would not wait for records, and come again at once.
-    #[must_use]
     pub fn fetch_bytes_max(&self) -> usize {
         let owner = self.0.as_ref().and_then(|counted| counted.known.owners.get(&QuotaKey::ConsumerByteRate));
         owner.map_or(usize::MAX, |owner| (owner.at_once() as usize).max(1))
@@ -256,7 +253,6 @@ impl Usage {
 
     /// Counts records that a Fetch response would hold. Returns true if they must not be sent now: the client gets an
     /// empty response, and asks again later.
-    #[must_use]
     pub fn holds_back(&self, bytes: usize, now: Monotonic) -> bool {
         let Some(counted) = self.0.as_ref().filter(|_| bytes > 0) else { return false };
         !counted.try_spend(QuotaKey::ConsumerByteRate, now, bytes as f64, bytes as f64)
@@ -265,7 +261,6 @@ impl Usage {
     /// Counts records that a ShareFetch response would hold. Returns false if the quota is used up already, and they must not
     /// be sent now. Otherwise they are sent even beyond the quota, and the client waits afterwards. So it waits for one
     /// response at most, however many clients share the quota.
-    #[must_use]
     pub fn may_deliver(&self, bytes: usize, now: Monotonic) -> bool {
         let Some(counted) = self.0.as_ref().filter(|_| bytes > 0) else { return true };
         let may = counted.try_spend(QuotaKey::ConsumerByteRate, now, bytes as f64, 0.0);
@@ -278,7 +273,6 @@ impl Usage {
 
     /// Counts partitions that the client wants to create or delete. Returns false if it must ask again later
     /// (`THROTTLING_QUOTA_EXCEEDED`).
-    #[must_use]
     pub fn may_change(&self, partitions: usize, now: Monotonic) -> bool {
         let Some(counted) = self.0.as_ref().filter(|_| partitions > 0) else { return true };
         let key = QuotaKey::ControllerMutationRate;
@@ -292,7 +286,6 @@ impl Usage {
 
     /// Counts partitions of a topic that is created because the client has named it. Returns false if the topic must
     /// wait. As in Kafka, the client does not wait: it may be a producer that has other topics, too.
-    #[must_use]
     pub fn may_create_missing(&self, partitions: usize, now: Monotonic) -> bool {
         let Some(counted) = self.0.as_ref().filter(|_| partitions > 0) else { return true };
         let Some(owner) = counted.known.owners.get(&QuotaKey::ControllerMutationRate) else { return true };
@@ -333,7 +326,6 @@ impl Usage {
     }
 
     /// Returns how long the client must wait, and because of which quota.
-    #[must_use]
     pub fn wait(&self) -> Option<(QuotaKey, Duration)> {
         self.0.as_ref()?.wait.get()
     }

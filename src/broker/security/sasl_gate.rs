@@ -237,19 +237,16 @@ impl Gate {
     }
 
     /// Returns what the client must send next.
-    #[must_use]
     pub fn expected(&self) -> Expected {
         self.login.borrow().expected()
     }
 
     /// Returns the largest message that the client may send now; `None` for the limit of authenticated clients.
-    #[must_use]
     pub fn request_bytes_max(&self) -> Option<usize> {
         (self.expected() != Expected::Requests).then(|| self.sasl().receive_bytes_max)
     }
 
     /// Returns how long the client may still take for its first login; `None` once it has authenticated.
-    #[must_use]
     pub fn time_left<R: Runtime>(&self, runtime: &R) -> Option<Duration> {
         if self.login.borrow().proved().is_some() {
             return None;
@@ -262,7 +259,6 @@ impl Gate {
 
     /// Returns what becomes of a request: unless its handler answers it, [`Gate::answer`] must. `is_known` says that
     /// the client has named its software.
-    #[must_use]
     pub fn turn(&self, request: &Request, is_known: bool, now: Monotonic) -> Turn {
         let asked = match request.api.key {
             ApiKey::ApiVersions => Asked::Versions { again: is_known || self.knows_versions.get() },

@@ -8,7 +8,6 @@ use std::path::Path;
 const READ_BY_ALL: u32 = 0o004;
 
 /// Returns a warning if every user of this machine may read a file. `secrets` says what is in it.
-#[must_use]
 pub fn warn_if_open(path: &Path, secrets: &str) -> Option<String> {
     // Whoever needs the file says if it is missing.
     let is_open = fs::metadata(path).is_ok_and(|found| found.mode() & READ_BY_ALL != 0);

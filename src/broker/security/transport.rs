@@ -18,7 +18,6 @@ pub enum Transport<S> {
 impl<S: Stream> Transport<S> {
     /// Takes a connection apart, so that it can move to another core: the stream, and what TLS knows of it. No read or
     /// write may be under way.
-    #[must_use]
     pub fn into_parts(self) -> (S, Option<Box<TlsSession>>) {
         match self {
             Self::Plain(stream) => (stream, None),
@@ -30,7 +29,6 @@ impl<S: Stream> Transport<S> {
     }
 
     /// Puts the parts of a connection together again.
-    #[must_use]
     pub fn from_parts(stream: S, session: Option<Box<TlsSession>>) -> Self {
         match session {
             None => Self::Plain(stream),

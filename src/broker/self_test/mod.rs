@@ -22,7 +22,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Returns the directories in which a node stores data, as absolute paths: one for each disk.
-#[must_use]
 pub fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
     let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
     std::iter::once(&config.data_dir).chain(config.other_dirs()).map(absolute).collect()

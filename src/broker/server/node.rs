@@ -108,7 +108,6 @@ pub type MetadataHook = Arc<dyn Fn(Arc<ClusterImage>) + Send + Sync>;
 
 impl Node {
     /// Creates a node that has not started yet.
-    #[must_use]
     pub fn new(config: Arc<BrokerConfig>, fatal: FatalHandler, on_ready: Arc<dyn Fn(&Ready) + Send + Sync>) -> Self {
         let slots = ConnectionSlots::limited(config.connection_rules());
         let steering = config.steering.then(SteeringRules::default);

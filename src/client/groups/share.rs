@@ -35,7 +35,6 @@ pub fn total_lag(partitions: &BTreeMap<TopicPartition, Progress>) -> Option<i64>
 }
 
 /// Says how long a record has waited, in its largest unit: `45 s`, `12 min`, `5 h` or `3 days`.
-#[must_use]
 pub fn age_in_words(age_ms: i64) -> String {
     match age_ms / 1000 {
         seconds @ ..120 => format!("{seconds} s"),

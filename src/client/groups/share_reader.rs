@@ -84,7 +84,6 @@ impl ShareReader {
     }
 
     /// Creates a member, which joins with its first poll. `share.auto.offset.reset` decides where a new group begins.
-    #[must_use]
     pub fn joining(mut groups: Groups, leaders: Leaders, (group, topic): (&str, &str)) -> Self {
         groups.do_not_repeat();
         let random = RandomState::new().hash_one(std::process::id());

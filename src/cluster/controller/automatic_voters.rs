@@ -36,7 +36,6 @@ pub struct PlannedChange {
 ///   have the same node id.
 /// - A single voter waits until all others that are named have caught up, and takes them in one step. With two voters,
 ///   the loss of the new one would stop everything.
-#[must_use]
 pub fn plan(voters: &[KnownVoter], named: &[BrokerId], candidates: &[Candidate]) -> Option<PlannedChange> {
     let of_node = |node: BrokerId| voters.iter().find(|known| known.voter.node == node);
     let mut change = PlannedChange::default();

@@ -70,19 +70,16 @@ pub enum Reason {
 
 impl Reason {
     /// Returns true if the move only improves the balance. Such moves wait while the cluster is unhealthy.
-    #[must_use]
     pub const fn is_optional(self) -> bool {
         self.is_paced() && !matches!(self, Self::Decommission(_))
     }
 
     /// Returns true if the move replaces a replica that has failed.
-    #[must_use]
     pub const fn is_repair(self) -> bool {
         matches!(self, Self::Repair(_) | Self::OfflineDisk(_) | Self::Restarts(_))
     }
 
     /// Returns true if the move is slowed down for producers. One that protects records is not.
-    #[must_use]
     pub const fn is_paced(self) -> bool {
         !self.is_repair() && !matches!(self, Self::DiskUsage(_))
     }
@@ -243,7 +240,6 @@ pub struct BalancingImage {
 
 impl BalancingImage {
     /// Returns true if there are [paced](Reason::is_paced) moves, or a task that will have them.
-    #[must_use]
     pub fn has_paced_task(&self) -> bool {
         self.is_running
             || self.modes.values().any(|mode| *mode == Mode::Decommissioning)
@@ -251,31 +247,26 @@ impl BalancingImage {
     }
 
     /// Returns the mode of a broker.
-    #[must_use]
     pub fn mode(&self, broker: BrokerId) -> Option<Mode> {
         self.modes.get(&broker).copied()
     }
 
     /// Returns true if a broker is in maintenance.
-    #[must_use]
     pub fn is_in_maintenance(&self, broker: BrokerId) -> bool {
         self.mode(broker) == Some(Mode::Maintenance)
     }
 
     /// Returns true if a broker is being decommissioned, or was.
-    #[must_use]
     pub fn is_leaving(&self, broker: BrokerId) -> bool {
         self.mode(broker) == Some(Mode::Decommissioning) || self.has_left(broker)
     }
 
     /// Returns true if a broker was decommissioned, and has not registered since.
-    #[must_use]
     pub fn has_left(&self, broker: BrokerId) -> bool {
         matches!(self.mode(broker), Some(Mode::Decommissioned | Mode::Retired))
     }
 
     /// Returns true if a broker keeps restarting.
-    #[must_use]
     pub fn is_unstable(&self, broker: BrokerId) -> bool {
         self.mode(broker) == Some(Mode::Unstable)
     }

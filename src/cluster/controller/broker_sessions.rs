@@ -52,7 +52,6 @@ struct LackingBroker {
 
 impl Sessions {
     /// Creates the state of a controller that has not heard of any broker. `timeout` is `broker.session.timeout.ms`.
-    #[must_use]
     pub fn new(timeout: Duration) -> Self {
         let (heard, connected, lacking) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let (disks, shutting_down) = (BTreeMap::new(), BTreeMap::new());
@@ -74,7 +73,6 @@ impl Sessions {
 
     /// Returns true if a broker may have ended before this controller has started, although the metadata say that it
     /// serves: after a power loss of all nodes, it may never come back.
-    #[must_use]
     pub fn may_have_ended(&self, id: BrokerId) -> bool {
         !self.seen.contains(&id)
     }
@@ -94,7 +92,6 @@ impl Sessions {
     }
 
     /// Returns what is known of the disk of a broker.
-    #[must_use]
     pub fn disk_of(&self, id: BrokerId) -> DiskState {
         self.disks.get(&id).copied().unwrap_or(DiskState::InDoubt)
     }
@@ -114,7 +111,6 @@ impl Sessions {
 
     /// Returns true if a broker that does not serve clients may do so soon, with all its records of a partition: its session
     /// goes on, as after a registration, and it has not said that it lacks some.
-    #[must_use]
     pub fn may_serve_soon(&self, id: BrokerId, partition: PartitionId, now: Duration) -> bool {
         let lacks = self.lacking.get(&id).is_some_and(|broker| broker.partitions.contains(&partition));
         self.is_alive(id, now) && !lacks
@@ -122,7 +118,6 @@ impl Sessions {
 
     /// Returns how far the log of a partition reaches on a broker that waits with a salvaged journal. `None` if the broker
     /// does not wait, or another process has registered since.
-    #[must_use]
     pub fn salvaged_end(&self, (id, epoch): (BrokerId, i64), partition: PartitionId, now: Duration) -> Option<LogEnd> {
         let waits = |broker: &&LackingBroker| broker.epoch == epoch && now.saturating_sub(broker.heard) < self.timeout;
         self.lacking.get(&id).filter(waits)?.log_ends.get(&partition).copied()
@@ -140,7 +135,6 @@ impl Sessions {
 
     /// Returns true if the process that has registered last has certainly not ended: the system would have closed its
     /// connection. The next process of the broker may accept one before it registers, but sends no heartbeats then.
-    #[must_use]
     pub fn is_running(&self, id: BrokerId) -> bool {
         self.connected.get(&id) == Some(&true)
     }
@@ -157,33 +151,28 @@ impl Sessions {
     }
 
     /// Returns true if that process never serves again. A heartbeat that says otherwise was delayed by the network.
-    #[must_use]
     pub fn is_shutting_down(&self, (id, epoch): (BrokerId, i64)) -> bool {
         self.shutting_down.get(&id) == Some(&epoch)
     }
 
     /// Returns true if the controller has heard of the broker within its session.
-    #[must_use]
     pub fn is_alive(&self, id: BrokerId, now: Duration) -> bool {
         self.heard.get(&id).is_some_and(|heard| now.saturating_sub(*heard) < self.timeout)
     }
 
     /// Returns when the controller last heard of a broker, or began its session.
-    #[must_use]
     pub fn last_heard(&self, id: BrokerId) -> Option<Duration> {
         self.heard.get(&id).copied()
     }
 
     /// Returns true if this process has registered already. It registers again if the answer was lost, and must not get
     /// another epoch while it uses the first one.
-    #[must_use]
     pub fn has_registered(image: &ClusterImage, id: BrokerId, member: &Member) -> bool {
         let known = image.brokers.get(&id).and_then(|broker| broker.member.as_ref());
         known.is_some_and(|known| known.incarnation == member.incarnation)
     }
 
     /// Returns the brokers to fence, with the epochs of their registrations: clients are still sent to them.
-    #[must_use]
     pub fn expired(&self, image: &ClusterImage, now: Duration) -> Vec<(BrokerId, i64)> {
         let serving = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
         serving.filter(|(id, _)| !self.is_alive(**id, now)).map(|(id, broker)| (*id, broker.epoch)).collect()

@@ -173,7 +173,6 @@ pub enum ResourceRef {
 
 impl ResourceRef {
     /// Returns the kind of resource.
-    #[must_use]
     pub const fn scope(&self) -> Scope {
         match self {
             Self::Topic(_) => Scope::Topic,

@@ -62,7 +62,6 @@ impl PartitionLoad {
     }
 
     /// Returns the approximate cost in nanoseconds of a core. It is good for comparing partitions, not for predictions.
-    #[must_use]
     pub fn cost(&self) -> u64 {
         let requests = self.requests.saturating_mul(REQUEST_COST);
         requests.saturating_add(self.bytes_in).saturating_add(self.bytes_out / READ_PART)
@@ -82,13 +81,11 @@ pub struct BalanceRules {
 
 impl BalanceRules {
     /// Rules for this interval: a partition stays for sixty intervals.
-    #[must_use]
     pub fn new(interval: Duration) -> Self {
         Self { interval, stay: interval * 60, busy: interval / BUSY_PART }
     }
 
     /// The rules of `coreline.balance=auto`.
-    #[must_use]
     pub fn auto(interval: Duration) -> Self {
         Self { busy: interval / AUTO_BUSY_PART, ..Self::new(interval) }
     }
@@ -109,7 +106,6 @@ pub struct LoadSummary {
 
 impl LoadSummary {
     /// Summarises the loads of all partitions of a core.
-    #[must_use]
     pub fn of(mut loads: Vec<(PartitionId, PartitionLoad)>) -> Self {
         let (mut rest, mut topics) = (PartitionLoad::default(), BTreeMap::<TopicId, PartitionLoad>::new());
         loads.iter().for_each(|(partition, load)| topics.entry(partition.topic).or_default().add(*load));
@@ -136,7 +132,6 @@ pub struct Placed {
 
 impl Placed {
     /// Returns what stands for the [rest](LoadSummary::rest) of a core's load.
-    #[must_use]
     pub fn rest_of(shard: u16, load: PartitionLoad) -> Self {
         Self { partition: rest_id(shard), shard, may_move: false, load }
     }
@@ -194,7 +189,6 @@ struct ShardCost {
 
 impl Balancer {
     /// Creates the state of a node that has just started.
-    #[must_use]
     pub fn new(rules: BalanceRules, shards: u16) -> Self {
         let hot = vec![0; usize::from(shards)];
         Self {

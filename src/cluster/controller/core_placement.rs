@@ -40,7 +40,6 @@ const SLOTS: usize = 1024;
 const SPARED_FROM_CORES: usize = 16;
 
 /// Returns true if core 0 of a broker with this number of cores gets fewer partitions than the others.
-#[must_use]
 pub fn spares_first_core(image: &ClusterImage, broker: BrokerId, cores: usize) -> bool {
     cores >= SPARED_FROM_CORES && image.brokers.get(&broker).is_some_and(|broker| broker.member.is_some())
 }
@@ -55,7 +54,6 @@ pub struct Placer<'a> {
 
 impl<'a> Placer<'a> {
     /// Starts with the partitions of the image.
-    #[must_use]
     pub fn new(image: &'a ClusterImage) -> Self {
         Self { image, loads: BTreeMap::new() }
     }
@@ -129,7 +127,6 @@ fn slot_on(core: usize, cores: usize, turn: u64) -> u16 {
 }
 
 /// Returns the slot of a partition that is about to get further replicas. The brokers that have it keep it on their cores.
-#[must_use]
 pub fn slot_of_shared(image: &ClusterImage, id: PartitionId, partition: &PartitionImage) -> u16 {
     // A slot that all replicas have left may date from an earlier limit of the topic, also if that has none now. The new replicas
     // follow those of the largest broker.
@@ -225,7 +222,6 @@ pub(super) fn hash_id(topic: TopicId) -> u64 {
 ///
 /// Partitions with several replicas stay: they keep their slots, and moved replicas their cores, modulo the number of cores.
 /// A broker with more cores than before is told to spread the topics that have a limit, because they have few slots.
-#[must_use]
 pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u16) -> Vec<MetadataRecord> {
     let before = broker.map_or(image.shards, |broker| image.shards_of(broker));
     if before == cores {

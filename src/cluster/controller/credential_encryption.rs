@@ -67,13 +67,11 @@ pub struct EncryptionImage {
 
 impl EncryptionImage {
     /// Returns true if the metadata says that a node has exactly these keys.
-    #[must_use]
     pub fn knows(&self, node: BrokerId, keys: &KeyIds) -> bool {
         self.nodes.get(&node).map_or(keys.all.is_empty(), |known| known == keys)
     }
 
     /// Returns the active key if it is not among these.
-    #[must_use]
     pub fn missing_in(&self, keys: &KeyIds) -> Option<KeyId> {
         self.active.filter(|active| !keys.all.contains(active))
     }
@@ -99,13 +97,11 @@ fn others(image: &ClusterImage, node: BrokerId) -> impl Iterator<Item = (BrokerI
 }
 
 /// Returns the nodes that keep the cluster from changing to the key that `node` wants.
-#[must_use]
 pub fn dissenters(image: &ClusterImage, node: BrokerId, keys: &KeyIds) -> Vec<BrokerId> {
     others(image, node).filter(|(_, has)| has.and_then(|has| has.wanted) != keys.wanted).map(|(id, _)| id).collect()
 }
 
 /// Returns the active key if `node` lacks it, and another node that has it.
-#[must_use]
 pub fn forgotten_key(image: &ClusterImage, node: BrokerId, keys: &KeyIds) -> Option<(KeyId, BrokerId)> {
     let key = image.encryption.missing_in(keys)?;
     others(image, node).find(|(_, has)| has.is_some_and(|has| has.all.contains(&key))).map(|(other, _)| (key, other))
@@ -142,7 +138,6 @@ impl fmt::Debug for Credential<'_> {
 
 impl Credential<'_> {
     /// Returns the key with which it is encrypted. All values of one credential are converted together.
-    #[must_use]
     pub fn key(self) -> Option<KeyId> {
         KeyId::of(match self {
             Self::Scram(_, _, credential) => credential.stored_key.expose(),
@@ -152,7 +147,6 @@ impl Credential<'_> {
     }
 
     /// Returns true if a node with these keys can decrypt it, or need not.
-    #[must_use]
     pub fn is_readable(self, keys: &KeyIds) -> bool {
         self.key().is_none_or(|key| keys.all.contains(&key))
     }
@@ -206,7 +200,6 @@ pub struct Census {
 
 impl Census {
     /// Counts for a node with these keys.
-    #[must_use]
     pub fn of(image: &ClusterImage, keys: &KeyIds) -> Self {
         let (mut census, active) = (Self::default(), image.encryption.active);
         for key in credentials(image).map(Credential::key) {
@@ -291,7 +284,6 @@ pub fn convert(image: &ClusterImage, records: &mut [MetadataRecord], keys: &Keyr
 }
 
 /// Returns true if a command brings a new credential. A controller without the active key must refuse it.
-#[must_use]
 pub fn has_credentials(command: &Command) -> bool {
     match command {
         Command::Security(SecurityCommand::AlterScram(all)) => all.iter().any(|one| one.credential.is_some()),

@@ -51,7 +51,6 @@ impl DepartedReplicas {
     }
 
     /// Returns the last leader epoch in which a broker had a replica that has departed.
-    #[must_use]
     pub fn last_epoch(&self, broker: BrokerId, id: PartitionId) -> Option<LeaderEpoch> {
         self.0.get(&broker)?.get(&id).copied()
     }
@@ -159,7 +158,6 @@ pub enum Kept {
 
 impl Kept {
     /// Returns the name in JSON.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::NotRecorded => "move_not_recorded",
@@ -188,7 +186,6 @@ impl fmt::Display for Kept {
 }
 
 /// Returns true if all replicas of a partition serve and are in sync, and none is about to leave.
-#[must_use]
 pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> bool {
     let is_in_sync = |broker: &BrokerId| partition.isr.contains(broker) && image.is_active(*broker);
     image.leader_of(partition).is_some() && !partition.is_reassigning() && partition.replicas.iter().all(is_in_sync)
@@ -196,7 +193,6 @@ pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> boo
 
 /// Returns true if most replicas of a partition serve and are in sync, and none is about to leave. A disk that fills up cannot wait
 /// for every broker.
-#[must_use]
 pub fn has_enough_copies(image: &ClusterImage, partition: &PartitionImage) -> bool {
     let copies = partition.isr.iter().filter(|broker| image.is_active(**broker)).count();
     image.leader_of(partition).is_some() && !partition.is_reassigning() && 2 * copies > partition.replicas.len()
@@ -208,7 +204,6 @@ pub fn has_enough_copies(image: &ClusterImage, partition: &PartitionImage) -> bo
 /// A replica that was in sync until it left has no committed record that the leader lacks, and one that was being added has
 /// only what it copied, unless it led before an unclean election. Both hold only if the broker has missed no change of the
 /// partition. Without departures, nothing would ever free the directory, so it is deleted as in Kafka.
-#[must_use]
 pub fn may_delete_at_once(image: &ClusterImage, broker: BrokerId, id: PartitionId, before: &PartitionImage) -> bool {
     let is_covered = |after: &PartitionImage| {
         let is_next = before.partition_epoch.checked_add(1) == Some(after.partition_epoch);

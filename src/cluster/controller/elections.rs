@@ -73,7 +73,6 @@ impl Default for ElectionSettings {
 
 impl ElectionSettings {
     /// Returns the settings in a node's file.
-    #[must_use]
     pub fn of_node(config: &BrokerConfig) -> Self {
         Self {
             min_in_sync: usize::try_from(config.integer(MIN_IN_SYNC)).unwrap_or(1),
@@ -107,7 +106,6 @@ impl ElectionSettings {
     }
 
     /// Returns true if a record changes a setting that decides which replicas may lead.
-    #[must_use]
     pub fn is_changed_by(record: &MetadataRecord) -> bool {
         let keys = [MIN_IN_SYNC, MIN_RACKS, MIN_RACKS_CAP, UNCLEAN];
         matches!(record, MetadataRecord::ConfigChanged { name, .. } if keys.contains(&name.as_str()))
@@ -175,7 +173,6 @@ impl ElectionRules<'_> {
 
     /// Returns the in-sync replicas of a partition after a broker has `restarted`. That broker is only eligible then, even if
     /// the ISR becomes empty: its disk may have come back with less than it had.
-    #[must_use]
     pub fn isr_after(&self, partition: &PartitionImage, restarted: Option<BrokerId>) -> BrokerList {
         let mut isr = partition.isr.clone();
         if let Some(restarted) = restarted.filter(|id| isr.contains(id))
@@ -188,7 +185,6 @@ impl ElectionRules<'_> {
 
     /// Returns true if the partition is nearly certain to stay as it is. Cheap: a change of one broker looks at all
     /// partitions.
-    #[must_use]
     pub fn is_settled(&self, partition: &PartitionImage) -> bool {
         let is_emptied = |id: &BrokerId| Some(*id) == self.emptied;
         let PartitionImage { leader, isr, eligible, .. } = partition;
@@ -203,7 +199,6 @@ impl ElectionRules<'_> {
 
     /// Returns what becomes of the partition `before`, or `None` if it stays as it is. `isr` are its in-sync replicas, or
     /// those that its leader asks for.
-    #[must_use]
     pub fn settle(&self, before: &PartitionImage, isr: &[BrokerId]) -> Option<PartitionImage> {
         let has_records = |id: &BrokerId| Some(*id) != self.emptied;
         let mut after = PartitionImage { isr: isr.iter().copied().filter(has_records).collect(), ..before.clone() };

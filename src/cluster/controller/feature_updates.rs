@@ -38,7 +38,6 @@ pub enum UpgradeType {
 
 impl UpgradeType {
     /// Returns the type with this number in a request.
-    #[must_use]
     pub const fn from_code(code: i8) -> Self {
         match code {
             1 => Self::Upgrade,
@@ -131,7 +130,6 @@ fn is_new(image: &ClusterImage) -> bool {
 }
 
 /// Returns true if a new cluster will raise its levels by itself, once all its voters have told theirs.
-#[must_use]
 pub fn awaits_first_levels(image: &ClusterImage) -> bool {
     let has_told = !image.voters.is_empty() && image.voters.keys().all(|id| image.controllers.contains_key(id));
     is_new(image) && image.features == FeatureLevels::default() && !has_told

@@ -83,19 +83,16 @@ pub static FEATURES: &[Feature] = &[
 
 impl Feature {
     /// Returns the feature with this name, if this version knows it.
-    #[must_use]
     pub fn find(name: &str) -> Option<&'static Self> {
         FEATURES.iter().find(|feature| feature.name == name)
     }
 
     /// Returns true if this version supports `level`.
-    #[must_use]
     pub const fn supports(&self, level: i16) -> bool {
         self.min <= level && level <= self.max
     }
 
     /// Returns the supported levels as text, in Kafka's form: `0-2`, or `0` for a single one.
-    #[must_use]
     pub fn levels_in_words(&self) -> String {
         in_words(self.min, self.max)
     }
@@ -168,7 +165,6 @@ pub struct UnsupportedLevel {
 
 impl UnsupportedLevel {
     /// Returns the supported levels as text, in Kafka's form.
-    #[must_use]
     pub fn levels_in_words(&self) -> String {
         in_words(self.min, self.max)
     }
@@ -236,7 +232,6 @@ pub struct FeatureLevels(BTreeMap<String, i16>);
 
 impl FeatureLevels {
     /// Returns the levels with which a new cluster begins: the highest of each feature that a single node has.
-    #[must_use]
     pub fn newest() -> Self {
         let mut levels = Self::default();
         FEATURES
@@ -252,7 +247,6 @@ impl FeatureLevels {
     }
 
     /// Returns the level of a feature; 0 for an unknown one.
-    #[must_use]
     pub fn level(&self, name: &str) -> i16 {
         self.0.get(name).copied().unwrap_or_else(|| initial(name))
     }
@@ -275,14 +269,12 @@ impl FeatureLevels {
 
     /// Returns true from level 1 of [`FORMAT_VERSION`] on, which no node of release b1b18319 supports and which cannot be
     /// lowered. Only then may disks, buckets and messages between nodes hold what that release cannot read.
-    #[must_use]
     pub fn has_recorded_decisions(&self) -> bool {
         self.level(FORMAT_VERSION) >= 1
     }
 
     /// Returns true from level 2 of [`FORMAT_VERSION`] on, which no node of 0.4.0 supports and which cannot be lowered. Only
     /// then may disks, buckets and messages between nodes hold what that release cannot read.
-    #[must_use]
     pub fn has_formats_of_0_5(&self) -> bool {
         self.level(FORMAT_VERSION) >= 2
     }
@@ -317,7 +309,6 @@ impl FeatureLevels {
     }
 
     /// Describes a level that this version does not support, if there is one.
-    #[must_use]
     pub fn unsupported(&self) -> Option<String> {
         self.changed().find_map(|(name, level)| match Feature::find(name) {
             Some(feature) if feature.supports(level) => None,

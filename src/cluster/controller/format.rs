@@ -34,13 +34,11 @@ pub const FIRST_INDEX: u64 = 1;
 pub type NewFile = (String, Bytes);
 
 /// Returns the file with the users of a new cluster.
-#[must_use]
 pub fn first_users_file(users: &[SecurityChange]) -> NewFile {
     first_records_file(&users.iter().cloned().map(MetadataRecord::Security).collect::<Vec<_>>())
 }
 
 /// Returns the same file with any records that a new cluster begins with, such as its settings.
-#[must_use]
 pub fn first_records_file(records: &[MetadataRecord]) -> NewFile {
     let file = encode_snapshot(&SnapshotFile { records: encode_records(records), ..SnapshotFile::default() });
     (format!("{METADATA_DIRECTORY}/{FIRST_USERS}"), file)
@@ -68,14 +66,12 @@ pub struct NewDirectory {
 impl NewDirectory {
     /// Returns the files of a node that gets the metadata from others. `meta.properties` comes last: without it, the
     /// directory is not formatted.
-    #[must_use]
     pub fn joining(&self) -> Vec<NewFile> {
         let log = (format!("{METADATA_DIRECTORY}/{}", log_name(0)), encode_group(1, &[], None));
         vec![log, self.properties()]
     }
 
     /// Returns the files of one of the first voters of a new cluster. `meta.properties` comes last.
-    #[must_use]
     pub fn first_voter(&self, voters: &Voters, levels: &FeatureLevels) -> Vec<NewFile> {
         let (snapshot, hard_state) = first_snapshot(&self.cluster_id, voters, levels);
         let log = encode_group(1, &[], Some(&hard_state));
@@ -111,7 +107,6 @@ pub struct ListedVoters {
 impl ListedVoters {
     /// Returns the list of a directory that is as [`NewDirectory::first_voter`] has left it: it has neither voted nor stored
     /// an entry, because the first election has term 2. `None` for any other directory.
-    #[must_use]
     pub fn of_unused(Durable { snapshot, log }: &Durable, properties: &MetaProperties) -> Option<Self> {
         let has_taken_part = !log.entries.is_empty() || log.hard_state.as_ref().is_some_and(|state| state.term > 1);
         let first = snapshot.as_ref().filter(|snapshot| snapshot.index == FIRST_INDEX && !has_taken_part)?;
@@ -125,7 +120,6 @@ impl ListedVoters {
 }
 
 /// Returns the snapshot with which a cluster begins, and the vote that goes with it. Both are the same on all first voters.
-#[must_use]
 pub fn first_snapshot(cluster_id: &str, voters: &Voters, levels: &FeatureLevels) -> (SnapshotFile, HardState) {
     let mut records = vec![
         MetadataRecord::ClusterFormatted { cluster_id: cluster_id.to_owned() },

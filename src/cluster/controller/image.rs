@@ -59,19 +59,16 @@ pub struct PartitionImage {
 
 impl PartitionImage {
     /// Returns true if a broker has a replica of the partition.
-    #[must_use]
     pub fn is_on(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
     }
 
     /// Returns true if a broker may lead without an unclean election: it is in sync, or eligible.
-    #[must_use]
     pub fn is_candidate(&self, broker: BrokerId) -> bool {
         self.isr.contains(&broker) || self.eligible.contains(&broker)
     }
 
     /// Returns true if the partition is getting other replicas.
-    #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !(self.adding.is_empty() && self.removing.is_empty())
     }
@@ -82,26 +79,22 @@ impl PartitionImage {
     }
 
     /// Returns true if every replica is in sync, also those that a reassignment adds.
-    #[must_use]
     pub fn all_in_sync(&self) -> bool {
         self.isr.len() >= self.replicas.len()
     }
 
     /// Returns true while a partition that has come back to this node waits for the core that had it before. Only images
     /// for the shards of one node contain such a partition. It has no replicas, because nobody may use it yet.
-    #[must_use]
     pub fn is_between_cores(&self) -> bool {
         self.replicas.is_empty()
     }
 
     /// Returns the core that owns the partition on a broker with this number of cores, unless the broker has moved it.
-    #[must_use]
     pub fn core(&self, cores: u16) -> u16 {
         core_of_slot(self.shard, cores)
     }
 
     /// Returns the core that owns the partition on a broker, which has this number of cores.
-    #[must_use]
     pub fn core_on(&self, broker: BrokerId, cores: u16) -> u16 {
         core_of_slot(self.slot_on(broker), cores)
     }
@@ -144,19 +137,16 @@ pub struct TopicImage {
 
 impl TopicImage {
     /// Returns true for the topic of the audit log, which only the cluster can change.
-    #[must_use]
     pub fn is_audit_log(&self) -> bool {
         self.internal && &*self.name == AUDIT_TOPIC
     }
 
     /// Returns the partition with this index.
-    #[must_use]
     pub fn partition(&self, index: i32) -> Option<&PartitionImage> {
         usize::try_from(index).ok().and_then(|i| self.partitions.get(i))
     }
 
     /// Returns the id of the partition with this index.
-    #[must_use]
     pub fn partition_id(&self, index: usize) -> PartitionId {
         PartitionId { topic: self.id, index: PartitionIndex(i32::try_from(index).expect("indexes are 31 bits")) }
     }
@@ -205,14 +195,12 @@ pub struct Registration {
 
 impl Registration {
     /// Returns the lowest leader epoch that a partition led by this broker may have.
-    #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(i32::try_from(self.epoch).unwrap_or(i32::MAX))
     }
 
     /// Returns the address for the clients of a listener, by the listener's name; `None` if the broker has no such
     /// listener. A node that is a cluster of its own has told only one address.
-    #[must_use]
     pub fn address_for(&self, listener: &str) -> Option<(&str, u16)> {
         let Some(member) = &self.member else { return Some((self.host.as_str(), self.port)) };
         let found = member.listeners.iter().find(|address| address.name == listener)?;
@@ -221,7 +209,6 @@ impl Registration {
 
     /// Returns the address for another broker whose own listener for brokers has this name. As in Kafka, it uses the
     /// listener with the same name here, which may be another one while the brokers change to it one after the other.
-    #[must_use]
     pub fn address_for_broker(&self, listener: &str) -> (&str, u16) {
         self.address_for(listener).unwrap_or((self.host.as_str(), self.port))
     }
@@ -298,32 +285,27 @@ pub(super) const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, STATE_TOPIC, "__sha
 
 impl ClusterImage {
     /// Returns the topic with this name. It is never one in the trash.
-    #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(name).filter(|topic| !topic.is_trashed())
     }
 
     /// Returns the topic of the audit log.
-    #[must_use]
     pub fn audit_log(&self) -> Option<&Arc<TopicImage>> {
         self.topic(AUDIT_TOPIC).filter(|topic| topic.is_audit_log())
     }
 
     /// Returns the topic with this id, also from the trash.
-    #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.names.get(&id)?)
     }
 
     /// Returns the partition with this id.
-    #[must_use]
     pub fn partition(&self, id: PartitionId) -> Option<&PartitionImage> {
         self.topic_by_id(id.topic)?.partition(id.index.0)
     }
 
     /// Returns the name of the partition's directory, for messages. If the topic is unknown, the text names the topic's
     /// id.
-    #[must_use]
     pub fn partition_name(&self, id: PartitionId) -> String {
         match self.topic_by_id(id.topic) {
             Some(topic) => format!("{}-{}", topic.directory, id.index),
@@ -338,7 +320,6 @@ impl ClusterImage {
 
     /// Returns the topics that differ from `before`, ordered by name. Parts that both images share are skipped, so the
     /// cost depends on the number of changes.
-    #[must_use]
     pub fn changed_topics<'a>(&'a self, before: &'a Self) -> Vec<TopicChange<'a>> {
         let changes = CowMap::changes(&before.topics, &self.topics, Arc::ptr_eq);
         let topic = |topic: Option<&'a Arc<TopicImage>>| topic.map(|t| &**t);
@@ -347,49 +328,41 @@ impl ClusterImage {
 
     /// Returns the level of a feature, as clients are told. That of `kraft.version` follows from the cluster: where other
     /// nodes can reach the controllers, the voters can change.
-    #[must_use]
     pub fn feature_level(&self, name: &str) -> i16 {
         if name == KRAFT_VERSION { i16::from(!self.voters.is_empty()) } else { self.features.level(name) }
     }
 
     /// Returns the number of topics.
-    #[must_use]
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
     /// Returns the number of partitions on each core of a broker. Cores after the end of the list have none.
-    #[must_use]
     pub fn core_loads(&self, broker: BrokerId) -> &[u32] {
         self.core_loads.of(broker)
     }
 
     /// Returns the number of partitions that list a broker as a replica.
-    #[must_use]
     pub fn replica_count(&self, broker: BrokerId) -> usize {
         self.core_loads(broker).iter().map(|count| *count as usize).sum()
     }
 
     /// Returns true if a node is a voter of the metadata quorum.
-    #[must_use]
     pub fn is_voter(&self, node: BrokerId) -> bool {
         self.voters.values().any(|voter| voter.node == node)
     }
 
     /// Returns true if clients may be sent to a broker: it is registered, and not fenced.
-    #[must_use]
     pub fn is_active(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|broker| !broker.fenced)
     }
 
     /// Returns the broker that leads a partition. `None` if clients cannot reach it: it was removed, or it is fenced.
-    #[must_use]
     pub fn leader_of(&self, partition: &PartitionImage) -> Option<BrokerId> {
         Some(partition.leader).filter(|leader| self.is_active(*leader))
     }
 
     /// Returns the epoch of a broker's last registration, also if the broker was removed since.
-    #[must_use]
     pub fn last_epoch_of(&self, broker: BrokerId) -> Option<i64> {
         let registered = self.brokers.get(&broker).map(|broker| broker.epoch);
         registered.or_else(|| self.removed_brokers.get(&broker).copied())
@@ -401,7 +374,6 @@ impl ClusterImage {
     }
 
     /// Returns the number of shards of a broker; 0 if it has never told it.
-    #[must_use]
     pub fn shards_of(&self, broker: BrokerId) -> u16 {
         let is_member = self.brokers.get(&broker).is_some_and(|broker| broker.member.is_some());
         let told = self.broker_shards.get(&broker).copied();
@@ -409,7 +381,6 @@ impl ClusterImage {
     }
 
     /// Returns the existing topic whose name differs from `name` only in `.` and `_`.
-    #[must_use]
     pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         self.collisions.get(&collision_key(name)?).filter(|other| &***other != name)
     }
@@ -659,7 +630,6 @@ impl ClusterImage {
     /// Returns the records that build this image from an empty one: a snapshot. They do not contain the index, which is
     /// stored with the snapshot. Brokers come before topics, because a registration raises the leader epochs of the
     /// partitions that exist.
-    #[must_use]
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let mut records = self.records_before_topics();
         for topic in self.topics() {
@@ -721,7 +691,6 @@ impl ClusterImage {
     }
 
     /// Builds an image from records.
-    #[must_use]
     pub fn from_records(index: u64, records: &[MetadataRecord]) -> Self {
         let mut image = Self { index, ..Self::default() };
         for record in records {
@@ -732,7 +701,6 @@ impl ClusterImage {
 
     /// Builds an image from the records of a snapshot. Takes their partitions, of which there may be a million, instead
     /// of copying them.
-    #[must_use]
     pub fn from_snapshot(index: u64, records: Vec<MetadataRecord>) -> Self {
         let mut image = Self { index, ..Self::default() };
         for record in records {

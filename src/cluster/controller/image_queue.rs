@@ -32,7 +32,6 @@ pub struct ImageQueue {
 
 impl ImageQueue {
     /// Creates the queue for the images that follow this one.
-    #[must_use]
     pub const fn after(image: Arc<ClusterImage>) -> Self {
         Self { taken: image, waiting: VecDeque::new() }
     }

@@ -25,25 +25,21 @@ impl<'a> LeaderRacks<'a> {
     pub const UNLISTED: usize = usize::MAX;
 
     /// Returns the racks of a list that is separated by commas.
-    #[must_use]
     pub const fn new(list: &'a str) -> Self {
         Self(list)
     }
 
     /// Returns the default of the cluster, if one is set.
-    #[must_use]
     pub fn of_cluster(image: &'a ClusterImage) -> Option<Self> {
         Some(Self(image.broker_configs.get(&None)?.get(LEADER_RACKS)?))
     }
 
     /// Returns the racks of a topic that has these settings. An empty value of its own turns the default off.
-    #[must_use]
     pub fn of_settings(image: &'a ClusterImage, own: &'a BTreeMap<String, String>) -> Self {
         own.get(LEADER_RACKS).map(|list| Self(list)).or_else(|| Self::of_cluster(image)).unwrap_or_default()
     }
 
     /// Returns the racks of a topic.
-    #[must_use]
     pub fn of_topic(image: &'a ClusterImage, topic: &'a TopicImage) -> Self {
         Self::of_settings(image, &topic.configs)
     }
@@ -54,19 +50,16 @@ impl<'a> LeaderRacks<'a> {
     }
 
     /// Returns true if no rack is preferred.
-    #[must_use]
     pub fn is_empty(self) -> bool {
         self.0.is_empty() || self.names().next().is_none()
     }
 
     /// Returns the position of a rack in the list, or [`UNLISTED`](Self::UNLISTED).
-    #[must_use]
     pub fn rank(self, rack: Option<&str>) -> usize {
         self.names().position(|name| Some(name) == rack).unwrap_or(Self::UNLISTED)
     }
 
     /// Returns the [rank](Self::rank) of a broker's rack.
-    #[must_use]
     pub fn rank_of(self, image: &ClusterImage, broker: BrokerId) -> usize {
         if self.0.is_empty() {
             return Self::UNLISTED;
@@ -75,7 +68,6 @@ impl<'a> LeaderRacks<'a> {
     }
 
     /// Returns the replicas of a partition in the order in which they lead.
-    #[must_use]
     pub fn in_order(self, image: &ClusterImage, partition: &PartitionImage) -> BrokerList {
         let mut replicas = partition.replicas.clone();
         replicas.sort_by_key(|id| self.rank_of(image, *id));
@@ -83,7 +75,6 @@ impl<'a> LeaderRacks<'a> {
     }
 
     /// Returns the preferred leader of a partition, whether or not it can lead now.
-    #[must_use]
     pub fn preferred_leader(self, image: &ClusterImage, partition: &PartitionImage) -> Option<BrokerId> {
         partition.replicas.iter().copied().min_by_key(|id| self.rank_of(image, *id))
     }

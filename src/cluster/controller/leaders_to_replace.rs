@@ -7,7 +7,6 @@ use super::leader_racks::LeaderRacks;
 use coreline_formats::ids::{BrokerId, PartitionId};
 
 /// Returns partitions whose leader should hand over to the preferred leader, or to a replica in a better rack: `max` at most.
-#[must_use]
 pub fn displaced(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
     let all = image.topics().flat_map(|topic| better_leaders(image, topic, disk_of));
     all.map(|(id, _)| id).take(max).collect()
@@ -47,7 +46,6 @@ pub fn led_in_maintenance(
 }
 
 /// Returns partitions whose leader has a full disk, while another replica can lead: `max` at most.
-#[must_use]
 pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
     if !image.brokers.keys().any(|id| image.is_active(*id) && disk_of(*id) == DiskState::Full) {
         return Vec::new();
@@ -57,7 +55,6 @@ pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskStat
 
 /// Returns who should lead a partition because the disk of its leader is full: the first in-sync replica with room. If the
 /// disks of all are full, the leader stays: another one could not do more, and each election takes up room for metadata.
-#[must_use]
 pub fn successor_with_room(
     image: &ClusterImage,
     partition: &PartitionImage,

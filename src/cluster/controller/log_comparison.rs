@@ -110,7 +110,6 @@ pub struct Comparison<'a> {
 
 impl LogReports {
     /// Creates the state of a controller without reports. An election waits `wait` for absent candidates.
-    #[must_use]
     pub const fn new(wait: Duration) -> Self {
         Self { wait, term: 0, received: BTreeMap::new() }
     }
@@ -159,7 +158,6 @@ impl LogReports {
 impl Comparison<'_> {
     /// Returns who leads a partition next; `None` if it has a leader, or the election waits for more reports.
     /// `is_alive` returns true while the session of a broker lasts.
-    #[must_use]
     pub fn choose(&self, image: &ClusterImage, id: PartitionId, is_alive: &dyn Fn(BrokerId) -> bool) -> Option<Choice> {
         let (partition, received) = (image.partition(id)?, self.reports.received.get(&id)?);
         let report_of = |broker| current_report(image, partition, received, broker);
@@ -190,7 +188,6 @@ impl Comparison<'_> {
 
     /// Returns the leader of an unclean election that no operator has asked for. While a replica is absent, one that has been in sync
     /// must run, and the election waits a bounded time for those that `may_start`.
-    #[must_use]
     pub fn choose_automatically(
         &self,
         image: &ClusterImage,

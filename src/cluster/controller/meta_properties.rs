@@ -150,14 +150,12 @@ impl MetaProperties {
     }
 
     /// Returns the contents for a new log directory of a node that has its metadata in another one.
-    #[must_use]
     pub fn of_log_dir(node_id: i32, cluster_id: &str, directory_id: String) -> Self {
         let (cluster_id, directory_id) = (cluster_id.to_owned(), Some(directory_id));
         Self { node_id, cluster_id, directory_id, broker_epoch: None, voter_id: None, is_one_of_several: true }
     }
 
     /// Returns the text of the file.
-    #[must_use]
     pub fn encode(&self) -> String {
         let mut text = format!("{VERSION}=1\n{NODE_ID}={}\n{CLUSTER_ID}={}\n", self.node_id, self.cluster_id);
         if let Some(id) = &self.directory_id {
@@ -177,7 +175,6 @@ impl MetaProperties {
 
     /// Returns true if a version that does not write `coreline.broker.epoch`, such as the first release, may have served
     /// from the directory last: the metadata have a later registration. All members of clusters write it.
-    #[must_use]
     pub fn may_follow_older_version(&self, image: &ClusterImage) -> bool {
         let last = image.brokers.get(&BrokerId(self.node_id));
         last.is_some_and(|last| last.member.is_none() && Some(last.epoch) > self.broker_epoch)
@@ -185,7 +182,6 @@ impl MetaProperties {
 }
 
 /// Returns true if `id` can be the id of a cluster or a directory. As in Kafka, it need not have 22 characters.
-#[must_use]
 pub fn is_id(id: &str) -> bool {
     !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
 }
@@ -193,7 +189,6 @@ pub fn is_id(id: &str) -> bool {
 /// Describes the problem if a data directory is one of Apache Kafka. `files` are the names in it. It must have a
 /// `meta.properties`, which both programs write, and no metadata log of Coreline
 /// ([`has_log`](super::raft_log::has_log)).
-#[must_use]
 pub fn check_owner(directory: &Path, files: &[String]) -> Option<String> {
     let name = FILES_OF_KAFKA.into_iter().find(|name| files.iter().any(|file| file == name))?;
     Some(format!(
@@ -205,13 +200,11 @@ pub fn check_owner(directory: &Path, files: &[String]) -> Option<String> {
 }
 
 /// Returns the text of the file for a directory into which the topics of a cluster are being imported.
-#[must_use]
 pub fn unfinished_import(cluster_id: &str) -> String {
     format!("{VERSION}=1\n{CLUSTER_ID}={cluster_id}\n{IMPORT}=unfinished\n")
 }
 
 /// Returns the cluster id from such a text; `None` for the file of any other directory.
-#[must_use]
 pub fn cluster_of_unfinished_import(file: &[u8]) -> Option<String> {
     let lines = read_properties(file).ok()?;
     let value = |key: &str| lines.iter().rfind(|line| line.key == key).map(|line| line.value.trim().to_owned());
@@ -219,7 +212,6 @@ pub fn cluster_of_unfinished_import(file: &[u8]) -> Option<String> {
 }
 
 /// Returns a new id in Kafka's form: 22 characters of base64, which do not look like a command-line option.
-#[must_use]
 pub fn new_id(mut random: impl FnMut() -> [u8; 16]) -> String {
     loop {
         let id = uuid::Builder::from_random_bytes(random()).into_uuid();

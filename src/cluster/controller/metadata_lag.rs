@@ -27,7 +27,6 @@ pub struct MetadataLag {
 impl MetadataLag {
     /// Creates the state of a node that has just started. It counts as behind until it has heard of the active
     /// controller.
-    #[must_use]
     pub const fn new(now: Duration) -> Self {
         Self { caught_up: now, has_caught_up: false, awaited: None }
     }
@@ -50,7 +49,6 @@ impl MetadataLag {
     }
 
     /// Returns true if the node has had everything since its start, as far as [`Self::at`] knew last.
-    #[must_use]
     pub const fn has_caught_up(&self) -> bool {
         self.has_caught_up
     }

@@ -69,7 +69,6 @@ pub struct InSyncRule {
 
 impl InSyncRule {
     /// Returns the rule of a partition whose topic has these settings.
-    #[must_use]
     pub fn new<'a>(
         settings: ElectionSettings,
         partition: &PartitionImage,
@@ -92,7 +91,6 @@ impl InSyncRule {
     }
 
     /// Returns why these in-sync replicas are not enough, or `None` if they are.
-    #[must_use]
     pub fn shortfall(&self, isr: &[BrokerId]) -> Option<Shortfall> {
         if isr.len() < self.min_replicas {
             return Some(Shortfall::Replicas { needed: self.min_replicas, in_sync: isr.len() });
@@ -102,20 +100,17 @@ impl InSyncRule {
     }
 
     /// Returns true if a record that these replicas have may be committed.
-    #[must_use]
     pub fn is_enough(&self, isr: &[BrokerId]) -> bool {
         self.shortfall(isr).is_none()
     }
 
     /// Returns why the leader refuses writes with `acks=all`, or `None` if it accepts them. While there are eligible replicas,
     /// the high watermark stands still, and no producer would get a response.
-    #[must_use]
     pub fn refusal(&self, partition: &PartitionImage) -> Option<Shortfall> {
         self.shortfall(&partition.isr).or((!partition.eligible.is_empty()).then_some(Shortfall::Eligible))
     }
 
     /// Returns true if these replicas are enough, but would not be without one of them.
-    #[must_use]
     pub fn is_at_minimum(&self, isr: &[BrokerId]) -> bool {
         let is_needed = |gone: &BrokerId| {
             let left: Vec<BrokerId> = isr.iter().copied().filter(|id| id != gone).collect();
@@ -125,14 +120,12 @@ impl InSyncRule {
     }
 
     /// Returns true if these replicas are enough, and one of them can still lead if the leader fails.
-    #[must_use]
     pub fn is_enough_after_eviction(&self, isr: &[BrokerId]) -> bool {
         isr.len() >= AFTER_EVICTION_MIN && self.is_enough(isr)
     }
 
     /// Returns true if the ISR may be `after` instead of `before` although `replica.lag.time.max.ms` has not passed, because
     /// the others are stalled or their disks are full. Whichever of `after` leads, one in another rack stays if there was one.
-    #[must_use]
     pub fn may_evict(&self, before: &[BrokerId], after: &[BrokerId]) -> bool {
         let leaves_one_rack = self.keeps_racks && self.racks_of(after) < 2 && self.racks_of(before) >= 2;
         self.is_enough_after_eviction(after) && !leaves_one_rack
@@ -140,7 +133,6 @@ impl InSyncRule {
 
     /// Returns true if records that are on the replicas `before` would be in fewer racks on the replicas `after`, and in fewer
     /// than `min.insync.racks`.
-    #[must_use]
     pub fn loses_racks(&self, before: &[BrokerId], after: &[BrokerId]) -> bool {
         self.min_racks > 1 && self.racks_of(after) < self.racks_of(before).min(self.min_racks)
     }
@@ -148,20 +140,17 @@ impl InSyncRule {
 
 impl ElectionSettings {
     /// Returns the rule of a partition whose topic has these settings.
-    #[must_use]
     pub fn rule(self, image: &ClusterImage, partition: &PartitionImage) -> InSyncRule {
         InSyncRule::new(self, partition, |id| rack_of(image, id))
     }
 
     /// Returns the rule for questions that are not about evictions. It looks up no rack while `min.insync.racks` is 1.
-    #[must_use]
     pub fn rule_for_writes(mut self, image: &ClusterImage, partition: &PartitionImage) -> InSyncRule {
         self.racks.keeps = false;
         self.rule(image, partition)
     }
 
     /// Returns the [refusal](InSyncRule::refusal) of a partition whose topic has these settings.
-    #[must_use]
     pub fn refusal(self, image: &ClusterImage, partition: &PartitionImage) -> Option<Shortfall> {
         self.rule_for_writes(image, partition).refusal(partition)
     }
@@ -170,7 +159,6 @@ impl ElectionSettings {
 impl PartitionImage {
     /// Returns the effective `min.insync.replicas`: `wanted`, or all replicas if there are fewer. Replicas that are being
     /// added do not count: otherwise nobody could write until the first of them has all records.
-    #[must_use]
     pub fn min_in_sync(&self, wanted: usize) -> usize {
         wanted.min(self.replicas.len().saturating_sub(self.adding.len())).max(1)
     }

@@ -84,7 +84,6 @@ pub struct LinkChange {
 
 impl LinkChange {
     /// Returns a link with the new values.
-    #[must_use]
     pub fn applied_to(&self, mut link: Link) -> Link {
         let Self { topics, exclude_topics, groups, exclude_groups, acls, exclude_acls, tiers, schemas } = self.clone();
         link.extras.schemas = schemas.unwrap_or(link.extras.schemas);
@@ -118,7 +117,6 @@ pub struct LinkDetails {
 
 impl LinkDetails {
     /// Returns the filters that are set and the tiering, in words.
-    #[must_use]
     pub fn settings(&self) -> Vec<String> {
         let Filters { exclude_topics, groups, exclude_groups, acls, exclude_acls } = &self.filters;
         let patterns = [
@@ -175,13 +173,11 @@ pub struct Link {
 
 impl Link {
     /// Returns true if it has settings that need `coreline.format.version` 1, because release 0.3.0 would ignore them.
-    #[must_use]
     pub fn has_later_settings(&self) -> bool {
         self.tiers || !self.filters.is_empty()
     }
 
     /// Returns true if it may leave out topics, whose applications then stay at the source.
-    #[must_use]
     pub fn is_partial(&self) -> bool {
         self.topics != ".*" || !self.filters.exclude_topics.is_empty()
     }
@@ -266,7 +262,6 @@ pub struct MirroredTopic {
 
 impl MirroredTopic {
     /// Returns how a reversal has rewound a partition.
-    #[must_use]
     pub fn rewind(&self, index: i32) -> Option<&Rewind> {
         self.rewinds.get(usize::try_from(index).ok()?)
     }
@@ -282,13 +277,11 @@ pub enum Copied {
 }
 
 /// Returns the name that holds the copies of deleted links to a cluster, until another link takes them over. No link can have it.
-#[must_use]
 pub fn left_behind(source_cluster_id: &str) -> String {
     format!("cluster:{source_cluster_id}")
 }
 
 /// As [`left_behind`], for links that were promoted: their copies have become this cluster's own.
-#[must_use]
 pub fn moved_from(source_cluster_id: &str) -> String {
     format!("promoted:{source_cluster_id}")
 }
@@ -340,7 +333,6 @@ pub struct MirrorsImage {
 
 impl MirrorsImage {
     /// Returns the state of a topic, if a link has created it.
-    #[must_use]
     pub fn topic(&self, id: TopicId) -> Option<&Arc<MirroredTopic>> {
         self.topics.get(&id)
     }
@@ -348,7 +340,6 @@ impl MirrorsImage {
     /// Returns the state of a topic that only its link may write to. Produce asks for each partition, so this is a single
     /// comparison in a cluster without mirrors.
     #[inline]
-    #[must_use]
     pub fn read_only(&self, id: TopicId) -> Option<&Arc<MirroredTopic>> {
         if self.links.is_empty() {
             return None;
@@ -357,7 +348,6 @@ impl MirrorsImage {
     }
 
     /// Returns the state of a partition that its leader still has to rewind.
-    #[must_use]
     pub fn pending_rewind(&self, id: PartitionId) -> Option<&Rewind> {
         self.topic(id.topic)?.rewind(id.index.0).filter(|rewind| !rewind.is_done)
     }
@@ -378,7 +368,6 @@ impl MirrorsImage {
     }
 
     /// Returns true if a link has created an ACL or a quota, even if that has been deleted here since.
-    #[must_use]
     pub fn is_copy(&self, copied: &Copied) -> bool {
         self.copies.values().any(|copies| copies.contains(copied))
     }
@@ -389,7 +378,6 @@ impl MirrorsImage {
     }
 
     /// Returns an index of the applications that have moved here from a cluster.
-    #[must_use]
     pub fn moved(&self, cluster_id: &str) -> Moved<'_> {
         Moved::of(self.applications_from(cluster_id).map(|(_, application)| application))
     }
@@ -448,7 +436,6 @@ impl MirrorsImage {
 }
 
 /// Returns why a client may not change a topic of a link.
-#[must_use]
 pub fn read_only_message(topic: &str, link: &str) -> String {
     format!(
         "Topic {topic} is read-only, because mirror {link} copies it from another cluster. Use the source cluster, or run \

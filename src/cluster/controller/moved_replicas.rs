@@ -14,13 +14,11 @@ pub struct MovedReplicas(Option<Arc<BTreeMap<BrokerId, u16>>>);
 impl MovedReplicas {
     /// Returns the core to which a broker has moved its replica.
     #[inline]
-    #[must_use]
     pub fn of(&self, broker: BrokerId) -> Option<u16> {
         self.0.as_ref()?.get(&broker).copied()
     }
 
     /// Returns true if no replica has moved.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }

@@ -123,7 +123,6 @@ pub type TicketOutcomes = Vec<(u64, Option<Outcome>)>;
 ///
 /// # Panics
 /// If an outcome cannot be written as JSON, which all can.
-#[must_use]
 pub fn encode_outcomes(outcomes: &[(u64, Outcome)]) -> Bytes {
     if outcomes.is_empty() {
         return Bytes::new();
@@ -132,7 +131,6 @@ pub fn encode_outcomes(outcomes: &[(u64, Outcome)]) -> Bytes {
 }
 
 /// Decodes the context of an entry.
-#[must_use]
 pub fn decode_outcomes(context: &[u8]) -> TicketOutcomes {
     let outcomes: Vec<(u64, serde_json::Value)> = serde_json::from_slice(context).unwrap_or_default();
     outcomes.into_iter().map(|(id, outcome)| (id, serde_json::from_value(outcome).ok())).collect()
@@ -157,7 +155,6 @@ pub struct Observer {
 
 impl Observer {
     /// Returns the node as a voter with this address.
-    #[must_use]
     pub fn as_voter(&self, address: &NamedAddress) -> Voter {
         let NamedAddress { host, port, .. } = address.clone();
         Voter { id: self.id, node: self.node, directory: self.directory, host, port }
@@ -232,14 +229,12 @@ pub struct QuorumView {
 
 impl QuorumView {
     /// Returns the leader, if one is known.
-    #[must_use]
     pub fn leading(&self) -> Option<&Voter> {
         self.voters.iter().find(|voter| Some(voter.id) == self.leader)
     }
 
     /// Returns true if the node certainly knows of changes after entry `last` of its cluster. An older version only tells
     /// that it has metadata: then there are more than those with which a cluster begins.
-    #[must_use]
     pub fn has_more_than(&self, last: u64) -> bool {
         let is_beyond_first = || last <= FIRST_INDEX && !self.voters.is_empty();
         self.committed.map_or_else(is_beyond_first, |committed| committed > last)
@@ -297,7 +292,6 @@ pub type QuorumAnswer = Result<QuorumState, CommandError>;
 
 impl NodeRequest {
     /// Returns the cluster that the sender belongs to; empty if it belongs to none yet.
-    #[must_use]
     pub fn cluster_id(&self) -> &str {
         match self {
             Self::Find { cluster_id }
@@ -317,7 +311,6 @@ impl NodeRequest {
 ///
 /// # Panics
 /// If the head cannot be written as JSON, which all types of this module can.
-#[must_use]
 pub fn encode(head: &impl Serialize, attachments: &[Bytes]) -> Bytes {
     let head = serde_json::to_vec(head).expect("strings, numbers and lists");
     let mut b = BytesMut::with_capacity(head.len() + 8 + attachments.iter().map(|a| a.len() + 4).sum::<usize>());
@@ -328,7 +321,6 @@ pub fn encode(head: &impl Serialize, attachments: &[Bytes]) -> Bytes {
 
 /// Encodes a message with at most one Raft message attached, as two parts that are sent one after the other. The second
 /// is the snapshot, if there is one: all brokers may need it at the same time, and share the leader's copy.
-#[must_use]
 pub fn encode_in_parts(head: &impl Serialize, attached: Option<&Message>) -> [Bytes; 2] {
     let first = encode(head, &[]);
     let Some((start, snapshot)) = attached.map(encode_without_snapshot) else { return [first, Bytes::new()] };

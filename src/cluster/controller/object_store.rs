@@ -17,13 +17,11 @@ const DELETED_MAX: usize = 32_768;
 pub const CHOSEN_LOCATIONS: u64 = 1 << 63;
 
 /// Returns true if a location that a broker has found takes the place of the recorded one.
-#[must_use]
 pub fn replaces_location(found: u64, recorded: Option<u64>) -> bool {
     recorded.is_none_or(|recorded| found >= CHOSEN_LOCATIONS && found > recorded)
 }
 
 /// Returns the number of the restore that an index of the metadata log descends from. Each restore adds 2^32 to the index.
-#[must_use]
 pub const fn restore_of(metadata_index: u64) -> u32 {
     (metadata_index >> 32) as u32
 }
@@ -56,7 +54,6 @@ pub enum ObjectStoreChange {
 
 impl ObjectStoreImage {
     /// Returns true if the cluster has decided to delete the objects of a topic.
-    #[must_use]
     pub fn is_discarded(&self, topic: TopicId) -> bool {
         self.deleted.contains(&topic)
     }
@@ -112,7 +109,6 @@ impl ObjectStoreChange {
 }
 
 /// Returns true if a topic is tiered, or has been.
-#[must_use]
 pub fn may_have_objects(topic: &TopicImage) -> bool {
     is_enabled(&topic.configs) || generation(&topic.configs) > 0
 }

@@ -4,7 +4,6 @@
 const NAMED_MAX: usize = 20;
 
 /// Returns the first names of partitions for a message, and the number of the others.
-#[must_use]
 pub fn in_words(partitions: &[String]) -> String {
     let named = partitions[..partitions.len().min(NAMED_MAX)].join(", ");
     match partitions.len().saturating_sub(NAMED_MAX) {

@@ -50,7 +50,6 @@ pub struct LeaderReturn {
 
 impl LeaderReturn {
     /// Creates the state of a node that has just become the active controller.
-    #[must_use]
     pub fn new(interval: Option<Duration>, now: Duration) -> Self {
         let (events, prompt_until, racks_prompt_until, seen, tried) = Default::default();
         Self { interval, last_check: now, is_checking: false, events, prompt_until, racks_prompt_until, seen, tried }

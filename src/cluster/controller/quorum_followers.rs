@@ -98,7 +98,6 @@ impl Followers {
     }
 
     /// Returns true if a voter has answered lately, or may still do so.
-    #[must_use]
     pub fn is_active(&self, voter: u64, now: Duration) -> bool {
         let heard = self.voters.get(&voter).map_or(self.since, |seen| seen.heard.monotonic);
         now.saturating_sub(heard) < VOTER_GONE
@@ -106,7 +105,6 @@ impl Followers {
 
     /// Returns when each of `nodes` was last heard, as one of `voters` or as an observer; at the earliest, when this node
     /// became the leader.
-    #[must_use]
     pub fn last_contacts<'a>(
         &self,
         nodes: impl Iterator<Item = BrokerId>,
@@ -121,14 +119,12 @@ impl Followers {
     }
 
     /// Returns true if a node without a vote follows, and had everything a moment ago.
-    #[must_use]
     pub fn has_caught_up(&self, observer: u64, now: Duration) -> bool {
         let caught_up = self.observers.get(&observer).and_then(|seen| seen.caught_up);
         caught_up.is_some_and(|caught_up| now.saturating_sub(caught_up.monotonic) < CAUGHT_UP_WITHIN)
     }
 
     /// Returns the number in Raft with which the directory of a new voter follows; `None` if it does not follow.
-    #[must_use]
     pub fn number_of(&self, new: &Voter) -> Option<u64> {
         let is_same = |seen: &&SeenObserver| (seen.observer.node, seen.observer.directory) == (new.node, new.directory);
         // An earlier disk of the node may have had the same id.
@@ -136,13 +132,11 @@ impl Followers {
     }
 
     /// Returns the levels of features that a node without a vote supports, if it follows.
-    #[must_use]
     pub fn levels_of(&self, observer: u64) -> Option<&SupportedLevels> {
         self.observers.get(&observer).map(|seen| &seen.observer.levels)
     }
 
     /// Returns the nodes that ask for a vote and have caught up.
-    #[must_use]
     pub fn candidates(&self, now: Duration) -> Vec<Observer> {
         let asking = self.observers.values().filter(|seen| seen.observer.joins);
         asking.filter(|seen| self.has_caught_up(seen.observer.id, now)).map(|seen| seen.observer.clone()).collect()
@@ -150,7 +144,6 @@ impl Followers {
 
     /// Returns when a voter was last heard of, and when it last had everything, in milliseconds since the Unix epoch;
     /// -1 for never.
-    #[must_use]
     pub fn times_of(&self, voter: u64) -> (i64, i64) {
         let seen = self.voters.get(&voter);
         let wall_ms = |moment: Option<Moment>| moment.map_or(-1, |moment| moment.wall_ms);
@@ -158,7 +151,6 @@ impl Followers {
     }
 
     /// Returns the nodes without a vote, except `voters`: they may have asked before they became voters.
-    #[must_use]
     pub fn observers(&self, voters: &[u64]) -> Vec<Follower> {
         let others = self.observers.values().filter(|seen| !voters.contains(&seen.observer.id));
         let follower = |seen: &SeenObserver| Follower {

@@ -37,7 +37,6 @@ const _: () = assert!(BROKER_EPOCHS_SKIPPED >= 2 * ROLLBACK_EPOCHS_MIN as i64);
 
 /// Returns what to do about a node that has committed changes which the active controller lacks. `data_dir` is its data
 /// directory. Nodes of both histories may give this advice, so it says how to choose.
-#[must_use]
 pub fn advice_for_two_histories(data_dir: &str) -> String {
     format!(
         "This node has committed metadata changes that the active controller lacks, and may hold the only copy of them \
@@ -52,7 +51,6 @@ pub fn advice_for_two_histories(data_dir: &str) -> String {
 
 /// Returns true if the quorum of which `own` is a voter has been replaced by that of `other`, which has the same cluster ID. Only a
 /// recovery or a restore skips so many entries and keeps no voter.
-#[must_use]
 pub fn is_superseded(own: &QuorumView, other: &QuorumView) -> bool {
     let is_own = |voter: &Voter| own.voters.iter().any(|known| known.id == voter.id);
     let is_far_ahead =
@@ -109,7 +107,6 @@ impl Remains {
     ///
     /// Every broker has to register again: the metadata may have forgotten to which of its cores a partition has moved.
     /// So its number of shards changes, too, and its next start empties all journals.
-    #[must_use]
     pub fn with_one_voter(&self, node: BrokerId, directory: Uuid) -> (SnapshotFile, HardState) {
         let id = voter_id(directory);
         let mut image = self.image.clone();

@@ -35,7 +35,6 @@ fn count_racks<'a>(ids: impl Iterator<Item = BrokerId>, rack_of: impl Fn(BrokerI
 
 impl RackSettings {
     /// Returns the settings in a node's file.
-    #[must_use]
     pub fn of_node(config: &BrokerConfig) -> Self {
         let min = usize::try_from(config.integer(MIN_RACKS)).unwrap_or(1);
         Self { min, cap: None, keeps: config.flag(DynamicValues::default(), KEEP_RACKS) }
@@ -56,13 +55,11 @@ impl RackSettings {
     }
 
     /// Returns the cluster's `coreline.min.insync.racks.cap`.
-    #[must_use]
     pub fn cap_of(image: &ClusterImage) -> Option<usize> {
         image.broker_configs.get(&None)?.get(MIN_RACKS_CAP)?.trim().parse().ok()
     }
 
     /// Returns the number of racks that must be in sync now.
-    #[must_use]
     pub fn effective(self) -> usize {
         self.cap.map_or(self.min, |cap| cap.min(self.min))
     }

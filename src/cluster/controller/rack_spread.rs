@@ -21,13 +21,11 @@ impl RackSpread {
     }
 
     /// Returns the rack that a broker counts in.
-    #[must_use]
     pub fn rack(self, of_broker: Option<&str>) -> Option<&str> {
         of_broker.filter(|_| self.racks > 1)
     }
 
     /// Returns true for a broker that lacks a rack, while the others are in several.
-    #[must_use]
     pub const fn is_outside(self, of_broker: Option<&str>) -> bool {
         self.racks > 1 && of_broker.is_none()
     }

@@ -43,7 +43,6 @@ pub struct Replayed {
 }
 
 /// Encodes a group, padded to a multiple of 4096 bytes.
-#[must_use]
 pub fn encode_group(sequence: u64, entries: &[Entry], hard_state: Option<&HardState>) -> Bytes {
     let mut b = BytesMut::with_capacity(BLOCK);
     b.put_u32(GROUP_MAGIC);
@@ -69,28 +68,24 @@ pub fn encode_group(sequence: u64, entries: &[Entry], hard_state: Option<&HardSt
 }
 
 /// Returns the name of the log file after the snapshot with this index; 0 stands for no snapshot.
-#[must_use]
 pub fn log_name(snapshot: u64) -> String {
     format!("log-{snapshot:020}")
 }
 
 /// Returns true for the name of a log file. An older version allowed a topic with the name of the directory: its
 /// `log-start-offset-checkpoint` is none.
-#[must_use]
 pub fn is_log_name(name: &str) -> bool {
     name.strip_prefix("log-").is_some_and(|n| n.len() == 20 && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
 /// Returns true if one of these files, of the directory `__cluster_metadata-0`, belongs to a metadata log of Coreline.
 /// Apache Kafka has a directory of the same name.
-#[must_use]
 pub fn has_log(names: &[String]) -> bool {
     names.iter().any(|name| name == "snapshot" || is_log_name(name))
 }
 
 /// Returns the log of a new data directory: `records` as the first entry, written by the node with this Raft id. The
 /// node commits the entry when it starts.
-#[must_use]
 pub fn first_log(raft_id: u64, records: Bytes) -> Bytes {
     let mut entry = Entry::default();
     (entry.index, entry.term, entry.data) = (1, 1, records);
@@ -98,7 +93,6 @@ pub fn first_log(raft_id: u64, records: Bytes) -> Bytes {
 }
 
 /// Returns the log of a new data directory that begins with a snapshot.
-#[must_use]
 pub fn log_after(snapshot: &SnapshotFile) -> Bytes {
     encode_group(1, &[], Some(&HardState { term: snapshot.term, commit: snapshot.index, ..HardState::default() }))
 }
@@ -144,7 +138,6 @@ pub(super) fn read_groups(
 
 /// Returns the offset of the first intact group after those of `found`, if there is one. A group is only written after
 /// the previous one was flushed, so the bytes in between are damaged, not torn.
-#[must_use]
 pub fn group_after(file: &Bytes, found: &Replayed) -> Option<u64> {
     next_group(file, found).map(|(at, _)| at)
 }
@@ -197,7 +190,6 @@ pub struct SnapshotFile {
 }
 
 /// Encodes a snapshot file.
-#[must_use]
 pub fn encode_snapshot(snapshot: &SnapshotFile) -> Bytes {
     let mut b = BytesMut::new();
     b.put_u32(SNAPSHOT_MAGIC);

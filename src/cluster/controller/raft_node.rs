@@ -265,49 +265,41 @@ impl RaftNode {
     }
 
     /// Returns true if this voter is the leader.
-    #[must_use]
     pub fn leads(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
     /// Returns true if this node is the leader and has applied all that earlier leaders have committed.
-    #[must_use]
     pub fn may_decide(&self) -> bool {
         self.leads() && self.raw.raft.apply_to_current_term()
     }
 
     /// Returns the voters after the last applied entry.
-    #[must_use]
     pub fn voters(&self) -> &[u64] {
         &self.members.voters
     }
 
     /// Returns true if this node is a voter after the last applied entry. One that is being removed still is.
-    #[must_use]
     pub fn is_voter(&self) -> bool {
         self.members.voters.iter().chain(&self.members.voters_outgoing).any(|id| *id == self.options.id)
     }
 
     /// Returns true if this node decides alone.
-    #[must_use]
     pub fn is_sole_voter(&self) -> bool {
         self.members.voters == [self.options.id] && self.members.voters_outgoing.is_empty()
     }
 
     /// Returns true if this node has a snapshot. Without one it cannot tell others who the first voters were.
-    #[must_use]
     pub fn has_snapshot(&self) -> bool {
         self.raw.store().snapshot.index > 0
     }
 
     /// Returns true while a change of the voters is not complete.
-    #[must_use]
     pub fn is_changing_voters(&self) -> bool {
         !self.members.voters_outgoing.is_empty() || self.raw.raft.has_pending_conf()
     }
 
     /// Returns what this leader knows of the voters; nothing if it is not the leader.
-    #[must_use]
     pub fn progress(&self) -> Vec<VoterProgress> {
         if !self.leads() {
             return Vec::new();
@@ -320,45 +312,38 @@ impl RaftNode {
     }
 
     /// Returns the index of the last entry that is known to be committed.
-    #[must_use]
     pub fn committed(&self) -> u64 {
         self.raw.raft.raft_log.committed
     }
 
     /// Returns the id of this node.
-    #[must_use]
     pub fn id(&self) -> u64 {
         self.options.id
     }
 
     /// Returns the leader, if known.
-    #[must_use]
     pub fn leader(&self) -> Option<u64> {
         Some(self.raw.raft.leader_id).filter(|id| *id != 0)
     }
 
     /// Returns true if this node leads, or gets the messages of the one that does. A node without a vote gets none, nor
     /// does a voter that the leader cannot reach.
-    #[must_use]
     pub fn is_led(&self) -> bool {
         self.leads() || self.leader().is_some() && !self.has_asked
     }
 
     /// Returns the current term of this voter.
-    #[must_use]
     pub fn term(&self) -> u64 {
         self.raw.raft.term
     }
 
     /// Returns the index of the last entry passed to the caller in an effect.
-    #[must_use]
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
     /// Returns the index, the term and the records of each committed entry after `index`, whether it is on this node's
     /// disk or not. Returns nothing if a snapshot has replaced some of them.
-    #[must_use]
     pub fn committed_after(&self, index: u64) -> Vec<(u64, u64, Bytes)> {
         let log = self.raw.store();
         let with_records = |entry: &Entry| match entry.entry_type {
@@ -452,7 +437,6 @@ impl RaftNode {
     /// or a snapshot. `None` if there is nothing new, if this node is not the leader, or if the observer has nothing
     /// and this node no snapshot: [compact](Self::compact) the log first, because it does not tell who the first voters
     /// were.
-    #[must_use]
     pub fn message_for_observer(&self, observer: u64, next: u64) -> Option<Message> {
         let commit = self.committed();
         if !self.leads() || next > commit {
@@ -479,7 +463,6 @@ impl RaftNode {
 
     /// Returns a snapshot at the last applied entry, without records: the caller adds the state of this moment. `None`
     /// while a change of the voters is not complete, which a snapshot cannot say, or the leader's snapshot is not applied.
-    #[must_use]
     pub fn begin_snapshot(&self) -> Option<SnapshotFile> {
         let (index, voters) = (self.applied, self.members.voters.clone());
         let term = self.raw.store().term(index).ok()?;

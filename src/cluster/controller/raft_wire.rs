@@ -31,7 +31,6 @@ pub(super) fn decode_entry(d: &mut Decoder) -> Result<Entry, DecodeError> {
 
 /// Encodes a change of the voters and the records that belong to it, for the context of a Raft entry. Raft keeps the change
 /// in the entry's data, too, as protobuf, which is not read.
-#[must_use]
 pub(super) fn encode_voter_change(change: &VoterChange, records: &[u8]) -> Bytes {
     let mut b = BytesMut::new();
     for ids in [&change.add, &change.remove] {
@@ -73,7 +72,6 @@ pub fn entry_records(entry: &Entry) -> Result<Bytes, DecodeError> {
 }
 
 /// Encodes a message to another voter.
-#[must_use]
 pub fn encode_message(m: &Message) -> Bytes {
     let (mut b, snapshot) = encode_without_snapshot(m);
     b.put_slice(&snapshot);

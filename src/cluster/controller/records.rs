@@ -533,7 +533,6 @@ fn decode_partition(d: &mut Decoder, version: u8) -> Result<PartitionImage, Deco
 }
 
 /// Encodes records one after the other: the contents of a Raft entry or a snapshot.
-#[must_use]
 pub fn encode_records<'a>(records: impl IntoIterator<Item = &'a MetadataRecord>) -> Bytes {
     let mut b = BytesMut::new();
     for record in records {
@@ -544,7 +543,6 @@ pub fn encode_records<'a>(records: impl IntoIterator<Item = &'a MetadataRecord>)
 
 /// Encodes the records that build an image: the same bytes as those of [`ClusterImage::to_records`], but without a copy
 /// of all partitions. There may be a million.
-#[must_use]
 pub fn encode_image(image: &ClusterImage) -> Bytes {
     // Enough for three replicas. New memory is slow, and a buffer that grows would use twice as much of it.
     const PARTITION_BYTES: usize = 64;

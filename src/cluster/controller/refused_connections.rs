@@ -26,7 +26,6 @@ impl Refusals {
     }
 
     /// Returns true if the process with this epoch has accepted a connection.
-    #[must_use]
     pub fn has_accepted(&self, epoch: i64) -> bool {
         self.accepted == Some(epoch)
     }

@@ -32,7 +32,6 @@ pub struct Candidate<'a> {
 }
 
 /// Returns the brokers of a cluster that may get replicas, ordered by id. One in maintenance counts as fenced.
-#[must_use]
 pub fn candidates(image: &ClusterImage) -> Vec<Candidate<'_>> {
     let brokers = image.brokers.iter().filter(|(id, _)| !image.balancing.is_leaving(**id));
     let candidates = brokers.map(|(id, broker)| {

@@ -44,7 +44,6 @@ impl TopicImage {
     }
 
     /// Returns true if another state of the topic has the same partitions, on the same brokers and cores.
-    #[must_use]
     pub fn is_placed_as(&self, other: &Self) -> bool {
         let shares_index =
             self.by_core.0.as_ref().zip(other.by_core.0.as_ref()).is_some_and(|(a, b)| Arc::ptr_eq(a, b));

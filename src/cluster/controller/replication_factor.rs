@@ -27,7 +27,6 @@ pub struct ReplicaChooser<'a> {
 
 impl<'a> ReplicaChooser<'a> {
     /// Creates a chooser for a topic whose partitions have these replicas. Only brokers that are not fenced get more.
-    #[must_use]
     pub fn new<'p>(brokers: &[Candidate<'a>], partitions: impl IntoIterator<Item = &'p [BrokerId]>) -> Self {
         let serving = brokers.iter().filter(|broker| !broker.fenced);
         let racks = serving.map(|broker| (broker.id, broker.rack)).collect();
@@ -45,7 +44,6 @@ impl<'a> ReplicaChooser<'a> {
 
     /// Returns the replicas of a partition with this replication factor, the preferred leader first. There are fewer if
     /// not enough brokers serve.
-    #[must_use]
     pub fn choose(&mut self, partition: &[BrokerId], factor: usize) -> Vec<BrokerId> {
         let mut chosen = partition.to_vec();
         while chosen.len() < factor

@@ -91,19 +91,16 @@ impl Salvage {
 
     /// Returns the error of the first readable entry that this version cannot decode. Its checksum is correct, so a
     /// newer version has written it.
-    #[must_use]
     pub fn undecodable(&self) -> Option<DecodeError> {
         self.log.entries.iter().find_map(|entry| entry_records(entry).and_then(decode_records).err())
     }
 
     /// Returns true if changes are lost, and not only a vote or the mark of an orderly stop.
-    #[must_use]
     pub fn has_lost_changes(&self) -> bool {
         self.is_missing || !self.lost.is_empty() || self.lost_at_end > 0
     }
 
     /// Describes the lost entries, for messages.
-    #[must_use]
     pub fn lost_in_words(&self) -> String {
         if self.is_missing {
             return "all changes since the snapshot".to_owned();
@@ -120,7 +117,6 @@ impl Salvage {
     }
 
     /// Returns the image that the readable entries build.
-    #[must_use]
     pub fn image(&self, snapshot: Option<&SnapshotFile>) -> ClusterImage {
         let records = |bytes: &Bytes| decode_records(bytes.clone()).unwrap_or_default();
         let mut image =
@@ -193,7 +189,6 @@ impl Salvage {
 
 /// Returns the node ids of other brokers that have followed this metadata. They may know what is lost here, and would take
 /// a salvaged log for a continuation of what they have. `own` is the id of the node itself, if it is known.
-#[must_use]
 pub fn followers(image: &ClusterImage, own: Option<BrokerId>) -> Vec<BrokerId> {
     let members = image.brokers.iter().filter(|(_, broker)| broker.member.is_some()).map(|(id, _)| *id);
     let others: Vec<BrokerId> = members.filter(|id| Some(*id) != own).collect();
@@ -203,7 +198,6 @@ pub fn followers(image: &ClusterImage, own: Option<BrokerId>) -> Vec<BrokerId> {
 
 /// Returns the image of a snapshot and its log, as far as they are readable. The image is good for names in messages,
 /// not for running a node.
-#[must_use]
 pub fn readable_image(snapshot: Option<Bytes>, log: &Bytes) -> ClusterImage {
     let snapshot = snapshot.and_then(|bytes| decode_snapshot(bytes).ok());
     let salvage = Salvage::read(snapshot.as_ref(), Some(log));

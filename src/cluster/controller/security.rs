@@ -276,7 +276,6 @@ impl SecurityImage {
     }
 
     /// Returns the changes that build this part from an empty one.
-    #[must_use]
     pub fn to_changes(&self) -> Vec<SecurityChange> {
         let acls = self.acls.iter().map(|acl| SecurityChange::Acl { acl: acl.clone(), exists: true });
         let scram = self.scram.iter().map(|((user, hash), credential)| SecurityChange::Scram {

@@ -32,13 +32,11 @@ pub const SPREADING: &str = "coreline.max.cores.spreading";
 type Settings = BTreeMap<String, String>;
 
 /// Returns the limit of a topic with these settings of its own, which is at least 1.
-#[must_use]
 pub fn limit(own: &Settings) -> Option<usize> {
     own.get(MAX_CORES)?.trim().parse().ok().filter(|limit| *limit > 0)
 }
 
 /// Returns false if a topic with these settings may be on any cores.
-#[must_use]
 pub fn has_rules(own: &Settings) -> bool {
     own.contains_key(MAX_CORES) || own.contains_key(SPREADING)
 }
@@ -121,7 +119,6 @@ impl TopicCores {
     }
 
     /// Counts the replicas of a broker.
-    #[must_use]
     pub fn of(image: &ClusterImage, topic: &TopicImage, broker: BrokerId) -> Self {
         let mut own = Self::without_replicas(image, topic, broker);
         topic.partitions.iter().filter(|p| p.is_on(broker)).for_each(|p| own.add(p.slot_on(broker)));
@@ -129,7 +126,6 @@ impl TopicCores {
     }
 
     /// Counts the replicas of each broker that has some.
-    #[must_use]
     pub fn of_all(image: &ClusterImage, topic: &TopicImage) -> BTreeMap<BrokerId, Self> {
         let mut all = BTreeMap::new();
         for partition in &topic.partitions {
@@ -156,19 +152,16 @@ impl TopicCores {
     }
 
     /// Returns the number of cores that the replicas could use without a limit.
-    #[must_use]
     pub fn widest(&self) -> usize {
         self.counts.len().min(self.counts.iter().map(|count| *count as usize).sum())
     }
 
     /// Returns true if no replica has to move.
-    #[must_use]
     pub fn is_settled(&self) -> bool {
         if self.spreads { is_spread(&self.counts, self.limit) } else { self.in_use().count() <= self.limit }
     }
 
     /// Returns false if moving a replica would take the topic to more cores than its limit allows.
-    #[must_use]
     pub fn allows(&self, from: u16, to: u16) -> bool {
         self.counts[self.core(to)] > 0 || self.counts[self.core(from)] == 1 || self.in_use().count() < self.limit
     }

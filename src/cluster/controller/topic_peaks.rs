@@ -76,7 +76,6 @@ impl TopicPeaks {
 
     /// Returns the time that the peak of a topic covers. The time before it became busy does not count: it may not have existed,
     /// or have been on other brokers.
-    #[must_use]
     pub fn measured(&self, topic: TopicId) -> Duration {
         let known = self.peaks.get(&topic).map_or(Duration::ZERO, |(_, since)| self.age.saturating_sub(*since));
         known.min(self.measured[0] + self.measured[1])

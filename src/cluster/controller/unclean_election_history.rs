@@ -18,7 +18,6 @@ use super::records::MetadataRecord;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 
 /// Returns true if a broker must not remove committed records of a partition. The newest of them is of `epoch`.
-#[must_use]
 pub fn is_protected(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
     // A replica that is being added may have files from an earlier assignment, of which the metadata say nothing.
     let is_recorded = are_recorded(image) && !partition.adding.contains(&broker);
@@ -26,7 +25,6 @@ pub fn is_protected(image: &ClusterImage, partition: &PartitionImage, broker: Br
 }
 
 /// Returns true if the cluster has the feature level from which unclean elections are recorded.
-#[must_use]
 pub fn are_recorded(image: &ClusterImage) -> bool {
     image.features.level(REPLICATION_VERSION) >= 1
 }

@@ -35,7 +35,6 @@ pub type Voters = BTreeMap<u64, Voter>;
 const DIRECTORIES_FROM: u64 = 1 << 63;
 
 /// Returns the number in Raft of a data directory.
-#[must_use]
 pub fn voter_id(directory: Uuid) -> u64 {
     let (high, low) = directory.as_u64_pair();
     mix(high ^ mix(low)) | DIRECTORIES_FROM
@@ -46,13 +45,11 @@ pub fn voter_id(directory: Uuid) -> u64 {
 ///
 /// # Panics
 /// If the node id is negative.
-#[must_use]
 pub fn first_voter_id(node: BrokerId) -> u64 {
     u64::try_from(node.0).expect("a node id is not negative") + 1
 }
 
 /// Parses the id of a directory as `meta.properties` has it: 22 characters of base64.
-#[must_use]
 pub fn parse_directory_id(text: &str) -> Option<Uuid> {
     partition_metadata::decode_id(text).map(|id| id.0)
 }

@@ -14,7 +14,6 @@ const ALL_PAIRS_MAX: usize = 16;
 
 /// Returns the home disks of each core. `cores` and `disks` hold the NUMA node of each, if it is known. Every core has a disk,
 /// and every disk a core. They are on the same NUMA node as far as the disks then still get equal numbers of cores.
-#[must_use]
 pub fn homes(cores: &[Option<u32>], disks: &[Option<u32>]) -> Vec<Vec<u16>> {
     let all = || (0..).zip(disks).map(|(disk, _)| disk);
     if cores.len() * disks.len() <= ALL_PAIRS_MAX {
@@ -68,7 +67,6 @@ pub struct Candidate {
 
 /// Returns the disk for a new replica: the one with the fewest replicas for its free space, where the busiest disk counts twice.
 /// A home disk is preferred unless its share of free space is less than half of the best one.
-#[must_use]
 pub fn choose(candidates: &[Candidate]) -> Option<u16> {
     let free_share = |disk: &Candidate| disk.free_bytes as f64 / disk.size_bytes.max(1) as f64;
     let best_share = candidates.iter().filter(|disk| !disk.is_last_resort).map(free_share).fold(0.0, f64::max);

@@ -75,13 +75,11 @@ impl From<bytes::TryGetError> for PlacementError {
 }
 
 /// Returns the name of the file with this number.
-#[must_use]
 pub fn file_name(number: u64) -> String {
     format!("{number:020}")
 }
 
 /// Returns the number of a file; `None` for any other name, such as that of a temporary file.
-#[must_use]
 pub fn parse_file_name(name: &str) -> Option<u64> {
     name.parse().ok().filter(|number| file_name(*number) == name)
 }
@@ -99,7 +97,6 @@ impl Encoder {
     ///
     /// # Panics
     /// If there are more than 65,535 disks, or a path is longer than that.
-    #[must_use]
     pub fn new(number: u64, disks: &[KnownDisk]) -> Self {
         let mut bytes = MAGIC.to_vec();
         bytes.put_u16(VERSION);
@@ -133,7 +130,6 @@ impl Encoder {
     }
 
     /// Returns the file.
-    #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         let checksum = crc32c::crc32c(&self.bytes[COVERED_FROM..]);
         self.bytes[CHECKSUM_AT..COVERED_FROM].copy_from_slice(&checksum.to_be_bytes());
@@ -187,7 +183,6 @@ impl PlacementFile {
 
     /// Combines files. The disks are those of the newest file. A disk is forgotten only when it has no replica, so a
     /// partition whose newest entry names another one has left the node.
-    #[must_use]
     pub fn merge(files: Vec<Self>) -> Self {
         const FORGOTTEN: u16 = u16::MAX;
         let Some(newest) = files.iter().max_by_key(|file| file.number) else { return Self::default() };

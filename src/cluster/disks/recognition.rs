@@ -88,7 +88,6 @@ pub fn recognize(configured: &[(String, Found)], known: &[KnownDisk]) -> Result<
 }
 
 /// Returns the refusal of two directories with the same id.
-#[must_use]
 pub fn same_directory(one: &str, other: &str) -> String {
     format!(
         "the log directories {one} and {other} have the same directory.id: they are the same directory, or one is a copy \

@@ -26,7 +26,6 @@ const STAYS: Duration = Duration::from_secs(2);
 const CHECKED_EVERY: Duration = Duration::from_millis(250);
 
 /// Returns true if a replica that has just caught up with `taken` bytes may soon be far behind again.
-#[must_use]
 pub fn is_busy(taken: u64, part: u64) -> bool {
     taken > lag_bytes_max(part) / 4
 }

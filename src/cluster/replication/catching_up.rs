@@ -39,7 +39,6 @@ pub enum Urgency {
 
 /// Returns how many bytes of a partition a follower may lack before it needs the connection for those that are far
 /// behind. `part` is `replica.fetch.max.bytes`: what an answer has of one partition.
-#[must_use]
 pub fn lag_bytes_max(part: u64) -> u64 {
     part.max(PART_BYTES_MIN).saturating_mul(8)
 }
@@ -47,7 +46,6 @@ pub fn lag_bytes_max(part: u64) -> u64 {
 /// Returns true if a follower that is far behind in a partition, or was before the last answer, still is. The limit is
 /// less than [`lag_bytes_max`], so that a busy partition does not go back and forth. Throttled partitions count as far
 /// behind until nothing is left, because nobody limits what the other connection brings.
-#[must_use]
 pub fn is_behind(lag_bytes: u64, part: u64, is_throttled: bool) -> bool {
     lag_bytes > if is_throttled { 0 } else { part.max(PART_BYTES_MIN) }
 }
@@ -96,13 +94,11 @@ pub struct CatchingUp {
 
 impl CatchingUp {
     /// Returns true if there are no partitions.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
     /// Returns true if producers wait for this follower.
-    #[must_use]
     pub fn is_in_sync(&self) -> bool {
         // No leader throttles these, so they come first.
         let first = |set: &BTreeSet<Turn>| set.first().map(|(_, urgency, _)| *urgency);
@@ -110,7 +106,6 @@ impl CatchingUp {
     }
 
     /// Returns true if the balancer's rate applies: it moves all these partitions, and the follower outruns their growth.
-    #[must_use]
     pub fn is_paced(&self) -> bool {
         let is_paced = |(_, urgency, _): &Turn| *urgency == Urgency::Paced;
         let are_paced = |set: &BTreeSet<Turn>| set.iter().all(is_paced);
@@ -118,7 +113,6 @@ impl CatchingUp {
     }
 
     /// Returns true if a throttle or the balancer's rate applies to a partition that the leader is asked for.
-    #[must_use]
     pub fn is_limited(&self) -> bool {
         self.is_paced() || self.asked.iter().any(|(is_held, _, id)| *is_held || self.partitions[id].is_throttled)
     }

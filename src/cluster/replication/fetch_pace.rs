@@ -82,13 +82,11 @@ pub struct FetchPace {
 
 impl FetchPace {
     /// Creates the pace of a new connection.
-    #[must_use]
     pub fn new(streams: bool, bytes_max: usize) -> Self {
         Self { streams, bytes_max, ..Self::default() }
     }
 
     /// Creates the pace of a new connection for backlogs. `part` is `replica.fetch.max.bytes`.
-    #[must_use]
     pub fn for_backlog(bytes_max: usize, part: usize) -> Self {
         let mut pace = Self { backlog_part: Some(part), ..Self::new(true, bytes_max) };
         // The leader is known to have at least this many responses.
@@ -97,13 +95,11 @@ impl FetchPace {
     }
 
     /// Returns true if the leader sends records without waiting for the acknowledgement of earlier ones.
-    #[must_use]
     pub const fn streams(&self) -> bool {
         self.streams
     }
 
     /// Returns the request that is due, if one is. `has_changes`: the leader lacks new positions.
-    #[must_use]
     pub fn due(&self, now: InProgress, has_changes: bool) -> Option<Wanted> {
         let has_room =
             |times: usize| self.streams && now.commits < times * COMMITS_MAX && now.bytes < times * self.bytes_max;
@@ -158,7 +154,6 @@ impl FetchPace {
     }
 
     /// Returns the size of the responses to ask for. The 2 that may still arrive must leave room for light records.
-    #[must_use]
     pub fn response_bytes(&self) -> usize {
         if let Some(part) = self.backlog_part {
             return part.clamp(2 * self.bytes_max / BACKLOG_REQUESTS_MAX, self.bytes_max);

@@ -41,13 +41,11 @@ pub struct Following {
 
 impl Following {
     /// Returns true if nothing is fetched.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
     /// Returns the position in a partition, if it is fetched.
-    #[must_use]
     pub fn get(&self, id: PartitionId) -> Option<LogEnd> {
         self.partitions.get(&id).copied()
     }
@@ -69,7 +67,6 @@ impl Following {
     }
 
     /// Returns true if the leader does not know all positions.
-    #[must_use]
     pub fn has_changes(&self) -> bool {
         !self.changed.is_empty()
     }

@@ -85,7 +85,6 @@ pub struct Leading {
 impl Leading {
     /// Creates the state of a partition whose leader epoch has just begun. `end` is the end of the leader's log, or -1
     /// if the log is not loaded.
-    #[must_use]
     pub fn new(id: PartitionId, partition: &PartitionImage, rule: InSyncRule, end: i64, now: Duration) -> Self {
         let mut leading = Self {
             id,
@@ -109,7 +108,6 @@ impl Leading {
     }
 
     /// Returns the leader epoch.
-    #[must_use]
     pub const fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
@@ -203,20 +201,17 @@ impl Leading {
     }
 
     /// Returns true if a follower may lead next.
-    #[must_use]
     pub fn may_lead(&self, id: BrokerId) -> bool {
         self.next_leaders().any(|follower| follower.id == id)
     }
 
     /// Returns the offset before which all followers that may lead next have deleted the records.
-    #[must_use]
     pub fn low_watermark(&self) -> i64 {
         self.next_leaders().map(|follower| follower.log_start).min().unwrap_or(i64::MAX)
     }
 
     /// Returns the offset from which on all in-sync followers have the records; `i64::MAX` while that is not known. It may
     /// be after the leader's log start: the last leader may have ended before it had told all of a deletion.
-    #[must_use]
     pub fn followers_begin(&self) -> i64 {
         let begins = self.in_sync().map(|follower| if follower.log_start < 0 { i64::MAX } else { follower.log_start });
         begins.max().unwrap_or(i64::MAX)

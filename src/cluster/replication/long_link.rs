@@ -31,7 +31,6 @@ pub struct Link {
 
 impl Link {
     /// Returns true if the next round is a probe. A link that is known to be short needs none.
-    #[must_use]
     pub fn needs_probe(&self) -> bool {
         self.rounds % PROBED_EVERY == FIRST_PROBE && self.shortest >= Some(LONG_FROM)
     }
@@ -44,13 +43,11 @@ impl Link {
     }
 
     /// Returns the round trip; zero before the first probe, and if the link is short.
-    #[must_use]
     pub fn round_trip(&self) -> Duration {
         self.shortest.filter(|shortest| self.rounds > FIRST_PROBE && *shortest >= LONG_FROM).unwrap_or_default()
     }
 
     /// As [`Self::requests`], and enough on a short link, too, that the leader reads while the follower writes.
-    #[must_use]
     pub fn streamed_requests(&self, bytes: usize, bytes_max: usize) -> usize {
         // The size of the leader's batches is not known before the first response.
         let streamed = if self.rounds == 0 { 1 } else { self.fitting(bytes, bytes_max).min(STREAMED) };
@@ -63,7 +60,6 @@ impl Link {
 
     /// Returns how many requests for `bytes` each the next round has. Their responses stay within twice `bytes_max`, which is
     /// the [share of this connection](super::response_size::of_follower).
-    #[must_use]
     pub fn requests(&self, bytes: usize, bytes_max: usize) -> usize {
         let fitting = self.fitting(bytes, bytes_max);
         let filling = usize::try_from(self.round_trip().as_micros() / TIME_PER_REQUEST.as_micros());

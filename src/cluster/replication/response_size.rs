@@ -8,13 +8,11 @@ const RESPONSE_BYTES_MIN: usize = 64 << 10;
 
 /// Returns the size of the responses that a follower asks for. It holds up to 3 for each connection: 1 whose records are
 /// being committed, and 2 that it has requested.
-#[must_use]
 pub fn of_follower(memory: usize, connections: usize, wanted: usize) -> usize {
     share(memory / 3, connections, wanted)
 }
 
 /// Returns the size of the responses that a leader sends. It reads the next one while one is being sent.
-#[must_use]
 pub fn of_leader(memory: usize, connections: usize, wanted: usize) -> usize {
     share(memory / 2, connections, wanted)
 }

@@ -49,7 +49,6 @@ impl Fetched {
 }
 
 /// Returns the number of the request after the one with this number. Only the first one of a session has number 0.
-#[must_use]
 pub fn number_after(number: i32) -> i32 {
     number.checked_add(1).unwrap_or(1)
 }
@@ -73,13 +72,11 @@ pub struct FetchSession {
 
 impl FetchSession {
     /// Creates a session that [streams](coreline_formats::protocol::replica_fetch::STREAMING) records, or one that does not.
-    #[must_use]
     pub fn new(streams: bool) -> Self {
         Self { streams, ..Self::default() }
     }
 
     /// Returns true if the follower has not acknowledged all records that it was sent.
-    #[must_use]
     pub const fn awaits_acknowledgement(&self) -> bool {
         self.unacknowledged > 0
     }
@@ -110,13 +107,11 @@ impl FetchSession {
     }
 
     /// Returns true if the follower has told a position in a partition, and has not dropped it since.
-    #[must_use]
     pub fn contains(&self, id: PartitionId) -> bool {
         self.partitions.contains_key(&id)
     }
 
     /// Returns true if the follower has the records of a partition up to `end`, or they were sent.
-    #[must_use]
     pub fn has_sent(&self, id: PartitionId, end: i64) -> bool {
         self.partitions.get(&id).is_some_and(|fetched| fetched.sent_end >= end)
     }

@@ -59,13 +59,11 @@ pub enum Relief {
 impl PlannedTruncation {
     /// Returns how a follower that may [truncate](Verdict::Truncate) frees its full disk. One that may still be elected
     /// never drops its log.
-    #[must_use]
     pub fn relief(&self, leader: LeaderLog, may_lead: bool) -> Option<Relief> {
         if self.to > leader.log_start { Some(Relief::FollowLogStart) } else { (!may_lead).then_some(Relief::DropLog) }
     }
 
     /// Returns what the follower `me` does.
-    #[must_use]
     pub fn judge(&self, leader: LeaderLog, image: &ClusterImage, partition: &PartitionImage, me: BrokerId) -> Verdict {
         if self.to.max(leader.log_start) >= self.high_watermark {
             return Verdict::Truncate;

@@ -53,7 +53,6 @@ impl Acknowledgements {
     }
 
     /// Returns since when the follower owes an acknowledgement, if it does.
-    #[must_use]
     pub const fn owed_since(&self) -> Option<Duration> {
         self.owed_since
     }
@@ -84,7 +83,6 @@ pub struct FollowerStandings {
 
 impl FollowerStandings {
     /// Creates the state of a core whose followers are all healthy.
-    #[must_use]
     pub fn new(thresholds: Thresholds) -> Self {
         Self { thresholds, own: Slowest::default(), records: BTreeMap::new() }
     }
@@ -96,7 +94,6 @@ impl FollowerStandings {
     }
 
     /// Returns true if the connection `of` of a follower is overdue, compared with `all` connections of this core.
-    #[must_use]
     pub fn is_overdue(
         &self,
         (follower, of): (BrokerId, Acknowledgements),
@@ -148,13 +145,11 @@ impl FollowerStandings {
 
     /// Returns true if a follower on probation has been out for as long as it may be. It then joins wherever it has all
     /// records. Producers still do not wait for it to get them, because it may be slow for good.
-    #[must_use]
     pub fn has_served(&self, follower: BrokerId, now: Duration) -> bool {
         self.records.get(&follower).is_some_and(|record| record.probation.is_served(now))
     }
 
     /// Returns true if nothing keeps a follower that has all records out of the ISR.
-    #[must_use]
     pub fn may_return(&self, process: Process, now: Duration) -> bool {
         match self.of(process, now) {
             Standing::Healthy => true,
@@ -173,7 +168,6 @@ impl FollowerStandings {
     }
 
     /// Returns the standing of a follower.
-    #[must_use]
     pub fn of(&self, (id, epoch): Process, now: Duration) -> Standing {
         match self.records.get(&id).filter(|record| record.epoch == epoch) {
             Some(record) if record.is_stalled => Standing::Stalled,

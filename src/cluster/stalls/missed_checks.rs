@@ -17,7 +17,6 @@ pub struct MissedChecks {
 
 impl MissedChecks {
     /// Creates the state before the first check.
-    #[must_use]
     pub const fn new(thresholds: Thresholds) -> Self {
         Self { thresholds, checked: None, last: None, missed: Duration::ZERO }
     }
@@ -29,7 +28,6 @@ impl MissedChecks {
     }
 
     /// Returns true if the last look found that the checking core has stopped.
-    #[must_use]
     pub fn has_stopped(&self) -> bool {
         self.missed >= self.thresholds.stopped() + self.thresholds.check_interval()
     }

@@ -93,7 +93,6 @@ pub struct SelfCheck {
 
 impl SelfCheck {
     /// Creates the state before the first check.
-    #[must_use]
     pub fn new(thresholds: Thresholds) -> Self {
         let (silences, episodes, silent) = (Vec::new(), VecDeque::new(), BTreeSet::new());
         let (unfinished, slowest, delays) = Default::default();
@@ -177,14 +176,12 @@ impl SelfCheck {
     }
 
     /// Returns true if a core does not respond although it runs.
-    #[must_use]
     pub fn is_busy(&self, core: u16) -> bool {
         let silence = &self.silences[usize::from(core)];
         silence.ran_until.is_some() && self.lasted(silence.stood()) < self.thresholds.stopped()
     }
 
     /// Returns a core because of which the node must exit, and for how long it has not responded.
-    #[must_use]
     pub fn dead_core(&self) -> Option<(u16, Duration)> {
         let core = self.find_core(|silence| {
             self.lasted(silence.stood()) >= self.thresholds.dead()
@@ -194,7 +191,6 @@ impl SelfCheck {
     }
 
     /// Returns true while a slow write is in progress.
-    #[must_use]
     pub fn is_waiting_for_disk(&self) -> bool {
         self.unfinished >= self.thresholds.slow()
     }

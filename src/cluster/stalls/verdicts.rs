@@ -30,7 +30,6 @@ const REPORT_CHECKS: u32 = 5;
 const DELAY_COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// Returns what remains of a symptom of a disk whose slowest write took `slowest`, if that of other nodes takes `usual`.
-#[must_use]
 pub fn compare_disk(symptom: Symptom, slowest: Duration, usual: Duration) -> Option<Symptom> {
     if symptom == Symptom::HungDisk && slowest / HUNG_FACTOR > usual {
         return Some(symptom);
@@ -97,7 +96,6 @@ pub struct Verdicts {
 
 impl Verdicts {
     /// Creates the state of a node that has become the active controller at `now`.
-    #[must_use]
     pub fn new(thresholds: Thresholds, now: Duration) -> Self {
         let (reports, delays, suspected, unresponsive, demoted, probations) = Default::default();
         let (since, judged, listens_since) = (now, now, now);
@@ -148,7 +146,6 @@ impl Verdicts {
     }
 
     /// Returns how long a slow write takes on the peers of a node; `None` while this controller is too new to know.
-    #[must_use]
     pub fn usual_write(&self, node: BrokerId, cluster: &impl Cluster, now: Duration) -> Option<Duration> {
         let slowest = |peer| self.reports.get(&peer).map_or(Duration::ZERO, |(report, _)| report.slowest_write);
         let times = cluster.peers_of(node).into_iter().map(|peer| slowest(peer).max(self.recurring_delay(peer)));
@@ -222,13 +219,11 @@ impl Verdicts {
     }
 
     /// Returns the nodes that are demoted, each with the cause.
-    #[must_use]
     pub const fn demoted(&self) -> &BTreeMap<BrokerId, Cause> {
         &self.demoted
     }
 
     /// Returns the standing of a node.
-    #[must_use]
     pub fn standing_of(&self, node: BrokerId, now: Duration) -> Standing {
         match self.demoted.get(&node) {
             Some(Cause::Reported(Symptom::SlowDisk)) => Standing::Slow,

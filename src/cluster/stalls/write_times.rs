@@ -30,7 +30,6 @@ impl WriteSample {
     }
 
     /// Returns the duration of the slowest write, finished or not.
-    #[must_use]
     pub fn slowest(self) -> Duration {
         self.unfinished.max(self.finished)
     }
@@ -46,7 +45,6 @@ pub struct TimedWrite<'a, C: Fn() -> Duration> {
 
 impl WriteTimes {
     /// Begins to measure a write.
-    #[must_use]
     pub fn begin<C: Fn() -> Duration>(&self, clock: C) -> TimedWrite<'_, C> {
         let begun = clock();
         self.begun.borrow_mut().push(begun);
@@ -54,7 +52,6 @@ impl WriteTimes {
     }
 
     /// Returns the age of the oldest unfinished write; zero if there is none.
-    #[must_use]
     pub fn unfinished(&self, now: Duration) -> Duration {
         self.begun.borrow().first().map_or(Duration::ZERO, |begun| now.saturating_sub(*begun))
     }

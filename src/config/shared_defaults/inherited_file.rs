@@ -19,7 +19,6 @@ const HEAD: &str = "# Taken over from the cluster. The broker's own settings tak
     # A line that begins with #+ counts, too, except in versions before 0.5.0.\n";
 
 /// Returns the text of the [`FILE`].
-#[must_use]
 pub fn encode(inherited: &BTreeMap<String, String>) -> String {
     inherited.iter().fold(HEAD.to_owned(), |text, (key, value)| {
         let mark = if Setting::of(key).is_some_and(Setting::protects_records) { "" } else { MARK };

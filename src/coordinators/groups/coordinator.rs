@@ -92,25 +92,21 @@ impl<'a> Context<'a> {
     }
 
     /// The settings of one group.
-    #[must_use]
     pub fn group_config(&self, group: &str) -> GroupConfig {
         self.group_configs.get(group).cloned().unwrap_or_default()
     }
 
     /// The session timeout and the heartbeat interval of a share group.
-    #[must_use]
     pub fn share_settings(&self, group: &str) -> SessionSettings {
         self.group_configs.get(group).and_then(|own| own.share).unwrap_or(self.config.share_sessions)
     }
 
     /// The effective settings of a Streams group.
-    #[must_use]
     pub fn streams_settings(&self, group: &str) -> &'a StreamsSettings {
         self.group_configs.get(group).and_then(|own| own.streams.as_ref()).unwrap_or(&self.config.streams)
     }
 
     /// `group.max.size`.
-    #[must_use]
     pub fn max_size(&self) -> usize {
         usize::try_from(self.config.max_size).unwrap_or(0)
     }
@@ -135,7 +131,6 @@ pub enum Group {
 
 impl Group {
     /// True if the group has no members.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_empty(),
@@ -144,7 +139,6 @@ impl Group {
     }
 
     /// Number of members.
-    #[must_use]
     pub fn members_len(&self) -> usize {
         match self {
             Self::Classic(group) => group.members().len(),
@@ -160,7 +154,6 @@ impl Group {
     }
 
     /// Kafka's name of the group's state.
-    #[must_use]
     pub fn state_name(&self) -> &'static str {
         match self {
             Self::Classic(group) => group.state().name(),
@@ -171,7 +164,6 @@ impl Group {
     }
 
     /// Kafka's name of the group's type, as sent to clients.
-    #[must_use]
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::Classic(_) => "classic",
@@ -182,7 +174,6 @@ impl Group {
     }
 
     /// The protocol type (`consumer`, `connect`, …); empty for a group that only has offsets.
-    #[must_use]
     pub fn protocol_type(&self) -> &str {
         match self {
             Self::Classic(group) => group.protocol_type().unwrap_or_default(),
@@ -193,7 +184,6 @@ impl Group {
     }
 
     /// True if a member is subscribed to the topic, and so needs its committed offsets.
-    #[must_use]
     pub fn is_subscribed(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
@@ -240,7 +230,6 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// A coordinator without groups. The seed must be unique: member ids are derived from it.
-    #[must_use]
     pub fn new(config: GroupsConfig, seed: u64) -> Self {
         Self {
             config,
@@ -266,7 +255,6 @@ impl Coordinator {
     }
 
     /// When the next [`Event::Tick`] is due, in monotonic milliseconds.
-    #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
         self.timers.next_deadline()
     }

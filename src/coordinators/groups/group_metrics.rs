@@ -43,7 +43,6 @@ pub struct GroupSurvey {
 impl Coordinator {
     /// Adds the groups after `after` to a survey, as many as fit in a short step. Returns the last of them, with which
     /// the next step begins, or `None` if there are no more.
-    #[must_use]
     pub fn survey(&self, after: Option<&str>, survey: &mut GroupSurvey) -> Option<Arc<str>> {
         let begin = after.map_or(Unbounded, Excluded);
         let mut work = 0;

@@ -47,7 +47,6 @@ impl Slot {
 
 impl Coordinator {
     /// Returns true if [`Self::step`] may take more than a few milliseconds for this event.
-    #[must_use]
     pub fn is_long_step(&self, now: Now, topics: &dyn Topics, event: &Event) -> bool {
         match event {
             Event::Request { client, request, .. } => {

@@ -27,13 +27,11 @@ pub struct GroupOffsets {
 
 impl GroupOffsets {
     /// True if the group has neither committed nor pending offsets.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.topics.is_empty() && self.pending.is_empty()
     }
 
     /// The committed offset of a partition.
-    #[must_use]
     pub fn get(&self, topic: &str, partition: i32) -> Option<&OffsetCommitValue> {
         self.topics.get(topic)?.get(&partition)
     }

@@ -46,13 +46,11 @@ impl GroupPositions {
 
 impl Coordinator {
     /// Returns the positions of one group; `None` if it does not exist.
-    #[must_use]
     pub fn positions_of(&self, group: &str) -> Option<GroupPositions> {
         self.groups.get_key_value(group).map(|(group, slot)| GroupPositions::of(group, slot))
     }
 
     /// Returns the positions of the groups after `after`, as many as fit in a short step, and none after the last group.
-    #[must_use]
     pub fn positions_after(&self, after: Option<&str>) -> Vec<GroupPositions> {
         let (mut found, mut work) = (Vec::new(), 0);
         for (group, slot) in self.groups.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded)) {

@@ -112,7 +112,6 @@ impl Key {
     }
 
     /// The group that the record belongs to.
-    #[must_use]
     pub fn group(&self) -> &Arc<str> {
         match self {
             Self::OffsetCommit { group, .. }
@@ -130,7 +129,6 @@ impl Key {
     }
 
     /// Kafka's name of the record.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::OffsetCommit { .. } => "OffsetCommit",
@@ -148,7 +146,6 @@ impl Key {
     }
 
     /// Encodes the key.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         match self {
             Self::OffsetCommit { group, topic, partition } => offset_commit_key(group, topic, *partition),
@@ -166,13 +163,11 @@ impl Key {
     }
 
     /// A record with this key and value.
-    #[must_use]
     pub fn with(&self, value: Bytes) -> Record {
         Record { key: self.encode(), value: Some(value) }
     }
 
     /// The tombstone for this key.
-    #[must_use]
     pub fn tombstone(&self) -> Record {
         Record { key: self.encode(), value: None }
     }
@@ -189,7 +184,6 @@ fn key_bytes(kind: i16, group: &str, second: Option<&str>) -> Bytes {
 }
 
 /// Encodes the key of a committed offset. Commits are frequent, so this avoids the allocations of a [`Key`].
-#[must_use]
 pub fn offset_commit_key(group: &str, topic: &str, partition: i32) -> Bytes {
     let mut buf = BytesMut::with_capacity(10 + group.len() + topic.len());
     buf.put_i16(1);
@@ -284,7 +278,6 @@ impl OffsetCommitValue {
     }
 
     /// Encodes version 1 if the client set a retention time, else version 4, like Kafka 4.2.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         // The exact size: then freezing the buffer does not copy it.
         let (len, has_id) = (self.metadata.len(), !self.topic_id.0.is_nil());
@@ -364,7 +357,6 @@ impl GroupMetadataValue {
     }
 
     /// Encodes version 3, like Kafka 4.2: the highest version that is not flexible.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(64 + 256 * self.members.len());
         buf.put_i16(3);

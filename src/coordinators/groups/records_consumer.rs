@@ -73,7 +73,6 @@ impl ConsumerGroupMetadataValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(17);
         buf.put_i16(0);
@@ -167,7 +166,6 @@ impl ConsumerGroupMemberMetadataValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(256);
         buf.put_i16(0);
@@ -211,7 +209,6 @@ impl ConsumerGroupTargetAssignmentMetadataValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(7);
         buf.put_i16(0);
@@ -239,7 +236,6 @@ impl ConsumerGroupTargetAssignmentMemberValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(64);
         buf.put_i16(0);
@@ -278,7 +274,6 @@ impl ConsumerGroupCurrentMemberAssignmentValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(96);
         buf.put_i16(0);
@@ -317,7 +312,6 @@ impl ConsumerGroupRegularExpressionValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(64);
         buf.put_i16(0);

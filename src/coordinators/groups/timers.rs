@@ -54,7 +54,6 @@ pub struct Deadline {
 
 impl Timers {
     /// Time of the first entry. It may turn out that no deadline is due then.
-    #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
         self.queue.peek().map(|Reverse((at, ..))| *at)
     }
@@ -101,7 +100,6 @@ impl Deadline {
     }
 
     /// True if the deadline is set.
-    #[must_use]
     pub fn is_set(&self) -> bool {
         self.deadline_ms.is_some()
     }

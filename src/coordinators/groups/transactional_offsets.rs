@@ -139,13 +139,11 @@ pub struct Ended {
 impl Ended {
     /// Describes the end by a marker that is reported when it is committed. `v2`: the marker has the epoch of the
     /// producer's next transaction.
-    #[must_use]
     pub fn by_marker(epoch: ProducerEpoch, v2: bool, commit: bool) -> Self {
         Self { before: i32::from(epoch.0) + i32::from(!v2), commit }
     }
 
     /// Describes the end by a marker that is read in log order: it ends all transactions before it.
-    #[must_use]
     pub const fn in_order(commit: bool) -> Self {
         Self { before: i32::MAX, commit }
     }

@@ -25,13 +25,11 @@ pub struct Lineage(Vec<EpochStart>);
 
 impl Lineage {
     /// Returns the newest epoch.
-    #[must_use]
     pub fn newest(&self) -> Option<LeaderEpoch> {
         self.0.last().map(|known| known.epoch)
     }
 
     /// Returns the epoch of a record that the share-partition has passed; `None` if that is too long ago.
-    #[must_use]
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.0.iter().rfind(|known| known.start <= offset).map(|known| known.epoch)
     }

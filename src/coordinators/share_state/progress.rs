@@ -68,7 +68,6 @@ pub struct Stored {
 
 impl Stored {
     /// Returns the value of its record.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(22 + self.snapshot.len());
         buf.put_i16(0);

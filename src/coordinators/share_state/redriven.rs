@@ -29,13 +29,11 @@ pub struct Redriven(BTreeMap<PartitionId, Vec<Range<Position>>>);
 
 impl Redriven {
     /// Returns the number of spans.
-    #[must_use]
     pub fn spans(&self) -> usize {
         self.0.values().map(Vec::len).sum()
     }
 
     /// Returns true if the letter at a position was redriven.
-    #[must_use]
     pub fn contains(&self, letters_in: PartitionId, position: Position) -> bool {
         let spans = self.0.get(&letters_in).map_or(&[][..], Vec::as_slice);
         spans.get(spans.partition_point(|span| span.end <= position)).is_some_and(|span| span.start <= position)

@@ -56,26 +56,22 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Creates the state of a share-partition that begins at `offset`.
-    #[must_use]
     pub fn at(offset: i64) -> Self {
         Self { end: offset, ..Self::default() }
     }
 
     /// Returns the share-partition start offset: all records before it are finished.
-    #[must_use]
     pub fn start(&self) -> i64 {
         self.unfinished.first().map_or(self.end, |range| range.first)
     }
 
     /// Returns the number of offsets before `log_end` that are not finished (KIP-1226).
-    #[must_use]
     pub fn lag(&self, log_end: i64) -> i64 {
         let unfinished: i64 = self.unfinished.iter().map(|range| range.last - range.first + 1).sum();
         unfinished.saturating_add((log_end - self.end).max(0))
     }
 
     /// Encodes the state.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(16 + 6 * self.unfinished.len());
         buf.put_i64(self.end);

@@ -96,7 +96,6 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// A coordinator without transactional ids.
-    #[must_use]
     pub fn new(config: TransactionsConfig, coordinator_epoch: i32) -> Self {
         Self { config, coordinator_epoch, entries: BTreeMap::new(), deadlines: Deadlines::new(), next_sweep_ms: None }
     }
@@ -143,7 +142,6 @@ impl Coordinator {
     /// Counts transactional ids by the name of their state, for metrics. There may be many, so one call counts only
     /// some of those after `after`. Returns the last of them, with which the next call begins, or `None` if there are
     /// no more.
-    #[must_use]
     pub fn count_states(&self, after: Option<&str>, counts: &mut BTreeMap<&'static str, u64>) -> Option<Arc<str>> {
         let begin = after.map_or(Unbounded, Excluded);
         for (visited, (id, entry)) in self.entries.range::<str, _>((begin, Unbounded)).enumerate() {
@@ -156,20 +154,17 @@ impl Coordinator {
     }
 
     /// Returns when the prepared transaction of an id began, in milliseconds since the Unix epoch, and its partitions.
-    #[must_use]
     pub fn extent_of(&self, id: &Arc<str>) -> Option<(i64, Vec<TopicPartition>)> {
         let txn = &self.entries.get(id).filter(|entry| entry.txn.state.is_prepared())?.txn;
         Some((txn.start_ms, txn.marker_order(id, self.coordinator_epoch).partitions))
     }
 
     /// Returns the coordinator's epoch unless a commit is decided and not complete.
-    #[must_use]
     pub fn quiet_epoch(&self) -> Option<i32> {
         self.entries.values().all(|entry| entry.txn.state != State::PrepareCommit).then_some(self.coordinator_epoch)
     }
 
     /// When the next [`Event::Tick`] is due, in monotonic milliseconds.
-    #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
         self.deadlines.first().map(|(at, ..)| *at).into_iter().chain(self.next_sweep_ms).min()
     }
@@ -429,7 +424,6 @@ impl Coordinator {
 
 impl Request {
     /// The transactional id of the request; `None` for ListTransactions.
-    #[must_use]
     pub const fn id(&self) -> Option<&Arc<str>> {
         match self {
             Self::InitProducerId { id, .. }

@@ -13,7 +13,6 @@ pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 
 impl Transaction {
     /// True if clients cannot get a higher epoch with this producer id.
-    #[must_use]
     pub fn is_exhausted(&self) -> bool {
         self.producer.epoch >= LAST_EPOCH
     }
@@ -75,7 +74,6 @@ impl Transaction {
     ///
     /// During a transaction, only the producer that has started it may. Kafka differs here: it aborts the transaction
     /// for a fenced producer, too, and refuses that producer afterwards.
-    #[must_use]
     pub fn may_continue_as(&self, expected: Producer) -> bool {
         if self.state == State::Ongoing {
             return expected == self.producer;
@@ -98,7 +96,6 @@ impl Transaction {
     }
 
     /// The producer's id and epoch after the decided end of the transaction.
-    #[must_use]
     pub fn after_end(&self) -> Producer {
         match self.next_id {
             NO_ID => self.producer,

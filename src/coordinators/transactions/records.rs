@@ -41,7 +41,6 @@ pub enum ReplayError {
 }
 
 /// Encodes the key of a transactional id.
-#[must_use]
 pub fn key(id: &str) -> Bytes {
     let mut buf = BytesMut::with_capacity(4 + id.len());
     buf.put_i16(0);
@@ -60,7 +59,6 @@ pub fn decode_key(bytes: &[u8]) -> Result<Option<Arc<str>>, ReplayError> {
 }
 
 /// Encodes the value of a transactional id, in version 1.
-#[must_use]
 pub fn encode(txn: &Transaction) -> Bytes {
     let mut buf = BytesMut::with_capacity(64 + 32 * txn.partitions.len());
     buf.put_i16(1);

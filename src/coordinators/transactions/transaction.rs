@@ -42,19 +42,16 @@ impl State {
     ];
 
     /// The number in records.
-    #[must_use]
     pub const fn status(self) -> i8 {
         self as i8
     }
 
     /// The state with this number.
-    #[must_use]
     pub fn from_status(status: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.status() == status)
     }
 
     /// Kafka's name of the state.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -68,13 +65,11 @@ impl State {
     }
 
     /// True if the end is decided and the markers are being written.
-    #[must_use]
     pub const fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
     /// True if there is no transaction in progress.
-    #[must_use]
     pub const fn is_idle(self) -> bool {
         matches!(self, Self::Empty | Self::CompleteCommit | Self::CompleteAbort)
     }
@@ -123,7 +118,6 @@ pub struct Transaction {
 
 impl Transaction {
     /// The state of a new transactional id.
-    #[must_use]
     pub fn new(id: ProducerId, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: Producer { id, epoch: NO_EPOCH },
@@ -160,7 +154,6 @@ impl Transaction {
     }
 
     /// True if the partition is in the ongoing transaction.
-    #[must_use]
     pub fn has(&self, (topic, index): &TopicPartition) -> bool {
         self.state == State::Ongoing && self.partitions.get(topic).is_some_and(|indexes| indexes.contains(index))
     }
@@ -255,7 +248,6 @@ impl Transaction {
     }
 
     /// The order to write the markers.
-    #[must_use]
     pub fn marker_order(&self, id: &Arc<str>, coordinator_epoch: i32) -> Order {
         assert!(self.state.is_prepared(), "only prepared transactions need markers");
         let partitions = self.partitions.iter();

@@ -78,13 +78,11 @@ impl<V> Page<V> {
 
 impl<V> IdMap<V> {
     /// Returns the number of entries.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Returns true if there is no entry.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -122,7 +120,6 @@ impl<V> IdMap<V> {
     }
 
     /// Returns the value of a partition.
-    #[must_use]
     pub fn get(&self, id: &PartitionId) -> Option<&V> {
         let (key, slot) = place_of(*id);
         let page = &self.pages[self.find_page(key)?];
@@ -137,7 +134,6 @@ impl<V> IdMap<V> {
     }
 
     /// Returns true if a partition has a value.
-    #[must_use]
     pub fn contains_key(&self, id: &PartitionId) -> bool {
         self.get(id).is_some()
     }
@@ -203,7 +199,6 @@ impl<V> IdMap<V> {
     }
 
     /// Returns the first partition after `last`, which need not be in the map. After `None` comes the first of all.
-    #[must_use]
     pub fn after(&self, last: Option<PartitionId>) -> Option<PartitionId> {
         let Some((from, slot)) = last.map(place_of) else { return self.keys().next() };
         let later = self.find_page(from).map_or(0, |at| self.pages[at].taken & !(slot.0 | (slot.0 - 1)));

@@ -67,7 +67,6 @@ pub struct Unregistered {
 
 impl Refused {
     /// Refuses a batch as a whole.
-    #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), record_errors: Vec::new(), unregistered: None }
     }
@@ -141,7 +140,6 @@ enum Fault {
 impl Intake<'_> {
     /// True if [`Intake::accept`] has to compress, decompress, or check very many records: too long for the shard's own
     /// thread.
-    #[must_use]
     pub fn is_heavy(&self, batch: &[u8]) -> bool {
         let Ok(header) = batch::parse_header(batch) else { return false };
         let long = if is_compressed(&header) {

@@ -139,7 +139,6 @@ pub enum BatchError {
 
 impl BatchError {
     /// Kafka's error code for this error.
-    #[must_use]
     pub const fn error_code(&self) -> ErrorCode {
         match self {
             Self::Truncated { .. } | Self::Length(_) | Self::Crc { .. } => ErrorCode::CorruptMessage,
@@ -158,25 +157,21 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 
 impl RecordBatchHeader {
     /// Bytes of the whole batch.
-    #[must_use]
     pub const fn size_in_bytes(&self) -> usize {
         LENGTH_END + self.batch_length as usize
     }
 
     /// The offset of the last record.
-    #[must_use]
     pub const fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0 + self.last_offset_delta as i64)
     }
 
     /// The offset after the last record.
-    #[must_use]
     pub const fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0 + 1)
     }
 
     /// The sequence number of the last record; wraps from `i32::MAX` to 0.
-    #[must_use]
     pub const fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return self.base_sequence;
@@ -186,25 +181,21 @@ impl RecordBatchHeader {
     }
 
     /// True if the batch has a producer id.
-    #[must_use]
     pub const fn is_idempotent(&self) -> bool {
         self.producer_id.0 >= 0
     }
 
     /// True for a batch that belongs to a transaction.
-    #[must_use]
     pub const fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }
 
     /// True for a control batch.
-    #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes & 0x20 != 0
     }
 
     /// True if the broker's append time holds for all records.
-    #[must_use]
     pub const fn is_log_append_time(&self) -> bool {
         self.attributes & header_timestamps::LOG_APPEND_TIME != 0
     }
@@ -218,7 +209,6 @@ impl RecordBatchHeader {
 
     /// Time in milliseconds from which compaction may remove the batch's tombstones or marker (KIP-534). Compaction
     /// stores it in place of the base timestamp.
-    #[must_use]
     pub const fn delete_horizon_ms(&self) -> Option<i64> {
         if self.attributes & DELETE_HORIZON != 0 { Some(self.base_timestamp) } else { None }
     }

@@ -57,7 +57,6 @@ pub struct CommitPace {
 
 impl CommitPace {
     /// Creates a pace whose pauses take `pause_max` at most.
-    #[must_use]
     pub fn new(pause_max: Duration) -> Self {
         Self { pause_max, ..Self::default() }
     }
@@ -76,7 +75,6 @@ impl CommitPace {
     }
 
     /// Returns for how much longer the next commit is to wait; `None` if it is to begin.
-    #[must_use]
     pub fn pause_left(&self, now: Duration) -> Option<Duration> {
         if self.credit == 0 || self.gathered.is_full() || self.gathered.is_urgent {
             return None;

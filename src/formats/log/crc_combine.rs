@@ -40,7 +40,6 @@ const fn multiply(a: u32, mut b: u32) -> u32 {
 }
 
 /// The CRC-32C of `a b`, where `first` is the CRC of `a` and `second` that of `b`, which is `len` bytes long.
-#[must_use]
 pub(super) fn combine(first: u32, second: u32, len: u32) -> u32 {
     let powers = POWERS.iter().zip(len.to_le_bytes()).filter(|(_, byte)| *byte != 0);
     powers.fold(first, |crc, (powers, byte)| multiply(crc, powers[usize::from(byte)])) ^ second

@@ -30,7 +30,6 @@ pub struct TimeEntry {
 
 impl OffsetEntry {
     /// Encodes the entry for the segment with base offset `base`; `None` if the relative offset does not fit.
-    #[must_use]
     pub fn encode(self, base: i64) -> Option<[u8; OFFSET_ENTRY_LEN]> {
         let relative = i32::try_from(self.offset - base).ok().filter(|r| *r >= 0)?;
         let mut out = [0; OFFSET_ENTRY_LEN];
@@ -40,7 +39,6 @@ impl OffsetEntry {
     }
 
     /// Entry `n` of an index.
-    #[must_use]
     pub fn get(index: &[u8], base: i64, n: usize) -> Option<Self> {
         let at = n * OFFSET_ENTRY_LEN;
         let bytes = index.get(at..at + OFFSET_ENTRY_LEN)?;
@@ -50,13 +48,11 @@ impl OffsetEntry {
     }
 
     /// The last entry of an index.
-    #[must_use]
     pub fn last(index: &[u8], base: i64) -> Option<Self> {
         (index.len() / OFFSET_ENTRY_LEN).checked_sub(1).and_then(|n| Self::get(index, base, n))
     }
 
     /// The position from which a scan finds `offset`: that of the last entry at or before it, or 0.
-    #[must_use]
     pub fn lookup(index: &[u8], base: i64, offset: i64) -> u32 {
         let count = index.len() / OFFSET_ENTRY_LEN;
         let after = partition(count, |n| Self::get(index, base, n).is_some_and(|e| e.offset <= offset));
@@ -66,7 +62,6 @@ impl OffsetEntry {
 
 impl TimeEntry {
     /// Encodes the entry for the segment with base offset `base`; `None` if the relative offset does not fit.
-    #[must_use]
     pub fn encode(self, base: i64) -> Option<[u8; TIME_ENTRY_LEN]> {
         let relative = i32::try_from(self.offset - base).ok().filter(|r| *r >= 0)?;
         let mut out = [0; TIME_ENTRY_LEN];
@@ -76,7 +71,6 @@ impl TimeEntry {
     }
 
     /// Entry `n` of an index.
-    #[must_use]
     pub fn get(index: &[u8], base: i64, n: usize) -> Option<Self> {
         let at = n * TIME_ENTRY_LEN;
         let bytes = index.get(at..at + TIME_ENTRY_LEN)?;
@@ -86,13 +80,11 @@ impl TimeEntry {
     }
 
     /// The last entry of an index.
-    #[must_use]
     pub fn last(index: &[u8], base: i64) -> Option<Self> {
         (index.len() / TIME_ENTRY_LEN).checked_sub(1).and_then(|n| Self::get(index, base, n))
     }
 
     /// The last entry before `timestamp`. A scan from its offset finds the first record at or after `timestamp`.
-    #[must_use]
     pub fn before(index: &[u8], base: i64, timestamp: i64) -> Option<Self> {
         let count = index.len() / TIME_ENTRY_LEN;
         let after = partition(count, |n| Self::get(index, base, n).is_some_and(|e| e.timestamp < timestamp));
@@ -110,7 +102,6 @@ fn partition(count: usize, before: impl Fn(usize) -> bool) -> usize {
 }
 
 /// Length of the valid part of an offset index: whole, ascending entries with positions below `log_bytes`.
-#[must_use]
 pub fn valid_offset_index(index: &[u8], base: i64, log_bytes: u64) -> usize {
     let mut last: Option<OffsetEntry> = None;
     let mut n = 0;
@@ -126,7 +117,6 @@ pub fn valid_offset_index(index: &[u8], base: i64, log_bytes: u64) -> usize {
 }
 
 /// Length of the valid part of a time index: whole, ascending entries, without the zeros that may follow them.
-#[must_use]
 pub fn valid_time_index(index: &[u8], base: i64) -> usize {
     let valid = ascending_times(index, base);
     // Zeros are also the entry of a first record with timestamp 0. Only another entry tells it from padding.
@@ -149,7 +139,6 @@ fn ascending_times(index: &[u8], base: i64) -> usize {
 
 /// True if the offset index of a complete segment shows no damage. The segment has `log_bytes` bytes and ends before
 /// offset `end`.
-#[must_use]
 pub fn offset_index_is_sound(index: &[u8], base: i64, end: i64, log_bytes: u64) -> bool {
     valid_offset_index(index, base, log_bytes) == index.len()
         && OffsetEntry::last(index, base).is_none_or(|last| last.offset < end)
@@ -157,7 +146,6 @@ pub fn offset_index_is_sound(index: &[u8], base: i64, end: i64, log_bytes: u64) 
 
 /// As [`offset_index_is_sound`], for a time index. That of a complete segment has no padding, so zeros can only be its
 /// first entry.
-#[must_use]
 pub fn time_index_is_sound(index: &[u8], base: i64, end: i64) -> bool {
     ascending_times(index, base) == index.len() && TimeEntry::last(index, base).is_none_or(|last| last.offset < end)
 }

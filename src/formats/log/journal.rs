@@ -75,7 +75,6 @@ impl Lap {
     }
 
     /// The lap's ordinal number on this shard, from 1.
-    #[must_use]
     pub const fn number(self) -> u64 {
         self.0 >> 32
     }
@@ -218,7 +217,6 @@ fn block_memory(capacity: usize) -> BytesMut {
 
 impl EncodedFrame {
     /// The frame's memory, for reuse by the next frame; `None` while other references exist.
-    #[must_use]
     pub fn into_memory(self) -> Option<BytesMut> {
         let mut memory = self.bytes.try_into_mut().ok()?;
         memory.clear();
@@ -228,7 +226,6 @@ impl EncodedFrame {
 
 impl FrameBuilder {
     /// A builder that reuses the memory of an earlier frame.
-    #[must_use]
     pub fn reusing(memory: BytesMut) -> Self {
         Self { frame: memory, ..Self::default() }
     }
@@ -244,13 +241,11 @@ impl FrameBuilder {
     }
 
     /// Bytes of all entries so far.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.frame.len().saturating_sub(FRAME_HEADER_LEN)
     }
 
     /// True before the first entry.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.entries == 0
     }
@@ -322,13 +317,11 @@ impl FrameBuilder {
     }
 
     /// Bytes of the finished frame, padding included.
-    #[must_use]
     pub fn encoded_len(&self) -> usize {
         (FRAME_HEADER_LEN + self.bytes()).next_multiple_of(BLOCK)
     }
 
     /// The finished frame, as frame `sequence` of `lap`.
-    #[must_use]
     pub fn finish(mut self, lap: Lap, sequence: u64) -> EncodedFrame {
         self.make_room(0);
         let (len, bytes) = (self.encoded_len(), self.bytes());
@@ -366,7 +359,6 @@ pub struct FileBuilder {
 
 impl FileBuilder {
     /// Creates a builder with room for `capacity` bytes. A longer file is copied when it grows.
-    #[must_use]
     pub fn new(lap: Lap, capacity: usize) -> Self {
         Self { lap, bytes: Vec::with_capacity(capacity), frames: 0, frame: FrameBuilder::default() }
     }
@@ -387,7 +379,6 @@ impl FileBuilder {
     }
 
     /// Returns the file and the number of its frames: none without entries.
-    #[must_use]
     pub fn finish(mut self) -> (Vec<u8>, u64) {
         if !self.frame.is_empty() {
             self.end_frame();
@@ -415,7 +406,6 @@ pub struct FrameHeader {
 
 impl FrameHeader {
     /// Reads a header; `None` if no frame begins here.
-    #[must_use]
     pub fn parse(mut bytes: &[u8]) -> Option<Self> {
         let note = bytes.get(NOTE_START..NOTE_START + 3).map_or(0, |n| u32::from_be_bytes([0, n[0], n[1], n[2]]));
         if bytes.len() < FRAME_HEADER_LEN || bytes.get_u32() != MAGIC {
@@ -432,13 +422,11 @@ impl FrameHeader {
     }
 
     /// Bytes of the frame, padding included.
-    #[must_use]
     pub const fn encoded_len(&self) -> usize {
         (FRAME_HEADER_LEN + self.length as usize).next_multiple_of(BLOCK)
     }
 
     /// True if frame `sequence` of the same lap was durable before this frame was written.
-    #[must_use]
     pub fn vouches_for(&self, sequence: u64) -> bool {
         self.unsynced.is_some_and(|unsynced| sequence < self.sequence.saturating_sub(unsynced))
     }
@@ -454,7 +442,6 @@ fn checked_frame(bytes: &Bytes) -> Option<(FrameHeader, Bytes)> {
 
 /// Returns the kind of the first entry that this version does not know, if the frame at the start of `bytes` is whole.
 /// Such a frame was written by a newer version, and must not be taken for the end of the journal.
-#[must_use]
 pub fn unknown_kind(bytes: &Bytes) -> Option<u8> {
     let (header, mut rest) = checked_frame(bytes)?;
     for _ in 0..header.entries {
@@ -469,7 +456,6 @@ pub fn unknown_kind(bytes: &Bytes) -> Option<u8> {
 
 /// Decodes the frame at the start of `bytes`, which must hold all of it. `None` if the checksum or the shape is wrong, or
 /// if it has an entry of an [unknown kind](unknown_kind).
-#[must_use]
 pub fn decode_frame(bytes: &Bytes) -> Option<(FrameHeader, Vec<Entry>)> {
     let (header, mut rest) = checked_frame(bytes)?;
     let mut entries = Vec::with_capacity(header.entries as usize);

@@ -21,13 +21,11 @@ pub struct LeaderEpochs {
 
 impl LeaderEpochs {
     /// The entries, oldest first.
-    #[must_use]
     pub fn entries(&self) -> &[EpochStart] {
         &self.entries
     }
 
     /// The newest epoch.
-    #[must_use]
     pub fn latest(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|e| e.epoch)
     }
@@ -63,7 +61,6 @@ impl LeaderEpochs {
     }
 
     /// The epoch of the record at `offset`.
-    #[must_use]
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.entries.iter().rfind(|e| e.start <= offset).map(|e| e.epoch)
     }
@@ -77,7 +74,6 @@ impl LeaderEpochs {
     /// entries (0 from 0) (2 from 10) (5 from 30), log end 40, current epoch 7:
     /// 1 → (0, 10)   2 → (2, 30)   5 → (5, 40)   6 → (5, 40)   7 → (7, 40)   8 → none
     /// ```
-    #[must_use]
     pub fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
@@ -96,7 +92,6 @@ impl LeaderEpochs {
     }
 
     /// The text of the file.
-    #[must_use]
     pub fn encode(&self) -> String {
         let mut out = format!("0\n{}\n", self.entries.len());
         for e in &self.entries {
@@ -106,7 +101,6 @@ impl LeaderEpochs {
     }
 
     /// Parses the text of the file; `None` if it is damaged.
-    #[must_use]
     pub fn decode(text: &str) -> Option<Self> {
         let mut lines = text.lines();
         if lines.next()? != "0" {

@@ -36,7 +36,6 @@ fn as_part(cluster_id: &str) -> String {
 
 impl LocalLog {
     /// Reads the name of a topic; `None` if it is no local log.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let mut parts = name.strip_prefix(PREFIX)?.splitn(3, '_');
         let (generation, range) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
@@ -46,7 +45,6 @@ impl LocalLog {
 
     /// Returns the log that a cluster creates beside the `known` ones. Its range begins at a hash of the id, because clusters
     /// that do not know of each other yet may both create one.
-    #[must_use]
     pub fn new(cluster_id: &str, known: &[Self]) -> Self {
         let skipped = crc32c::crc32c(cluster_id.as_bytes()) as usize % RANGES.len();
         let mut ranges = RANGES.cycle().skip(skipped).take(RANGES.len());
@@ -56,7 +54,6 @@ impl LocalLog {
     }
 
     /// Returns true if the cluster with this id writes it.
-    #[must_use]
     pub fn is_of(&self, cluster_id: &str) -> bool {
         self.cluster == as_part(cluster_id)
     }
@@ -69,7 +66,6 @@ impl fmt::Display for LocalLog {
 }
 
 /// Returns true for the name of a local log.
-#[must_use]
 pub fn is_local_log(name: &str) -> bool {
     LocalLog::parse(name).is_some()
 }

@@ -37,13 +37,11 @@ pub struct Ratio(u64);
 
 impl Ratio {
     /// Makes a ratio from a number.
-    #[must_use]
     pub const fn new(value: f64) -> Self {
         Self(value.to_bits())
     }
 
     /// Returns the number.
-    #[must_use]
     pub const fn get(self) -> f64 {
         f64::from_bits(self.0)
     }
@@ -133,7 +131,6 @@ pub struct LogConfig {
 
 impl LogConfig {
     /// Returns true if keys or values must begin with the id of a registered schema.
-    #[must_use]
     pub const fn validates_schemas(&self) -> bool {
         self.validate_key_schemas || self.validate_value_schemas
     }

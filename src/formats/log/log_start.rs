@@ -1,13 +1,11 @@
 //! A partition's `log-start-offset-checkpoint`: Kafka's format of offset checkpoints, with one entry.
 
 /// Returns the text of the file.
-#[must_use]
 pub fn encode(topic: &str, partition: i32, start: i64) -> String {
     format!("0\n1\n{topic} {partition} {start}\n")
 }
 
 /// Returns the offset in the text of the file; `None` if it is corrupt.
-#[must_use]
 pub fn decode(text: &str) -> Option<i64> {
     text.lines().nth(2)?.rsplit(' ').next()?.trim().parse().ok()
 }

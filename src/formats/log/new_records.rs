@@ -22,7 +22,6 @@ pub struct NewRecord {
 
 impl NewRecord {
     /// Returns an upper bound of the record's bytes in an uncompressed batch.
-    #[must_use]
     pub fn size(&self) -> usize {
         let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().map(|(name, value)| name.len() + len(value) + OVERHEAD_BYTES);
@@ -43,7 +42,6 @@ pub struct ProducerSequence {
 
 impl ProducerSequence {
     /// Returns the place of the first batch of a producer with this id and epoch.
-    #[must_use]
     pub const fn start((producer_id, producer_epoch): (i64, i16)) -> Self {
         Self { producer_id, producer_epoch, first: 0 }
     }
@@ -95,7 +93,6 @@ pub fn encode_with_attributes(
 }
 
 /// Returns the partition that Kafka's Java client chooses for a key.
-#[must_use]
 pub fn partition_of_key(key: &[u8], partitions: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) as usize % partitions.max(1)) as i32
 }

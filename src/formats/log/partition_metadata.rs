@@ -6,7 +6,6 @@ use uuid::Uuid;
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// A topic id as Kafka prints it: URL-safe base64, no padding, 22 characters.
-#[must_use]
 pub fn encode_id(id: TopicId) -> String {
     let bits = id.0.as_u128();
     let mut out = String::with_capacity(22);
@@ -19,7 +18,6 @@ pub fn encode_id(id: TopicId) -> String {
 }
 
 /// Parses a topic id as [`encode_id`] prints it.
-#[must_use]
 pub fn decode_id(text: &str) -> Option<TopicId> {
     if text.len() != 22 {
         return None;
@@ -39,13 +37,11 @@ pub fn decode_id(text: &str) -> Option<TopicId> {
 }
 
 /// The text of the file.
-#[must_use]
 pub fn encode(id: TopicId) -> String {
     format!("version: 0\ntopic_id: {}", encode_id(id))
 }
 
 /// Parses the text of the file; `None` if it is damaged.
-#[must_use]
 pub fn decode(text: &str) -> Option<TopicId> {
     let mut lines = text.lines();
     if lines.next()?.trim() != "version: 0" {

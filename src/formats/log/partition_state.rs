@@ -49,7 +49,6 @@ pub struct PartitionState {
 
 impl PartitionState {
     /// Encodes the state; `None` if it is larger than the limits.
-    #[must_use]
     pub fn encode(&self) -> Option<Vec<u8>> {
         let epochs = self.epochs.entries();
         let parts = [self.sealed.len(), epochs.len(), self.snapshots.len()];
@@ -82,7 +81,6 @@ impl PartitionState {
     }
 
     /// Decodes bytes of [`PartitionState::encode`]; `None` if they are damaged or of another version.
-    #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         if bytes.len() < FIXED_LEN || bytes.get_u8() != VERSION {
             return None;

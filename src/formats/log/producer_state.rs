@@ -31,14 +31,12 @@ pub struct BatchMetadata {
 
 impl BatchMetadata {
     /// The first record's sequence number.
-    #[must_use]
     pub const fn first_sequence(&self) -> i32 {
         let first = self.last_sequence as i64 - self.offset_delta as i64;
         if first < 0 { (first + i32::MAX as i64 + 1) as i32 } else { first as i32 }
     }
 
     /// The first record's offset.
-    #[must_use]
     pub const fn first_offset(&self) -> Offset {
         Offset(self.last_offset.0 - self.offset_delta as i64)
     }
@@ -97,19 +95,16 @@ pub struct Noted {
 
 impl ProducerStates {
     /// Number of known producers.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
     /// True if no producer is known.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
     /// The state of one producer.
-    #[must_use]
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&id).map(|entry| &**entry)
     }
@@ -120,14 +115,12 @@ impl ProducerStates {
     }
 
     /// True if the producer has an open transaction in this epoch.
-    #[must_use]
     pub fn is_ongoing(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.producers.get(&id).is_some_and(|p| p.epoch == epoch && p.current_txn_first_offset.is_some())
     }
 
     /// The first unstable offset: the start of the oldest transaction that is open or whose marker may not be
     /// committed.
-    #[must_use]
     pub fn first_unstable(&self) -> Option<Offset> {
         let first = |offsets: Option<&Offset>| offsets.copied();
         let (open, ended) = (first(self.open.keys().next()), first(self.ended.keys().next()));
@@ -314,7 +307,6 @@ pub struct ExpiryStep {
 
 impl ExpiryStep {
     /// Returns a step that looks at all producers.
-    #[must_use]
     pub const fn all(now_ms: i64, expiration_ms: i64) -> Self {
         Self { from: ProducerId(i64::MIN), most: usize::MAX, now_ms, expiration_ms }
     }

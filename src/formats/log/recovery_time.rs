@@ -49,7 +49,6 @@ impl Default for RecoveryCosts {
 impl RecoveryCosts {
     /// Costs from the last start, which read `bytes` of journal in `took`. The result is limited, so that one start on
     /// a busy machine does not make the journal too small to be useful.
-    #[must_use]
     pub fn measured(bytes: u64, took: Duration) -> Self {
         if bytes < MEASURED_BYTES_MIN {
             return Self::default();
@@ -61,14 +60,12 @@ impl RecoveryCosts {
     }
 
     /// Estimates how long the start would take.
-    #[must_use]
     pub fn estimate(&self, remains: Remains) -> Duration {
         let journal = (u128::from(remains.journal_bytes) * u128::from(self.nanos_per_mib) / u128::from(MIB)) as u64;
         FIXED + Self::partitions(remains) + Duration::from_nanos(journal)
     }
 
     /// The largest journal that allows a start within `target`; 0 if partitions alone take longer.
-    #[must_use]
     pub fn journal_bytes_max(&self, target: Duration, remains: Remains) -> u64 {
         let rest = target.saturating_sub(FIXED + Self::partitions(remains));
         let bytes = rest.as_nanos() * u128::from(MIB) / u128::from(self.nanos_per_mib);

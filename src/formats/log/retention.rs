@@ -98,7 +98,6 @@ pub enum Plan {
 }
 
 /// Decides what to delete at `now_ms`.
-#[must_use]
 pub fn plan(now_ms: i64, policy: Policy, log: LogFacts<'_>) -> Plan {
     let LogFacts { segments, start, high_watermark, end, waiting_bytes } = log;
     let upper = |n: usize| segments.get(n + 1).map_or(end, |next| next.base);

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 /// Returns the command that discards the corrupt part of `path`, quoted for a shell.
-#[must_use]
 pub fn salvage_command(path: &Path) -> String {
     let path = path.display().to_string();
     let plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+:=@,%".contains(&byte));

@@ -29,7 +29,6 @@ pub const PREFIX_LEN: usize = 5;
 const WAITING_MAX: usize = 1024;
 
 /// Returns true for the topics in which the registry stores schemas.
-#[must_use]
 pub fn is_registry_topic(name: &str) -> bool {
     name == TOPIC || is_local_log(name)
 }
@@ -54,7 +53,6 @@ impl fmt::Display for Identifier {
 
 /// Returns the id of the schema at the beginning of a key or value, and the data behind it; `None` if the bytes begin in
 /// another way.
-#[must_use]
 pub fn split(bytes: &[u8]) -> Option<(i32, &[u8])> {
     let (prefix, data) = bytes.split_first_chunk::<PREFIX_LEN>()?;
     let [MAGIC, id @ ..] = *prefix else { return None };
@@ -62,7 +60,6 @@ pub fn split(bytes: &[u8]) -> Option<(i32, &[u8])> {
 }
 
 /// Returns the schema that a key, a value or a header names at its beginning, and the bytes behind the name.
-#[must_use]
 pub fn identify(bytes: &[u8]) -> Option<(Identifier, &[u8])> {
     if let [GUID_MAGIC, rest @ ..] = bytes {
         let (guid, data) = rest.split_first_chunk()?;
@@ -72,7 +69,6 @@ pub fn identify(bytes: &[u8]) -> Option<(Identifier, &[u8])> {
 }
 
 /// Returns the name of the header that identifies the schema of a record's key or value, in place of a prefix.
-#[must_use]
 pub const fn header_name(is_key: bool) -> &'static str {
     if is_key { "__key_schema_id" } else { "__value_schema_id" }
 }
@@ -96,7 +92,6 @@ pub struct Allowed {
 
 impl Allowed {
     /// Returns true if the schema is one of them.
-    #[must_use]
     pub fn contains(&self, schema: Identifier) -> bool {
         match schema {
             Identifier::Id(id) => self.ids.binary_search(&id).is_ok(),
@@ -144,20 +139,17 @@ impl SchemaIds {
     }
 
     /// Returns the schemas that the keys or the values of a topic may have.
-    #[must_use]
     pub fn allowed(&self, topic: &str, is_key: bool) -> &Allowed {
         let topics = if is_key { &self.keys } else { &self.values };
         topics.get(topic).map_or(&NOTHING, Arc::as_ref)
     }
 
     /// Returns the ids for the keys or the values of a topic, sorted.
-    #[must_use]
     pub fn of(&self, topic: &str, is_key: bool) -> &[i32] {
         &self.allowed(topic, is_key).ids
     }
 
     /// Returns true if no topic has a schema.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.len() + self.values.len() == 0
     }
@@ -228,13 +220,11 @@ impl KnownSchemas {
     }
 
     /// Returns a number that changes with the ids. A core that has copied them looks here before each use.
-    #[must_use]
     pub fn version(&self) -> u64 {
         self.0.version.load(Ordering::Acquire)
     }
 
     /// Returns the newest ids.
-    #[must_use]
     pub fn current(&self) -> Arc<SchemaIds> {
         Arc::clone(&self.newest())
     }
@@ -259,7 +249,6 @@ impl KnownSchemas {
 
     /// Returns the queue of those who wait for newer ids. The registry of the node sends something to each once the ids
     /// are published.
-    #[must_use]
     pub fn waiting(&self) -> Receiver<Sender<()>> {
         self.0.waiting.1.clone()
     }
@@ -283,7 +272,6 @@ impl KnownSchemas {
     }
 
     /// Returns the offset up to which the registry has read the local log of this cluster.
-    #[must_use]
     pub fn own_log_end(&self) -> i64 {
         self.0.own_log_end.load(Ordering::Acquire)
     }
@@ -294,7 +282,6 @@ impl KnownSchemas {
     }
 
     /// Returns what is wrong with the registry.
-    #[must_use]
     pub fn trouble(&self) -> Option<RegistryTrouble> {
         self.0.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

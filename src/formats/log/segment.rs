@@ -26,7 +26,6 @@ impl FileKind {
     pub const SEGMENT: [Self; 4] = [Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex, Self::Log];
 
     /// The extension, with its dot.
-    #[must_use]
     pub const fn extension(self) -> &'static str {
         match self {
             Self::Log => ".log",
@@ -39,13 +38,11 @@ impl FileKind {
 }
 
 /// The name of a segment's file, for example `00000000000000000042.log`.
-#[must_use]
 pub fn file_name(base_offset: i64, kind: FileKind) -> String {
     format!("{base_offset:020}{}", kind.extension())
 }
 
 /// Parses a name that [`file_name`] made.
-#[must_use]
 pub fn parse_file_name(name: &str) -> Option<(i64, FileKind)> {
     let kind = FileKind::ALL.into_iter().find(|k| name.ends_with(k.extension()))?;
     let digits = name.strip_suffix(kind.extension())?;

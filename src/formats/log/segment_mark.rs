@@ -42,7 +42,6 @@ pub struct SegmentMark {
 
 impl SegmentMark {
     /// Selects at most [`ENTRIES_MAX`] of the `entries`, each `len` bytes long: evenly spread, the newest included.
-    #[must_use]
     pub fn thinned(entries: &[u8], len: usize) -> Vec<u8> {
         let count = entries.len() / len;
         let step = count.div_ceil(ENTRIES_MAX).max(1);
@@ -52,13 +51,11 @@ impl SegmentMark {
 
     /// Returns false if the time entries are garbage. Up to version 0.3, the length of the time index file could end within an
     /// entry, and the later entries were cut from there.
-    #[must_use]
     pub fn has_whole_entries(&self) -> bool {
         (self.index_bytes.1 as usize).is_multiple_of(TIME_ENTRY_LEN)
     }
 
     /// Encodes the mark.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (offsets, times) = (self.offsets.len() / OFFSET_ENTRY_LEN, self.times.len() / TIME_ENTRY_LEN);
         assert!(offsets <= ENTRIES_MAX && times <= ENTRIES_MAX, "{offsets} and {times} entries");
@@ -80,7 +77,6 @@ impl SegmentMark {
     }
 
     /// Decodes bytes of [`SegmentMark::encode`]; `None` if they are damaged.
-    #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         if bytes.len() < FIXED_LEN {
             return None;

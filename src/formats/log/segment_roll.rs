@@ -8,7 +8,6 @@ use crate::ids::mix;
 impl LogConfig {
     /// The age at which a segment rolls. In a compacted topic it is at most `max.compaction.lag.ms`, because only
     /// closed segments are compacted.
-    #[must_use]
     pub fn roll_ms(&self) -> i64 {
         if self.compacted && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)
@@ -20,7 +19,6 @@ impl LogConfig {
 
 /// Returns how much earlier than `segment.ms` the segment at `base` rolls: less than `segment.jitter.ms`. The time
 /// differs between logs (`salt`) and between segments, so that they do not all roll at once.
-#[must_use]
 pub fn roll_jitter_ms(salt: u64, base: i64, jitter_ms: i64, segment_ms: i64) -> i64 {
     let most = jitter_ms.min(segment_ms).max(0).unsigned_abs();
     if most == 0 {
@@ -45,7 +43,6 @@ impl ActiveSegment {
     /// True if a batch of `len` bytes must begin the next segment: by `segment.bytes`, by `segment.ms` (measured by
     /// record timestamps, as in Kafka), because the index is full, or because the batch's offsets are too far from the
     /// segment's base offset.
-    #[must_use]
     pub fn is_full(&self, config: &LogConfig, jitter_salt: u64, header: &RecordBatchHeader, len: u64) -> bool {
         if self.size == 0 {
             return false;

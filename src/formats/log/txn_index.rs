@@ -61,7 +61,6 @@ impl AbortedTxn {
 }
 
 /// Encodes a file.
-#[must_use]
 pub fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
     let mut out = Vec::with_capacity(entries.len() * ENTRY_LEN);
     entries.iter().for_each(|entry| entry.encode(&mut out));
@@ -70,7 +69,6 @@ pub fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
 
 /// The entries of the file of the segment at `base`, up to the first invalid one: another version, descending offsets,
 /// a marker before the segment, a torn end. The flag is true if the whole file is valid.
-#[must_use]
 pub fn decode(bytes: &[u8], base: Offset) -> (Vec<AbortedTxn>, bool) {
     let mut entries: Vec<AbortedTxn> = Vec::with_capacity(bytes.len() / ENTRY_LEN);
     for chunk in bytes.as_chunks::<ENTRY_LEN>().0 {
@@ -87,7 +85,6 @@ pub fn decode(bytes: &[u8], base: Offset) -> (Vec<AbortedTxn>, bool) {
 
 /// Returns a file of Kafka without the entries of transactions that have no records. Kafka before 2.8 writes them: the
 /// marker is their first offset, too. No reader needs them, and [`decode`] takes them for damage.
-#[must_use]
 pub fn without_empty(file: &[u8]) -> Vec<u8> {
     let is_empty = |entry: &[u8]| {
         // Zeros up to the end are what a power loss leaves of entries that are needed.
@@ -106,20 +103,17 @@ pub struct FileNote {
 
 impl FileNote {
     /// The note for `bytes`, which must be whole entries.
-    #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self { entries: (bytes.len() / ENTRY_LEN) as u32, crc: crc32c::crc32c(bytes) }
     }
 
     /// Number of entries in the file.
-    #[must_use]
     pub fn entries(self) -> usize {
         self.entries as usize
     }
 
     /// True if the file begins with the noted entries. Entries may have been added since: they are written before the
     /// note.
-    #[must_use]
     pub fn fits(self, bytes: &[u8]) -> bool {
         let len = self.entries().checked_mul(ENTRY_LEN);
         len.and_then(|len| bytes.get(..len)).is_some_and(|noted| crc32c::crc32c(noted) == self.crc)
@@ -128,7 +122,6 @@ impl FileNote {
 
 /// The text of `transaction-index-checkpoint`: version, count, and a line `base offset[ entries CRC-32C]` for each
 /// segment with a transaction index.
-#[must_use]
 pub fn encode_notes(notes: &BTreeMap<i64, Option<FileNote>>) -> String {
     let mut text = format!("1\n{}\n", notes.len());
     for (base, note) in notes {
@@ -141,7 +134,6 @@ pub fn encode_notes(notes: &BTreeMap<i64, Option<FileNote>>) -> String {
 }
 
 /// Parses that text. Invalid lines are skipped; of a line with invalid numbers only the base offset is used.
-#[must_use]
 pub fn decode_notes(text: &str) -> BTreeMap<i64, Option<FileNote>> {
     let line = |line: &str| {
         let mut numbers = line.split_ascii_whitespace();

@@ -26,7 +26,6 @@ pub struct EndTxnMarker {
 }
 
 /// Encodes a marker as a batch.
-#[must_use]
 pub fn build_marker(
     producer: (ProducerId, ProducerEpoch),
     marker: EndTxnMarker,
@@ -48,7 +47,6 @@ pub fn build_marker(
 
 /// Reads the marker of a control batch. `None` for other batches, for a control batch without records (after
 /// compaction), and for control records that end no transaction.
-#[must_use]
 pub fn read_marker(header: &RecordBatchHeader, bytes: &[u8]) -> Option<EndTxnMarker> {
     if !header.is_control() {
         return None;
@@ -65,7 +63,6 @@ pub fn read_marker(header: &RecordBatchHeader, bytes: &[u8]) -> Option<EndTxnMar
 }
 
 /// The type in the key of a control record.
-#[must_use]
 pub fn marker_type(key: &[u8]) -> Option<i16> {
     Some(i16::from_be_bytes(key.get(2..4)?.try_into().ok()?))
 }

@@ -103,20 +103,17 @@ impl Pattern {
     }
 
     /// Returns about how many steps of a match take as long as compiling did.
-    #[must_use]
     pub fn compile_steps(&self) -> usize {
         self.compile_steps
     }
 
     /// Returns a matcher, which is cheaper for many texts than [`Self::is_match`].
-    #[must_use]
     pub fn matcher(&self) -> Matcher<'_> {
         Matcher { pattern: self, scratch: Scratch::default(), steps: 0 }
     }
 
     /// Returns true if the pattern matches a whole name. A longer text than [`NAME_LEN_MAX`], or one that is not ASCII,
     /// also fails to match if it takes more than [`STEPS_MAX`].
-    #[must_use]
     pub fn is_match(&self, name: &str) -> bool {
         self.matcher().matches(name) == Ok(true)
     }
@@ -145,7 +142,6 @@ impl Matcher<'_> {
     }
 
     /// Returns the steps of all matches so far.
-    #[must_use]
     pub fn steps(&self) -> usize {
         self.steps
     }
@@ -162,7 +158,6 @@ pub fn fuzz(data: &[u8]) {
 }
 
 /// Inputs for [`fuzz`] to start from.
-#[must_use]
 pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let seeds = [r"^orders-\w{1,32}$", "(?i:a|[^[:digit:]\\x41-\\x{5a}])*?\\b\\Q.\\E\nAb.", r"(?P<n>\101+|\PN){2,}\z"];
     seeds.map(|seed| seed.as_bytes().to_vec()).to_vec()

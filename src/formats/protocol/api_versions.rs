@@ -152,7 +152,6 @@ pub enum ApiKey {
 
 impl ApiKey {
     /// Returns the API's name in Kafka's protocol definition.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Produce => "Produce",
@@ -267,21 +266,18 @@ impl ApiKey {
     }
 
     /// Returns true if the connection's next request may be handled before this one is answered.
-    #[must_use]
     pub const fn is_pipelined(self) -> bool {
         matches!(self, Self::Produce | Self::OffsetCommit | Self::NodeCall | Self::ReplicaFetch)
     }
 
     /// Returns true for an API of Kafka. ApiVersions does not list Coreline's own APIs, because Kafka's clients report
     /// keys that they do not know.
-    #[must_use]
     pub const fn is_kafkas(self) -> bool {
         (self as i16) < OWN_KEYS_FROM
     }
 
     /// Returns true for ApiVersions: a client that does not know the broker's versions yet must get an answer
     /// (KIP-511).
-    #[must_use]
     pub const fn answers_any_version(self) -> bool {
         matches!(self, Self::ApiVersions)
     }
@@ -423,38 +419,32 @@ static APIS: &[Api] = &[
 
 impl Api {
     /// Returns all served APIs, sorted by key.
-    #[must_use]
     pub fn all() -> &'static [Self] {
         APIS
     }
 
     /// Returns the API with this key, if it is served.
-    #[must_use]
     pub fn find(key: i16) -> Option<&'static Self> {
         APIS.binary_search_by_key(&key, |api| api.key as i16).ok().map(|i| &APIS[i])
     }
 
     /// Returns the table's entry for an API.
-    #[must_use]
     pub fn of(key: ApiKey) -> &'static Self {
         Self::find(key as i16).expect("every key is in the table, see the test")
     }
 
     /// Returns true if this version is served.
-    #[must_use]
     pub const fn serves(&self, version: i16) -> bool {
         version >= self.min && version <= self.max
     }
 
     /// Returns true if this version is flexible: it has compact types and tagged fields.
-    #[must_use]
     pub const fn flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
     }
 
     /// Returns true if the response header has tagged fields. The header of ApiVersions never has them, because its
     /// client does not know the broker's versions yet (KIP-511).
-    #[must_use]
     pub const fn flexible_response_header(&self, version: i16) -> bool {
         self.flexible(version) && !matches!(self.key, ApiKey::ApiVersions)
     }

@@ -23,7 +23,6 @@ pub enum Scope {
 
 impl Scope {
     /// Returns the scope with this number.
-    #[must_use]
     pub fn from_wire(number: i8) -> Option<Self> {
         [Self::Current, Self::Automatic, Self::Balance, Self::Decommission].into_iter().find(|s| *s as i8 == number)
     }
@@ -164,7 +163,6 @@ pub enum Action {
 
 impl Action {
     /// Returns the action with this number.
-    #[must_use]
     pub fn from_wire(number: i8) -> Option<Self> {
         use Action::*;
         let all = [Balance, CancelBalance, Decommission, CancelDecommission, BeginMaintenance, EndMaintenance];

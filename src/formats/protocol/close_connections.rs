@@ -23,7 +23,6 @@ pub struct CloseConnectionsRequest {
 
 impl CloseConnectionsRequest {
     /// Creates a request.
-    #[must_use]
     pub fn new(principal: &str, validate_only: bool) -> Self {
         Self { principal: principal.to_owned(), validate_only }
     }

@@ -149,7 +149,6 @@ impl LastArray {
 
 /// Converts text to the string type of `kafka_protocol`. Cuts off what the protocol does not allow, see [`fitting`]: a
 /// longer string would not encode.
-#[must_use]
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(fitting(text).to_owned())
 }

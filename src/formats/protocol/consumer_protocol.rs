@@ -59,14 +59,12 @@ pub fn decode_assignment(bytes: &[u8]) -> Result<(PartitionsByName, bool), Decod
 }
 
 /// Reads only the partitions of an assignment; `None` if the bytes do not begin like one.
-#[must_use]
 pub fn assigned_partitions(bytes: &[u8]) -> Option<PartitionsByName> {
     let r = &mut Reader::new(bytes);
     version(r).and_then(|_| partitions(r)).ok()
 }
 
 /// Encodes an assignment for a member that uses this version.
-#[must_use]
 pub fn encode_assignment(named: &[(Arc<str>, impl AsRef<[i32]>)], version: i16) -> Bytes {
     let mut buf = BytesMut::new();
     buf.put_i16(version.min(VERSION_MAX));
@@ -82,7 +80,6 @@ pub fn encode_assignment(named: &[(Arc<str>, impl AsRef<[i32]>)], version: i16) 
 }
 
 /// Encodes a ConsumerProtocolSubscription, version 0.
-#[must_use]
 pub fn subscription(topics: &[String], user_data: Option<&[u8]>) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);
@@ -104,7 +101,6 @@ pub fn subscription_topics(metadata: &[u8], topics: &mut BTreeSet<Arc<str>>) -> 
 }
 
 /// The range of the subscriber number `place`. The first `partitions % subscribers` subscribers get one partition more.
-#[must_use]
 pub fn range_of(partitions: i32, subscribers: i32, place: i32) -> std::ops::Range<i32> {
     let (quota, extra) = (partitions / subscribers, partitions % subscribers);
     let start = place * quota + place.min(extra);

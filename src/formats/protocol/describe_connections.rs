@@ -55,7 +55,6 @@ pub struct ConnectionRow {
 
 impl ConnectionRow {
     /// Returns true if the filter of a request selects this connection.
-    #[must_use]
     pub fn matches(&self, filter: &str) -> bool {
         [&self.address, &self.principal, &self.client_id, &self.software].iter().any(|text| text.contains(filter))
     }

@@ -48,7 +48,6 @@ pub struct FetchedPartition {
 
 impl FetchedPartition {
     /// Creates a response that carries only an error.
-    #[must_use]
     pub fn error(index: i32, error: ErrorCode) -> Self {
         Self {
             index,
@@ -64,7 +63,6 @@ impl FetchedPartition {
     }
 
     /// Returns the total size of the records in bytes.
-    #[must_use]
     pub fn records_len(&self) -> usize {
         self.records.iter().map(Bytes::len).sum()
     }
@@ -77,7 +75,6 @@ pub const NODE_ENDPOINTS: i16 = 16;
 
 /// Encodes the response to `request`; `error` is that of the whole response. `leaders` are the brokers that partitions
 /// name as their current leaders, from version 16 on.
-#[must_use]
 pub fn encode(
     request: &Request,
     error: ErrorCode,
@@ -108,7 +105,6 @@ pub struct Encoder {
 
 impl Encoder {
     /// Begins the response with these topics.
-    #[must_use]
     pub fn new(request: &Request, error: ErrorCode, session_id: i32, topics: &[FetchedTopic]) -> Self {
         let (version, flexible) = (request.response_version(), request.flexible());
         let partitions: usize = topics.iter().map(|t| t.partitions.len()).sum();
@@ -163,7 +159,6 @@ impl Encoder {
     }
 
     /// Ends the response after its last topic.
-    #[must_use]
     pub fn finish(mut self, leaders: &[NodeEndpoint]) -> ResponseFrame {
         if self.version >= NODE_ENDPOINTS {
             put_node_endpoints(&mut self.buf, leaders);

@@ -113,7 +113,6 @@ struct Rest {
 
 impl FetchPlan {
     /// Returns false while [`FetchSessions::plan_more`] has work to do.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.rest.is_none()
     }
@@ -202,13 +201,11 @@ impl SessionSlots {
     ///
     /// The consumers of a topic may all be on a few shards, so most slots are shared. A shard can evict only its own sessions, so
     /// without a reserve, sessions on other shards could leave it with none.
-    #[must_use]
     pub fn shared(slots: usize) -> Self {
         Self::new(slots - Self::reserved(slots, 1))
     }
 
     /// Returns how many of the others each shard has.
-    #[must_use]
     pub fn reserved(slots: usize, shards: usize) -> usize {
         slots / 4 / shards.max(1)
     }
@@ -343,7 +340,6 @@ impl Session {
 
 impl FetchSessions {
     /// Keeps up to `slots` sessions: this shard's part of `max.incremental.fetch.session.cache.slots`.
-    #[must_use]
     pub fn new(slots: usize, eviction_ms: i64) -> Self {
         let (own_slots, shared_slots) = (SessionSlots::new(slots), SessionSlots::default());
         let (sessions, by_use) = (HashMap::new(), BTreeSet::new());
@@ -357,25 +353,21 @@ impl FetchSessions {
     }
 
     /// Returns the number of sessions.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
     /// Returns true if there are no sessions.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
     /// Returns the number of partitions of a session; 0 if the session is unknown.
-    #[must_use]
     pub fn partitions(&self, id: i32) -> usize {
         if id == 0 { 0 } else { self.sessions.get(&id).map_or(0, |session| session.partitions.len()) }
     }
 
     /// Returns the number of sessions evicted so far.
-    #[must_use]
     pub fn evictions(&self) -> u64 {
         self.evictions
     }
@@ -529,7 +521,6 @@ impl FetchSessions {
     }
 
     /// Returns true if no shared slot is free.
-    #[must_use]
     pub fn lacks_shared_slots(&self) -> bool {
         self.shared_slots.free.load(Relaxed) == 0
     }

@@ -161,20 +161,17 @@ impl Request {
     }
 
     /// Returns the version in which the response is encoded.
-    #[must_use]
     pub fn response_version(&self) -> i16 {
         if self.fallback { 0 } else { self.header.api_version }
     }
 
     /// Returns true if the response's version is flexible: it has compact types and tagged fields.
-    #[must_use]
     pub fn flexible(&self) -> bool {
         self.api.flexible(self.response_version())
     }
 }
 
 /// Begins a response frame: space for the size, which [`finish_response`] fills in, and the header.
-#[must_use]
 pub fn begin_response(api: &Api, version: i16, correlation_id: i32, capacity: usize) -> BytesMut {
     let mut buf = BytesMut::with_capacity(SIZE_LEN + 5 + capacity);
     buf.put_i32(0);
@@ -193,7 +190,6 @@ pub fn finish_response(buf: &mut BytesMut, elsewhere: usize) {
 }
 
 /// Puts buffers of records into an encoded response, without a copy. Each has its position in `buf`, in order.
-#[must_use]
 pub fn insert_records(buf: BytesMut, records: Vec<(usize, Bytes)>) -> ResponseFrame {
     let mut parts = Vec::with_capacity(records.len() * 2 + 1);
     let mut rest = buf.freeze();
@@ -228,13 +224,11 @@ pub struct ResponseFrame {
 
 impl ResponseFrame {
     /// Creates a response with one part.
-    #[must_use]
     pub fn single(bytes: Bytes) -> Self {
         Self { parts: vec![bytes] }
     }
 
     /// Returns the number of bytes on the wire.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
@@ -249,13 +243,11 @@ impl ResponseFrame {
     }
 
     /// Returns true if nothing is sent.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
     /// Returns the whole frame. Copies it only if it has several parts.
-    #[must_use]
     pub fn into_bytes(self) -> Bytes {
         match <[Bytes; 1]>::try_from(self.parts) {
             Ok([whole]) => whole,

@@ -137,7 +137,6 @@ pub struct TopicRow {
 
 impl TopicRow {
     /// Returns the sum of the partitions' lags in offsets, and their largest lag in milliseconds.
-    #[must_use]
     pub fn lag(&self) -> (i64, i64) {
         self.partitions.iter().fold((0, 0), |(records, ms), p| (records.saturating_add(p.lag()), ms.max(p.lag_ms)))
     }
@@ -162,7 +161,6 @@ pub struct PartitionRow {
 
 impl PartitionRow {
     /// Returns the number of offsets that the source is known to be ahead.
-    #[must_use]
     pub fn lag(&self) -> i64 {
         self.source_end.saturating_sub(self.end.max(0)).max(0)
     }
@@ -230,7 +228,6 @@ impl Action {
     pub const WITH_OPTIONS: i8 = 64;
 
     /// Returns the action with this number.
-    #[must_use]
     pub fn from_wire(number: i8) -> Option<Self> {
         use Action as A;
         let all = [

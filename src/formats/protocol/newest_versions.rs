@@ -101,7 +101,6 @@ pub fn parse_unregister_controller(request: &Request, body: &[u8]) -> Result<i32
 }
 
 /// Encodes a TxnOffsetCommit response. `ids` are those of its topics, as [`parse_txn_offset_commit`] has returned them.
-#[must_use]
 pub fn encode_txn_offset_commit(
     request: &Request,
     mut response: TxnOffsetCommitResponse,
@@ -124,7 +123,6 @@ pub fn encode_txn_offset_commit(
 }
 
 /// Encodes a DescribeLogDirs response.
-#[must_use]
 pub fn encode_log_dirs(
     request: &Request,
     mut response: DescribeLogDirsResponse,
@@ -142,7 +140,6 @@ pub fn encode_log_dirs(
 }
 
 /// Encodes a DeleteGroups response. As in Kafka, the error codes that Coreline returns have no message.
-#[must_use]
 pub fn encode_deleted_groups(request: &Request, mut response: DeleteGroupsResponse) -> ResponseFrame {
     const NULL: u8 = 0;
     if request.header.api_version < 3 {

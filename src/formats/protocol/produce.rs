@@ -141,7 +141,6 @@ pub struct PartitionOutcome {
 
 impl PartitionOutcome {
     /// Creates a response that carries only an error.
-    #[must_use]
     pub fn error(index: i32, error: ErrorCode, message: impl Into<Option<String>>) -> Self {
         Self {
             index,
@@ -161,7 +160,6 @@ pub const CURRENT_LEADERS: i16 = 10;
 
 /// Encodes the response to `request`. `leaders` are the brokers that partitions name as their current leaders, from
 /// version 10 on.
-#[must_use]
 pub fn encode(request: &Request, topics: &[TopicOutcome], leaders: &[NodeEndpoint]) -> ResponseFrame {
     let (version, flexible) = (request.response_version(), request.flexible());
     let partitions: usize = topics.iter().map(|t| t.partitions.len()).sum();

@@ -8,7 +8,6 @@ use kafka_protocol::messages as m;
 
 /// Returns the response to `request` that has nothing but an error code. It has no parts if the API tells only errors of
 /// single items, such as topics.
-#[must_use]
 pub fn refuse(request: &Request, code: ErrorCode) -> ResponseFrame {
     // Each API with the first version whose response has a code for all of the request.
     macro_rules! refused {

@@ -132,19 +132,16 @@ pub struct ReplicaNews {
 
 impl ReplicaNews {
     /// Returns the entry by which a leader asks to be reported as stalled. No partition has its id.
-    #[must_use]
     pub fn stall_notice() -> Self {
         Self { index: -1, ..Self::default() }
     }
 
     /// Returns true for a [`Self::stall_notice`].
-    #[must_use]
     pub fn is_stall_notice(&self) -> bool {
         self.index == -1 && self.topic.is_nil()
     }
 
     /// Returns the offset before which the leader may lack tombstones and transaction markers, if `records` begin before it.
-    #[must_use]
     pub fn removed_end(&self) -> Option<Offset> {
         (self.diverged_end < -1).then_some(Offset(!self.diverged_end))
     }
@@ -177,7 +174,6 @@ impl Default for ReplicaNews {
 }
 
 /// Encodes the response to `request`, without a copy of the records: those of each partition are the pieces beside it.
-#[must_use]
 pub fn encode(request: &Request, error: ErrorCode, partitions: Vec<(ReplicaNews, Vec<Bytes>)>) -> ResponseFrame {
     let capacity = 6 + partitions.len() * 70;
     let mut buf = begin_response(request.api, 0, request.header.correlation_id, capacity);

@@ -80,7 +80,6 @@ pub struct ReplicaRow {
 
 impl ReplicaRow {
     /// Returns the partition.
-    #[must_use]
     pub const fn partition(&self) -> PartitionId {
         PartitionId { topic: TopicId(self.topic), index: PartitionIndex(self.index) }
     }

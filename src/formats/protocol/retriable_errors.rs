@@ -25,7 +25,6 @@ pub enum Cause {
 
 impl Cause {
     /// Classifies one of Kafka's error codes.
-    #[must_use]
     pub fn of(code: i16) -> Self {
         use ErrorCode as E;
         match ErrorCode::from(code) {
@@ -50,7 +49,6 @@ impl Cause {
     }
 
     /// Returns true if the same request may succeed later, possibly at another broker.
-    #[must_use]
     pub const fn may_pass(self) -> bool {
         matches!(self, Self::Leader | Self::Coordinator | Self::Replicas | Self::Storage | Self::UnknownTopic)
     }

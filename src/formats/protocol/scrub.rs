@@ -25,7 +25,6 @@ pub struct ScrubRequest {
 
 impl ScrubRequest {
     /// Creates a request.
-    #[must_use]
     pub fn new(topic: &str, partition: i32, begin: bool) -> Self {
         Self { topic: topic.to_owned(), partition, begin }
     }

@@ -34,7 +34,6 @@ pub enum Step {
 
 impl Step {
     /// Returns the step with this number.
-    #[must_use]
     pub fn from_wire(number: i8) -> Option<Self> {
         let all = [Self::Plan, Self::Receive, Self::Fsync, Self::Write, Self::RoundTrip, Self::Send];
         all.into_iter().find(|step| *step as i8 == number)

@@ -19,7 +19,6 @@ const fn has_own_codec(key: i16) -> bool {
 }
 
 /// Returns the versions of an API that a mirror can use; `None` if it never sends that request.
-#[must_use]
 pub fn usable_versions(key: i16) -> Option<RangeInclusive<i16>> {
     if has_own_codec(key) {
         return Some(0..=0);

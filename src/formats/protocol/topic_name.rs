@@ -84,38 +84,32 @@ pub fn check(name: &str) -> Result<(), TopicNameError> {
 
 /// Returns a name up to the largest length of a topic name. Use it in messages about each partition of a request: a
 /// small request can name a million partitions of one topic, whose name has 32,767 bytes.
-#[must_use]
 pub fn beginning(name: &str) -> &str {
     &name[..name.floor_char_boundary(TOPIC_NAME_LEN_MAX)]
 }
 
 /// Returns true if a partition of this topic would use the name of one of the broker's own directories.
-#[must_use]
 pub fn is_reserved(name: &str) -> bool {
     BROKER_ENTRIES.iter().any(|entry| parse_directory(entry).is_some_and(|(topic, _)| topic == name))
 }
 
 /// Returns the name that a topic has while it is in the trash: `orders~<id>`. No other topic can have it, because it is not valid.
-#[must_use]
 pub fn hidden(name: &str, id: TopicId) -> String {
     format!("{name}~{}", id.0.simple())
 }
 
 /// Returns the topic id in a name from [`hidden`]; `None` for any other name.
-#[must_use]
 pub fn id_of_hidden(name: &str) -> Option<TopicId> {
     name.rsplit_once('~')?.1.parse().ok().map(TopicId)
 }
 
 /// Returns how the directories of a new topic begin if another topic has those with its name: `orders.<id>`.
-#[must_use]
 pub fn other_directory(name: &str, id: TopicId) -> String {
     const KEPT_MAX: usize = 200;
     format!("{}.{}", &name[..name.floor_char_boundary(KEPT_MAX)], id.0.simple())
 }
 
 /// Returns the topic and partition index of a directory: `orders-3` is partition 3 of `orders`.
-#[must_use]
 pub fn parse_directory(name: &str) -> Option<(&str, i32)> {
     let (topic, index) = name.rsplit_once('-')?;
     let plain = index.bytes().all(|b| b.is_ascii_digit()) && (index == "0" || !index.starts_with('0'));
@@ -124,7 +118,6 @@ pub fn parse_directory(name: &str) -> Option<(&str, i32)> {
 }
 
 /// Returns true if the directory names of this many partitions are not too long.
-#[must_use]
 pub fn has_room_for(name: &str, partitions: i32) -> bool {
     name.len() + 1 + (partitions - 1).max(0).to_string().len() <= DIRECTORY_NAME_LEN_MAX
 }
@@ -132,7 +125,6 @@ pub fn has_room_for(name: &str, partitions: i32) -> bool {
 /// Returns the name to which a partition's directory is renamed when the partition stops using it:
 /// `orders-3.<random><suffix>`. As in Kafka, the topic name is shortened if the result would be too long for a file
 /// system.
-#[must_use]
 pub fn directory_aside(topic: &str, index: i32, random: u128, suffix: &str) -> String {
     let end = format!("-{index}.{random:032x}{suffix}");
     let kept = topic.len().min(DIRECTORY_NAME_LEN_MAX - end.len());
@@ -140,7 +132,6 @@ pub fn directory_aside(topic: &str, index: i32, random: u128, suffix: &str) -> S
 }
 
 /// Returns the topic and partition index of a name from [`directory_aside`]. The topic name may be shortened.
-#[must_use]
 pub fn parse_directory_aside<'a>(name: &'a str, suffix: &str) -> Option<(&'a str, i32)> {
     let (partition, random) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     let made_here = random.len() == 32 && random.bytes().all(|b| b.is_ascii_hexdigit());

@@ -168,7 +168,6 @@ pub struct Lag {
 
 impl Lag {
     /// Returns the trend. That of a later version is unknown.
-    #[must_use]
     pub fn trend(&self) -> Trend {
         let all = [Trend::CaughtUp, Trend::Gaining, Trend::Steady, Trend::Losing, Trend::Stalled];
         all.into_iter().find(|trend| *trend as i8 == self.trend).unwrap_or_default()
@@ -217,7 +216,6 @@ impl UseTimes {
     }
 
     /// Returns the time of the last use of any kind.
-    #[must_use]
     pub fn used_ms(self) -> i64 {
         self.written_ms.max(self.read_ms).max(self.polled_ms)
     }

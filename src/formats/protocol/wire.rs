@@ -73,19 +73,16 @@ macro_rules! ints {
 
 impl<'a> Reader<'a> {
     /// Reads from the start of `buf`.
-    #[must_use]
     pub fn new(buf: &'a [u8]) -> Self {
         Self { buf, at: 0 }
     }
 
     /// Returns the position of the next byte.
-    #[must_use]
     pub fn position(&self) -> usize {
         self.at
     }
 
     /// Returns the number of bytes that are left.
-    #[must_use]
     pub fn left(&self) -> usize {
         self.buf.len() - self.at
     }
@@ -260,7 +257,6 @@ impl<'a> Reader<'a> {
 }
 
 /// Returns the number of bytes that [`put_varint`] writes.
-#[must_use]
 pub const fn varint_len(value: u32) -> usize {
     match value {
         0..=0x7f => 1,
@@ -282,7 +278,6 @@ pub fn put_varint(buf: &mut BytesMut, mut value: u32) {
 
 /// Returns the beginning of a text that fits into a string of the protocol, which has at most 32,767 bytes. Only the
 /// broker's own error messages can be longer: they may quote a long name.
-#[must_use]
 pub fn fitting(text: &str) -> &str {
     &text[..text.floor_char_boundary(i16::MAX as usize)]
 }

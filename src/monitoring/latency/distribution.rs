@@ -56,27 +56,23 @@ impl Distribution {
     }
 
     /// Returns the number of requests.
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
     /// Returns the mean, or 0 without requests.
-    #[must_use]
     pub fn mean(&self) -> u64 {
         let mean = self.sum.checked_div(u128::from(self.count)).unwrap_or(0);
         u64::try_from(mean).unwrap_or(u64::MAX)
     }
 
     /// Returns the longest time, or 0 without requests.
-    #[must_use]
     pub fn max(&self) -> u64 {
         self.cells.last().map_or(0, |(nanos, _)| *nanos)
     }
 
     /// Returns the time that the share `quantile` of all requests did not exceed. `instant` requests more, which are
     /// not in the distribution, took no time.
-    #[must_use]
     pub fn quantile(&self, quantile: f64, instant: u64) -> u64 {
         let all = self.count + instant;
         let rank = ((all as f64 * quantile).ceil() as u64).clamp(1, all.max(1));

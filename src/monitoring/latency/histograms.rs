@@ -112,7 +112,6 @@ impl Totals {
     }
 
     /// Returns the nanoseconds that all requests spent in a part.
-    #[must_use]
     pub fn spent_in(&self, part: Part) -> u128 {
         self.nanos[part.index()]
     }
@@ -164,7 +163,6 @@ pub struct LatencyHistograms {
 impl LatencyHistograms {
     /// Starts without requests, for the shard with this number. `bounds` are the upper bounds of [`Totals::buckets`] in
     /// nanoseconds, in ascending order.
-    #[must_use]
     pub fn new(shard: u16, bounds: &'static [u64]) -> Self {
         let (pending, apis) = (Vec::with_capacity(PENDING_MAX), BTreeMap::new());
         Self { shard, window: 0, bounds, pending, apis, slowest: SlowestRing::new(SLOWEST_MAX) }
@@ -205,7 +203,6 @@ impl LatencyHistograms {
     }
 
     /// Returns the API key and part of each histogram, in this order.
-    #[must_use]
     pub fn parts(&mut self) -> Vec<(i16, Part)> {
         self.add_pending();
         let mut parts = Vec::new();
@@ -217,7 +214,6 @@ impl LatencyHistograms {
     }
 
     /// Returns one histogram at `now`; `None` if it has no request in this period.
-    #[must_use]
     pub fn row(&mut self, api: i16, part: Part, span: Span, now: u64) -> Option<Row> {
         self.roll(now);
         self.add_pending();
@@ -228,14 +224,12 @@ impl LatencyHistograms {
     }
 
     /// Returns the totals of each API since the start.
-    #[must_use]
     pub fn totals(&mut self) -> Vec<(i16, Totals)> {
         self.add_pending();
         self.apis.iter().map(|(api, times)| (*api, times.totals.clone())).collect()
     }
 
     /// Returns the `count` slowest of the recent requests at `now`.
-    #[must_use]
     pub fn slowest(&mut self, count: usize, now: u64) -> Vec<Slow> {
         self.roll(now);
         self.slowest.slowest(count)
@@ -274,7 +268,6 @@ pub struct Summary {
 
 impl Row {
     /// Returns statistics of the times.
-    #[must_use]
     pub fn summary(&self) -> Summary {
         let times = &self.times;
         let at = |quantile| times.quantile(quantile, 0);

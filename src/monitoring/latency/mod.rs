@@ -69,13 +69,11 @@ impl Stage {
     ];
 
     /// Returns the stage with this number.
-    #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|stage| *stage as u8 == number)
     }
 
     /// Returns the stage's name: one word in lower case.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Queue => "queue",
@@ -154,13 +152,11 @@ pub struct Timeline {
 
 impl Timeline {
     /// Starts the timeline of a request that was completely received at `nanos`.
-    #[must_use]
     pub fn begin(nanos: u64) -> Self {
         Self { begun: nanos, last: nanos, ..Self::default() }
     }
 
     /// Creates a timeline that ignores all marks, for requests whose latency is not measured.
-    #[must_use]
     pub fn unstamped() -> Self {
         Self::begin(u64::MAX)
     }
@@ -187,31 +183,26 @@ impl Timeline {
     }
 
     /// Returns the flush that the request waited for.
-    #[must_use]
     pub fn flush(&self) -> Option<Flush> {
         self.flush
     }
 
     /// Returns the time at which the request was received.
-    #[must_use]
     pub fn begun(&self) -> u64 {
         self.begun
     }
 
     /// Returns the time of the last mark.
-    #[must_use]
     pub fn ended(&self) -> u64 {
         self.last
     }
 
     /// Returns the nanoseconds spent in a stage.
-    #[must_use]
     pub fn spent(&self, stage: Stage) -> u64 {
         self.spent[stage as usize]
     }
 
     /// Returns the nanoseconds spent in a part of the request.
-    #[must_use]
     pub fn spent_in(&self, part: Part) -> u64 {
         let remote = self.spent(Stage::Replicas) + self.spent(Stage::Wait);
         let outside = [Stage::Queue, Stage::Ready, Stage::Send];
@@ -224,13 +215,11 @@ impl Timeline {
     }
 
     /// Returns the total nanoseconds: the sum of all stages.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.last - self.begun
     }
 
     /// Returns the total nanoseconds without intended waiting ([`Stage::Wait`]).
-    #[must_use]
     pub fn busy(&self) -> u64 {
         self.total() - self.spent(Stage::Wait)
     }

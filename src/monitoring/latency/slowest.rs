@@ -57,7 +57,6 @@ pub struct SlowestRing {
 
 impl SlowestRing {
     /// Keeps at most `capacity` requests of each window.
-    #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self { capacity, window: 0, current: Vec::new(), last: Vec::new() }
     }
@@ -76,7 +75,6 @@ impl SlowestRing {
     }
 
     /// Returns true if a request with this timeline is slow enough to be kept.
-    #[must_use]
     pub fn wants(&self, timeline: &Timeline) -> bool {
         self.current.len() < self.capacity || self.current.last().is_some_and(|s| s.weight() < timeline.busy())
     }
@@ -92,7 +90,6 @@ impl SlowestRing {
     }
 
     /// Returns the `count` slowest requests of both windows, slowest first.
-    #[must_use]
     pub fn slowest(&self, count: usize) -> Vec<Slow> {
         slowest_of(self.current.iter().chain(&self.last).cloned().collect(), count)
     }

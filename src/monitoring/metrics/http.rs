@@ -25,7 +25,6 @@ pub const UNAVAILABLE: Status = "503 Service Unavailable";
 
 /// Returns what the endpoint serves at a path; `None` if there is nothing. `accept` has the values of the `Accept`
 /// headers.
-#[must_use]
 pub fn resource_at<'a>(path: &str, accept: impl Iterator<Item = &'a [u8]>) -> Option<Resource> {
     match path {
         "/metrics" => Some(Resource::Metrics(accepted_format(accept))),

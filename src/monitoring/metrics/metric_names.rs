@@ -21,7 +21,6 @@ macro_rules! families {
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
             /// Returns the family's name, for counters without `_total`.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
@@ -31,19 +30,16 @@ macro_rules! families {
             }
 
             /// Returns the family's description.
-            #[must_use]
             pub const fn help(self) -> &'static str {
                 match self { $(Self::$variant => $help,)* }
             }
 
             /// Returns the type of the family's samples.
-            #[must_use]
             pub const fn kind(self) -> Kind {
                 match self { $(Self::$variant => Kind::$kind,)* }
             }
 
             /// Returns the names of the family's labels.
-            #[must_use]
             pub const fn labels(self) -> &'static [&'static str] {
                 match self { $(Self::$variant => &[$($label),*],)* }
             }
@@ -53,7 +49,6 @@ macro_rules! families {
 
 impl Family {
     /// Returns true if the family exists only for Kafka's dashboards and alert rules.
-    #[must_use]
     pub const fn is_for_kafka_dashboards(self) -> bool {
         self as usize >= Self::BrokerState as usize
     }

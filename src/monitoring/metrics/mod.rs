@@ -29,7 +29,6 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the type's name for Prometheus.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -40,7 +39,6 @@ impl Kind {
     }
 
     /// Returns what follows the family's name in samples without a suffix of their own.
-    #[must_use]
     pub const fn suffix(self) -> &'static str {
         if matches!(self, Self::Counter) { "_total" } else { "" }
     }
@@ -105,7 +103,6 @@ impl Times {
     }
 
     /// Returns the number of times.
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
@@ -152,7 +149,6 @@ impl Samples {
     }
 
     /// Returns the samples, in the order in which they were added.
-    #[must_use]
     pub fn into_inner(self) -> Vec<Sample> {
         self.0
     }

@@ -16,7 +16,6 @@ pub enum Format {
 
 impl Format {
     /// Returns the content type.
-    #[must_use]
     pub const fn content_type(self) -> &'static str {
         match self {
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -38,13 +37,11 @@ pub struct Page {
 impl Page {
     /// Creates an empty page. Without `kafka_names`, it leaves out the families that are there only for Kafka's
     /// dashboards.
-    #[must_use]
     pub fn new(format: Format, kafka_names: bool) -> Self {
         Self { format, kafka_names, families: vec![String::new(); descriptions().count()] }
     }
 
     /// Returns true if the page has this family.
-    #[must_use]
     pub fn has(&self, family: Family) -> bool {
         self.kafka_names || !family.is_for_kafka_dashboards()
     }
@@ -88,7 +85,6 @@ impl Page {
     }
 
     /// Returns the text in pieces: the families in the order of the table, each after its description.
-    #[must_use]
     pub fn finish(self) -> Vec<String> {
         let mut pieces = Vec::with_capacity(2 * self.families.len() + 1);
         for (Description { name, kind, help, .. }, samples) in

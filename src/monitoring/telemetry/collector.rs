@@ -99,7 +99,6 @@ pub struct Collector {
 
 impl Collector {
     /// Creates a collector without subscriptions, for this `telemetry.max.bytes`.
-    #[must_use]
     pub fn new(push_bytes_max: usize) -> Self {
         Self {
             push_bytes_max: push_bytes_max.min(PUSH_BYTES_MAX),
@@ -125,7 +124,6 @@ impl Collector {
     }
 
     /// Returns the counters.
-    #[must_use]
     pub fn counts(&self) -> Counts {
         Counts { instances: self.instances.len() as u64, ..self.counts }
     }
@@ -185,7 +183,6 @@ impl Collector {
     }
 
     /// Handles DescribeClientMetrics.
-    #[must_use]
     pub fn describe(&self, now_ms: i64, request: &DescribeClientMetricsRequest) -> DescribeClientMetricsResponse {
         let mut response =
             DescribeClientMetricsResponse { subscriptions: self.configs.len() as i32, ..Default::default() };

@@ -40,7 +40,6 @@ pub struct Sender {
 
 impl Sender {
     /// Describes a sender. `software` is the name and the version from its ApiVersions request.
-    #[must_use]
     pub fn new(client_id: &str, principal: &str, software: (&str, &str), address: SocketAddr) -> Self {
         let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         Self {
@@ -66,7 +65,6 @@ impl Sender {
     }
 
     /// Returns the labels that KIP-714 recommends to add to the metrics of a client.
-    #[must_use]
     pub fn labels(&self, instance: Uuid, node: i32) -> Vec<(&'static str, String)> {
         let others = [("principal", self.principal.clone()), ("node_id", node.to_string())];
         SELECTORS.into_iter().zip(self.selected_by(instance)).chain(others).collect()
@@ -74,7 +72,6 @@ impl Sender {
 }
 
 /// Returns the id of a client instance as clients log it.
-#[must_use]
 pub fn instance_name(instance: Uuid) -> String {
     encode_id(TopicId(instance))
 }
@@ -92,7 +89,6 @@ const fn codec(number: i8) -> Option<Compression> {
 }
 
 /// Decompresses a push. Returns `None` if it is corrupt or exceeds `max` bytes.
-#[must_use]
 pub fn decompressed(compression: i8, metrics: &[u8], max: usize) -> Option<Vec<u8>> {
     match codec(compression)? {
         // Clients without metrics send nothing, whatever their codec is.

@@ -166,7 +166,6 @@ impl ClientTable {
     }
 
     /// Returns the `most` heaviest clients and users of the last 5 to 10 seconds.
-    #[must_use]
     pub fn summary(&self, now_nanos: u64, most: usize) -> Summary {
         let rates = self.sets.iter().flatten().map(|entry| (&entry.key, entry.recent.rates(now_nanos)));
         let active = rates.filter(|(_, rates)| rates.requests > 0.0).map(|(key, rates)| (key.clone(), rates));

@@ -61,13 +61,11 @@ pub enum Phase {
 
 impl Phase {
     /// Returns the phase at a time. All shards of a node have the same clock, so they need no messages to agree.
-    #[must_use]
     pub fn at(now: Duration) -> Self {
         if now.as_millis() % PERIOD_MS < HALVED_MS { Self::Halved } else { Self::Full }
     }
 
     /// Returns the part of a window that is used in this phase.
-    #[must_use]
     pub fn of(self, window: usize) -> usize {
         if self == Self::Halved { window / 2 } else { window }
     }
@@ -141,7 +139,6 @@ pub struct DiskWindow {
 
 impl DiskWindow {
     /// Creates the window of an unknown device. `objective` is the latency objective of light clients, if there is one.
-    #[must_use]
     pub fn new(objective: Option<Duration>) -> Self {
         // A light request waits for the current group commit and for its own, and also needs the core.
         let duration_max = objective.map_or(Duration::MAX, |objective| objective / 3);
@@ -150,13 +147,11 @@ impl DiskWindow {
     }
 
     /// Returns the full window in bytes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns what is known about the device.
-    #[must_use]
     pub fn model(&self) -> DeviceModel {
         self.model
     }

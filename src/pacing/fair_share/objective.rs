@@ -71,7 +71,6 @@ impl State {
     pub const NAMES: [&str; 3] = ["met", "throttling", "unreachable"];
 
     /// Returns the position in [`Self::NAMES`].
-    #[must_use]
     pub fn number(self) -> usize {
         match self {
             Self::Met => 0,
@@ -81,7 +80,6 @@ impl State {
     }
 
     /// Returns the limit of a heavy connection in bytes per second.
-    #[must_use]
     pub fn limit(self) -> Option<u64> {
         if let Self::Throttling(limit) = self { Some(limit) } else { None }
     }
@@ -99,7 +97,6 @@ pub struct Objective {
 
 impl Objective {
     /// Returns the state at a time, which may be long after the last decision.
-    #[must_use]
     pub fn state(&self, now: Duration) -> State {
         if now.saturating_sub(self.last_request) > UNUSED_AFTER { State::Met } else { self.state }
     }

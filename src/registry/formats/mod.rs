@@ -96,7 +96,6 @@ impl Parsed {
     }
 
     /// Returns the text as it is stored: schemas that differ only in blanks are the same schema.
-    #[must_use]
     pub fn canonical(&self) -> &str {
         match self {
             Self::Avro(schema) => schema.canonical(),
@@ -107,7 +106,6 @@ impl Parsed {
 
     /// Returns the `.proto` text of a Protobuf schema that was given as a descriptor, as it must be served; `None` for all
     /// other schemas, which are served as they are stored.
-    #[must_use]
     pub fn text_of_descriptor(&self) -> Option<&str> {
         match self {
             Self::Protobuf(schema) => schema.text_of_descriptor(),
@@ -117,7 +115,6 @@ impl Parsed {
 
     /// Returns the text with `normalize=true`: schemas that mean the same, but are written in another order, are the same
     /// schema then.
-    #[must_use]
     pub fn normalized(&self) -> String {
         match self {
             Self::Avro(schema) => schema.normalized(),
@@ -129,7 +126,6 @@ impl Parsed {
     /// Returns a text that only schemas with the same meaning share, in whatever form clients and other registries have them:
     /// with references or without them in Avro, as a text or a descriptor in Protobuf. In JSON Schema, the order of keys
     /// counts unless schemas are normalized.
-    #[must_use]
     pub fn meaning(&self, is_normalized: bool) -> String {
         match self {
             Self::Avro(schema) => schema.meaning(),
@@ -142,7 +138,6 @@ impl Parsed {
 
     /// Returns the descriptor of a schema in Protobuf, a `FileDescriptorProto` in base64; `None` for other languages. What it
     /// imports is not in it.
-    #[must_use]
     pub fn descriptor(&self) -> Option<String> {
         match self {
             Self::Protobuf(schema) => Some(schema.descriptor()),
@@ -151,7 +146,6 @@ impl Parsed {
     }
 
     /// Returns why this schema cannot read what `writer` has written; nothing if it can.
-    #[must_use]
     pub fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
         match (self, writer) {
             (Self::Avro(reader), Self::Avro(writer)) => reader.problems_reading(writer),
@@ -201,7 +195,6 @@ impl Parsed {
     }
 
     /// Returns the JSON text of what [`decode`](Self::decode) has made of `data`, with the fields in the order of the schema.
-    #[must_use]
     pub fn text_in_order(&self, data: &[u8], decoded: &Value) -> String {
         match self {
             Self::Avro(schema) => schema.text_in_order(decoded),

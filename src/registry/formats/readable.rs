@@ -26,7 +26,6 @@ pub(super) fn bytes_of(value: &Value) -> Result<Vec<u8>, RecordError> {
 }
 
 /// Returns bytes as `{"hex": "…"}`.
-#[must_use]
 pub fn hex(bytes: &[u8]) -> Value {
     let digits = bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut digits, byte| {
         let _ = write!(digits, "{byte:02x}");

@@ -60,7 +60,6 @@ impl Registry {
 
     /// Returns true if a user may read a schema: by a permission for one of its subjects, even for a deleted one, or because
     /// a schema that the user may read imports it.
-    #[must_use]
     pub fn may_read(&self, key: &SchemaKey, may: Permissions<'_>) -> bool {
         has(may, Access::Read, access::TOPIC)
             || self.versions_with(key).any(|of| may_use(may, Access::Read, &of.subject))

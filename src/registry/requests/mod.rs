@@ -110,7 +110,6 @@ fn check_writable(registry: &Registry, subject: &str) -> Result<(), RestError> {
 impl Registry {
     /// Decides what a request leads to, by the records that were applied. This may parse schemas, which takes
     /// milliseconds: call it on a helper thread.
-    #[must_use]
     pub fn decide(&self, request: &RestRequest) -> Decision {
         self.route(&target::resolved(self, &request.qualified())).unwrap_or_else(|error| Decision::Answer(error.into()))
     }

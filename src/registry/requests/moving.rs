@@ -16,7 +16,6 @@ impl Registry {
 
     /// Lets the subjects of some topics follow the other clusters again. The versions that were registered here stay, and so do
     /// those that this cluster's schemas, or its other subjects, refer to.
-    #[must_use]
     pub fn release_subjects(&self, topics: &[String]) -> Decision {
         let mut change = Change::new(self);
         let subjects = self.subjects_of_topics(topics);
@@ -43,7 +42,6 @@ impl Registry {
 
     /// Copies the versions and settings of the subjects of some topics to this cluster's local log, with all that they refer to.
     /// No mode forbids that, because it changes no answer.
-    #[must_use]
     pub fn keep_subjects(&self, topics: &[String]) -> Decision {
         let mut change = Change::of_promotion(self);
         for subject in self.subjects_of_topics(topics) {

@@ -65,7 +65,6 @@ impl RestRequest {
     }
 
     /// Names what nodes of release 0.2.0 would not understand, if this request changed the topic.
-    #[must_use]
     pub fn newer_feature(&self) -> Option<&'static str> {
         let request = Some(self.qualified()).filter(|request| request.method != RestMethod::Delete)?;
         let is_in_context = |name: &str| subject::context_of(name) != subject::DEFAULT;

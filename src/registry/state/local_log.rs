@@ -234,20 +234,17 @@ impl Registry {
     }
 
     /// Returns true if it [has a local log](Self::with_local_log).
-    #[must_use]
     pub fn has_local_log(&self) -> bool {
         self.local.is_some()
     }
 
     /// Returns true if a record may have had another effect before those of later logs. The caller must then read all topics
     /// again into a new registry.
-    #[must_use]
     pub fn needs_replay(&self) -> bool {
         self.local.as_ref().is_some_and(|local| local.needs_replay)
     }
 
     /// Describes an id that means another schema here than in the cluster that has assigned it, if there is one.
-    #[must_use]
     pub fn conflict(&self) -> Option<RegistryTrouble> {
         let local = self.local.as_ref()?;
         let (cause, next_step) = match local.clashes.values().next() {

@@ -87,7 +87,6 @@ pub struct Registry {
 
 impl Registry {
     /// Creates an empty registry whose parsed schemas count in `budget`.
-    #[must_use]
     pub fn within(budget: Budget) -> Self {
         Self { budget, ..Self::default() }
     }
@@ -336,7 +335,6 @@ impl Registry {
 
     /// Returns the subjects that have a schema of the default context. Deleted versions count: records with the schema are still
     /// there.
-    #[must_use]
     pub fn subjects_of(&self, id: SchemaId) -> Vec<String> {
         let versions = self.schemas.get(subject::DEFAULT, id).into_iter().flat_map(|schema| &schema.versions);
         let mut subjects: Vec<String> = versions.map(|of| of.subject.to_string()).collect();
@@ -345,7 +343,6 @@ impl Registry {
     }
 
     /// Returns the memory that the texts of all schemas and configurations take, and about what the versions take.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.schemas.bytes() + self.settings.bytes()
     }

@@ -45,7 +45,6 @@ impl Registry {
 
     /// Returns the schemas that a record may mean, which are several only for a GUID. An id is that of the context in which a
     /// subject of the record's `topic` has it, and otherwise that of the default context.
-    #[must_use]
     pub fn identified(&self, schema: Identifier, topic: Option<&str>) -> Vec<SchemaKey> {
         let id = match schema {
             Identifier::Guid(guid) => return self.schemas.with_guid(guid).cloned().collect(),
@@ -67,7 +66,6 @@ impl Registry {
     }
 
     /// Returns the ids that records of each topic may have, for topics that refuse others. This visits all subjects.
-    #[must_use]
     pub fn ids(&self) -> SchemaIds {
         let mut ids = SchemaIds::default();
         for name in self.subjects.keys().chain(self.settings.aliases().map(|(_, alias)| alias)) {

@@ -35,7 +35,6 @@ pub struct TokenRefusal {
 
 impl TokenRefusal {
     /// Creates a refusal whose reason the client is not told.
-    #[must_use]
     pub fn because(why: impl Into<String>) -> Self {
         Self { why: why.into(), scope: None }
     }

@@ -49,7 +49,6 @@ pub struct RefreshPlan {
 
 impl RefreshPlan {
     /// Begins with a fetch that is due.
-    #[must_use]
     pub fn new(times: RefreshTimes) -> Self {
         Self {
             times,
@@ -60,13 +59,11 @@ impl RefreshPlan {
     }
 
     /// Returns how long to wait for the next fetch.
-    #[must_use]
     pub fn wait(&self, now: Duration) -> Duration {
         self.next.saturating_sub(now)
     }
 
     /// Returns true if a token with an unknown key is a reason to fetch the keys now.
-    #[must_use]
     pub fn may_hurry(&self, now: Duration) -> bool {
         self.last.is_none_or(|last| now.saturating_sub(last) >= self.times.hurry_after)
     }

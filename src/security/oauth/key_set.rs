@@ -77,7 +77,6 @@ impl KeySet {
     }
 
     /// Returns true if no signature is right for this set.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -92,7 +91,6 @@ impl KeySet {
     }
 
     /// Returns true if the set may have the key of a token, or if no other set could have it.
-    #[must_use]
     pub fn may_check(&self, token: &str) -> bool {
         SignedToken::read(token).is_none_or(|token| self.keys_of(&token).next().is_some())
     }

@@ -60,7 +60,6 @@ pub(super) fn time_ms(claims: &Claims, name: &str) -> Option<i64> {
 
 /// Returns when a token ends, in milliseconds since the Unix epoch; `None` if it does not say that. For clients, who
 /// cannot check the signature.
-#[must_use]
 pub fn expiry_ms(token: &str) -> Option<i64> {
     time_ms(&SignedToken::read(token)?.claims()?, "exp")
 }

@@ -23,7 +23,6 @@ pub struct ClientCredentials {
 
 impl ClientCredentials {
     /// Returns the value of the header `Authorization`.
-    #[must_use]
     pub fn authorization(&self) -> Secret {
         let secret = String::from_utf8_lossy(self.secret.expose());
         let pair = format!("{}:{}", self.written(&self.id), self.written(&secret));
@@ -31,7 +30,6 @@ impl ClientCredentials {
     }
 
     /// Returns the body of the request, which is a form.
-    #[must_use]
     pub fn body(&self) -> String {
         let scope = self.scope.as_ref().map(|scope| format!("&scope={}", self.written(scope)));
         format!("grant_type=client_credentials{}", scope.unwrap_or_default())

@@ -61,7 +61,6 @@ impl UnsecuredLogin {
     }
 
     /// Makes a token. `now_ms` is the time since the Unix epoch.
-    #[must_use]
     pub fn token(&self, now_ms: i64) -> Secret {
         let mut claims = self.claims.clone();
         let now = now_ms as f64 / 1000.0;

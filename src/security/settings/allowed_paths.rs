@@ -31,7 +31,6 @@ impl AllowedPaths {
     }
 
     /// Returns the one error for all files that are refused, so that it tells nothing about them.
-    #[must_use]
     pub fn refusal(&self, key: &str) -> SettingError {
         SettingError::new(key, format!("expected a readable file that {} of this broker allows", self.key))
     }

@@ -70,7 +70,6 @@ impl KerberosService {
     }
 
     /// Returns where the library must look for the key.
-    #[must_use]
     pub fn environment(&self) -> Vec<KerberosVariable> {
         self.keytab.iter().map(|file| ("KRB5_KTNAME", file.clone())).collect()
     }
@@ -114,7 +113,6 @@ impl KerberosLogin {
     }
 
     /// Returns where the library must look for the key and for tickets.
-    #[must_use]
     pub fn environment(&self) -> Vec<KerberosVariable> {
         let keytab = self.keytab.iter().map(|file| ("KRB5_CLIENT_KTNAME", file.clone()));
         keytab.chain(self.tickets.iter().map(|place| ("KRB5CCNAME", place.clone()))).collect()

@@ -51,7 +51,6 @@ impl Address {
     }
 
     /// Returns true if somebody on the way could read or change what is there.
-    #[must_use]
     pub fn is_unprotected(&self) -> bool {
         matches!(self, Self::Url(url) if url.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("http:")))
     }
@@ -78,7 +77,6 @@ pub struct HttpProxy {
 
 impl HttpProxy {
     /// Parses `http://[USER:PASSWORD@]HOST:PORT`, where the scheme is optional; `None` if the text has another form.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let authority = rest.strip_suffix('/').unwrap_or(rest);

@@ -86,7 +86,6 @@ impl SaslSettings {
     }
 
     /// Returns after which time clients of a mechanism must authenticate again; `None` for never.
-    #[must_use]
     pub fn reauth_within(&self, mechanism: Mechanism) -> Option<Duration> {
         self.reauth_within.iter().find(|(known, _)| *known == mechanism).map(|(_, within)| *within)
     }

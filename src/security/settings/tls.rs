@@ -97,7 +97,6 @@ impl DynamicStores {
     }
 
     /// Returns how often the stores have changed.
-    #[must_use]
     pub fn changes(&self) -> u64 {
         self.lock().0
     }
@@ -176,7 +175,6 @@ impl TlsSettings {
     }
 
     /// Returns the number of [changes](DynamicStores::changes), and these settings with the stores after them.
-    #[must_use]
     pub fn current(&self) -> (u64, Self) {
         let (changes, stores) = self.dynamic.lock().clone();
         (changes, self.with_stores(stores))

@@ -45,7 +45,6 @@ pub(super) struct Surveys {
 }
 
 /// Returns all existing partitions of a group, each with the snapshot from which a queue would begin.
-#[must_use]
 pub fn share_partitions(positions: &SharePositions, image: &ClusterImage) -> Vec<(PartitionId, Bytes)> {
     let seen: BTreeMap<TopicId, i32> = positions.topics.iter().map(|topic| (topic.id, topic.partitions)).collect();
     let topics: BTreeSet<TopicId> = positions.snapshots.keys().map(|id| id.topic).chain(seen.keys().copied()).collect();

@@ -148,7 +148,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
 
 impl<R: Runtime> LogStore<R> {
     /// Returns the way to the schema registry of the node.
-    #[must_use]
     pub fn schemas(&self) -> coreline_formats::log::schema_ids::KnownSchemas {
         self.options.schemas.clone()
     }

@@ -17,7 +17,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 
     /// Returns the leader epochs of the records, if the log is loaded.
-    #[must_use]
     pub fn leader_epochs(self) -> Option<LeaderEpochs> {
         self.with(|store, id| store.partitions.get(id)?.with(|log| log.epochs().clone()))
     }

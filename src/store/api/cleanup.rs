@@ -29,7 +29,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 
     /// Returns the offset up to which a partition was compacted, if that is known in memory.
-    #[must_use]
     pub fn compacted_end(self) -> Option<Offset> {
         self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.compacted_end()).flatten().map(Offset))
     }

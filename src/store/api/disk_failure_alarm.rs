@@ -24,7 +24,6 @@ pub enum Trouble {
 
 impl Trouble {
     /// Returns the state of a disk in a word, for metrics.
-    #[must_use]
     pub const fn state(trouble: Option<Self>) -> &'static str {
         match trouble {
             None => "online",
@@ -55,7 +54,6 @@ pub struct Alarm {
 
 impl Alarm {
     /// Creates the alarm of the log directory with this name.
-    #[must_use]
     pub fn new(name: String) -> Self {
         Self { name, trouble: Cell::new(None), changed: Notify::default() }
     }

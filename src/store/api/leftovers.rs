@@ -86,7 +86,6 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns true if this store has records of a partition that it keeps aside.
-    #[must_use]
     pub fn keeps_aside(&self, id: PartitionId) -> bool {
         self.partitions.get(id).is_some_and(|partition| partition.is_kept_aside())
     }
@@ -128,7 +127,6 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns the deletions that are under way on the disk of this store.
-    #[must_use]
     pub fn late_deletions(&self) -> &LateDeletions {
         &self.options.late_deletions
     }

@@ -143,13 +143,11 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns the number of partitions of this shard.
-    #[must_use]
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
     /// Returns partitions that cannot be compacted, by topic and index; at most `most`.
-    #[must_use]
     pub fn uncleanable(&self, most: usize) -> Vec<(Arc<str>, i32)> {
         let named = |id| self.partitions.get(id).map(|p| (p.spec.borrow().topic_name().clone(), p.id.index.0));
         self.cleaner_queue.uncleanable_ids(most).into_iter().filter_map(named).collect()
@@ -161,25 +159,21 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns the load of each partition since the last call. Partitions without load are left out.
-    #[must_use]
     pub fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
         self.activity.take()
     }
 
     /// Returns the times of the writes that appends wait for: group commits and direct writes.
-    #[must_use]
     pub fn write_times(&self) -> &WriteTimes {
         self.commits.write_times()
     }
 
     /// Returns what the stores of this node know about their disk.
-    #[must_use]
     pub fn disk(&self) -> &SharedDisk {
         &self.options.disk
     }
 
     /// Returns the store's counters.
-    #[must_use]
     pub fn stats(&self) -> StoreStats {
         StoreStats {
             not_durable_bytes: self.journal.pending().unsynced(),
@@ -192,20 +186,17 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns true if the disk has reached its reserve, or [has run out of space](Self::has_run_out_of_space).
-    #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.lifecycle.needs_space()
     }
 
     /// Returns true if the last write found no disk space, or one in the last seconds: on a full disk, small writes
     /// still succeed now and then.
-    #[must_use]
     pub fn has_run_out_of_space(&self) -> bool {
         self.lifecycle.disk_was_full_recently()
     }
 
     /// Returns the number of producers in all loaded logs. It decreases only at a check for expired ones.
-    #[must_use]
     pub fn producer_count(&self) -> usize {
         self.counters.producers.get()
     }

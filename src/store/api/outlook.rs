@@ -29,7 +29,6 @@ pub struct Outlook {
 
 impl<R: Runtime> PartitionLog<'_, R> {
     /// Returns the outlook of the record at an offset; `None` if the partition is not loaded.
-    #[must_use]
     pub fn local_outlook(self, Offset(offset): Offset) -> Option<Outlook> {
         self.with(|store, id| {
             let partition = store.partitions.get_active(id)?;

@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 impl<R: Runtime> PartitionLog<'_, R> {
     /// Returns true if requests can find the partition in this store.
-    #[must_use]
     pub fn is_here(self) -> bool {
         self.with(|store, id| store.partitions.get_active(id).is_some())
     }
@@ -32,7 +31,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 
     /// Returns true if the disk of the partition [is full](LogStore::disk_is_full).
-    #[must_use]
     pub fn disk_is_full(self) -> bool {
         self.with(|store, _| store.disk_is_full())
     }
@@ -84,7 +82,6 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns the partitions whose records [`Self::assignments_complete`] would drop.
-    #[must_use]
     pub fn unassigned_with_records(&self) -> Vec<PartitionId> {
         self.contents.ids_with_records(|id| !self.partitions.contains(id))
     }

@@ -29,7 +29,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
 
     /// Returns what [`Self::read_local`] would return, if that needs no wait and is no error: the reader is at the end of the
     /// log, or its records are in memory. That is true of most reads, which cost much less without a future.
-    #[must_use]
     pub fn read_local_now(self, request: &ReadRequest) -> Option<ReadResult> {
         let (store, alarm) = self.store()?;
         alarm.map_or(Ok(()), |alarm| alarm.check(Patience::UntilOffline)).ok()?;
@@ -53,7 +52,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 
     /// Returns the start and end offsets of a partition; `None` if the partition is not loaded.
-    #[must_use]
     #[inline]
     pub fn local_end_offsets(self) -> Option<EndOffsets> {
         self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.ends()))

@@ -39,7 +39,6 @@ pub struct FlushedSegment {
 
 impl<R: Runtime> LogStore<R> {
     /// Returns what a partition was assigned with.
-    #[must_use]
     pub fn spec(&self, id: PartitionId) -> Option<PartitionSpec> {
         self.partitions.get(id).map(|partition| partition.spec.borrow().clone())
     }
@@ -50,7 +49,6 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns true if a partition has [left](crate::PartitionLog::moves_away) this store lately.
-    #[must_use]
     pub fn has_moved_away(&self, id: PartitionId) -> bool {
         self.partitions.has_moved_away(id)
     }
@@ -105,7 +103,6 @@ impl<R: Runtime> LogStore<R> {
 
     /// Returns false while a leader has appends that the other replicas have not confirmed. Their producers and the hooks for
     /// their markers wait in this store.
-    #[must_use]
     pub fn may_depart(&self, id: PartitionId) -> bool {
         self.partitions.get_active(id).is_some_and(|partition| {
             let is_replicated = partition.with(|log| log.ends().high_watermark == log.ends().log_end) == Some(true);

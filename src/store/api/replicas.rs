@@ -18,14 +18,12 @@ use std::rc::Rc;
 
 impl<R: Runtime> PartitionLog<'_, R> {
     /// Returns true if a corrupt partition is [given up](Self::give_up_damaged).
-    #[must_use]
     pub fn is_given_up(self) -> bool {
         self.with(|store, id| store.damage.is_given_up(id))
     }
 
     /// Returns the number of bytes in a log from `offset` on; 0 if the log is not loaded. Reads nothing, so the number
     /// may be an estimate.
-    #[must_use]
     pub fn bytes_from(self, offset: Offset) -> u64 {
         self.with(|store, id| store.reader.bytes_from(id, offset))
     }
@@ -286,7 +284,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
 impl<R: Runtime> LogStore<R> {
     /// Returns the partitions with other replicas whose files are corrupt: they cannot be loaded, or some of their old
     /// records cannot be read.
-    #[must_use]
     pub fn damaged(&self) -> Vec<PartitionId> {
         self.damage.damaged()
     }
@@ -311,7 +308,6 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns true if new batches would wait for a group commit that is in progress.
-    #[must_use]
     pub fn is_committing(&self) -> bool {
         self.commits.is_busy()
     }

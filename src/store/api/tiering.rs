@@ -55,7 +55,6 @@ impl<R: Runtime> PartitionLog<'_, R> {
 
 impl<R: Runtime> LogStore<R> {
     /// Returns the spec of a partition of this shard, if its topic is tiered.
-    #[must_use]
     pub fn tiered_spec(&self, id: PartitionId) -> Option<PartitionSpec> {
         let partition = self.partitions.get(id)?;
         let spec = partition.spec.borrow();

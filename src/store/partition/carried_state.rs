@@ -46,7 +46,6 @@ impl Handed {
     }
 
     /// Returns the role and the leader epoch that the log had.
-    #[must_use]
     pub fn leadership(&self) -> (Role, LeaderEpoch) {
         self.leadership
     }

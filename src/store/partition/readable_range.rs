@@ -26,7 +26,6 @@ pub(crate) struct Progress {
 
 impl EndOffsets {
     /// Returns the offset up to which a consumer with this isolation level may read.
-    #[must_use]
     pub const fn readable(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,

@@ -52,7 +52,6 @@ impl Default for SharedDisk {
 
 impl SharedDisk {
     /// Creates the state of a disk. `objective` is `coreline.latency.objective.ms`.
-    #[must_use]
     pub fn new(objective: Option<Duration>) -> Self {
         let window = DiskWindow::new(objective);
         Self(Arc::new(Inner {
@@ -70,13 +69,11 @@ impl SharedDisk {
     }
 
     /// Returns the bytes of heavy clients that each shard may have at the disk; `None` while there are no light clients.
-    #[must_use]
     pub fn window(&self, now: Monotonic) -> Option<usize> {
         (now.nanos < self.0.light_until_nanos.load(Relaxed)).then(|| self.0.window_bytes.load(Relaxed))
     }
 
     /// Returns what is known about the device.
-    #[must_use]
     pub fn model(&self) -> DeviceModel {
         DeviceModel {
             fixed_time: Duration::from_nanos(self.0.fixed_nanos.load(Relaxed)),
@@ -86,7 +83,6 @@ impl SharedDisk {
     }
 
     /// Returns true while the disk has less free space than its reserve, so that producers are refused.
-    #[must_use]
     pub fn is_below_reserve(&self) -> bool {
         self.space() != Space::Enough
     }

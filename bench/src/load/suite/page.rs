@@ -15,7 +15,6 @@ type Kind = (&'static str, fn(&StepResult) -> Option<&Latency>);
 const KINDS: [Kind; 2] = [("Produce", |step| step.produce.as_ref()), ("End-to-end", |step| step.end_to_end.as_ref())];
 
 /// Renders the page. `notes` are lines about the run, such as the hardware of the brokers.
-#[must_use]
 pub fn suite_page(report: &Report, notes: &[String]) -> String {
     let mut html = page_start(notes);
     html.push_str("<p>");

@@ -116,7 +116,6 @@ impl StepResult {
 
 impl Report {
     /// Returns the number of steps that failed.
-    #[must_use]
     pub fn failures(&self) -> usize {
         self.workloads.iter().flat_map(|workload| &workload.steps).filter(|step| step.error.is_some()).count()
     }

@@ -43,7 +43,6 @@ pub struct Spec {
 }
 
 /// Returns the standard workloads. Each of their steps is measured for `seconds`.
-#[must_use]
 pub fn standard_workloads(seconds: f64) -> Vec<Spec> {
     let workload = |name: &str, partitions_per_topic, record_bytes, subscriptions| Spec {
         name: name.to_owned(),

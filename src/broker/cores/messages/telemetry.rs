@@ -41,7 +41,6 @@ pub enum TelemetryReply {
 
 impl TelemetryReply {
     /// Returns the error code of the response.
-    #[must_use]
     pub const fn code(&self) -> i16 {
         if let Self::Code(code) = self { code.code() } else { 0 }
     }

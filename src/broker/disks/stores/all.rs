@@ -30,7 +30,6 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::damaged`].
-    #[must_use]
     pub fn damaged(&self) -> Vec<PartitionId> {
         self.all().flat_map(|(store, _)| store.damaged()).collect()
     }
@@ -122,31 +121,26 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::partition_count`].
-    #[must_use]
     pub fn partition_count(&self) -> usize {
         self.all().map(|(store, _)| store.partition_count()).sum()
     }
 
     /// See [`LogStore::take_activity`].
-    #[must_use]
     pub fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
         self.all().flat_map(|(store, _)| store.take_activity()).collect()
     }
 
     /// See [`LogStore::stats`].
-    #[must_use]
     pub fn stats(&self) -> StoreStats {
         self.all().map(|(store, _)| store.stats()).fold(StoreStats::default(), StoreStats::plus)
     }
 
     /// Returns the times of the writes by which the whole node is judged; `None` if each disk is judged by itself.
-    #[must_use]
     pub fn write_times(&self) -> Option<&WriteTimes> {
         if let Layout::One(store) = &self.0 { Some(store.write_times()) } else { None }
     }
 
     /// Returns true if some disk of the shard [is full](LogStore::disk_is_full).
-    #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.all().any(|(store, _)| store.disk_is_full())
     }
@@ -172,7 +166,6 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns the model of the node's disk; of several, that of the one whose writes take longest.
-    #[must_use]
     pub fn disk_model(&self) -> DeviceModel {
         match &self.0 {
             Layout::One(store) => store.disk().model(),

@@ -91,7 +91,6 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns true if new batches would wait for a group commit on this disk.
-    #[must_use]
     pub fn is_committing(&self, disk: u16) -> bool {
         match &self.0 {
             Layout::One(store) => store.is_committing(),

@@ -154,7 +154,6 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::unassigned_with_records`].
-    #[must_use]
     pub fn unassigned_with_records(&self) -> Vec<PartitionId> {
         self.all().flat_map(|(store, _)| store.unassigned_with_records()).collect()
     }

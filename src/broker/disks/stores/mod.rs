@@ -40,7 +40,6 @@ impl<R: Runtime> std::fmt::Debug for Stores<R> {
 
 impl<R: Runtime> Stores<R> {
     /// Creates the stores of a shard on a node with one log directory.
-    #[must_use]
     pub fn one(store: Rc<LogStore<R>>) -> Rc<Self> {
         Rc::new(Self(Layout::One(store), Rc::default()))
     }
@@ -50,7 +49,6 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns the disks of the shard; `None` on a node with one log directory.
-    #[must_use]
     pub const fn several(&self) -> Option<&Rc<ShardDisks<R>>> {
         match &self.0 {
             Layout::One(_) => None,
@@ -59,7 +57,6 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns the index of the disk whose store has a partition; 0 if there is none.
-    #[must_use]
     pub fn disk_of(&self, id: PartitionId) -> u16 {
         self.several().and_then(|shard| shard.route(id)).unwrap_or(0)
     }

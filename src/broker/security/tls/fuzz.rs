@@ -86,7 +86,6 @@ pub fn fuzz_tls_server(data: &[u8]) {
 ///
 /// # Panics
 /// As [`fuzz_tls_server`].
-#[must_use]
 pub fn fuzz_client_hello() -> Vec<u8> {
     let name = ServerName::try_from(HOST).expect("a host name");
     let mut session = TlsSession::client(Arc::clone(&CONFIGS.1), name).expect("a valid configuration");

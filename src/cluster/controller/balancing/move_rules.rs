@@ -33,7 +33,6 @@ pub enum Wait {
 
 impl Wait {
     /// Returns what a reassignment waits for; `None` if it can be completed. `settings` are those of the topic.
-    #[must_use]
     pub fn of(
         image: &ClusterImage,
         settings: ElectionSettings,
@@ -62,7 +61,6 @@ impl Wait {
     }
 
     /// Returns the broker whose replica has to join the ISR, if there is one.
-    #[must_use]
     pub const fn broker(self) -> Option<BrokerId> {
         match self {
             Self::Copy(broker) | Self::LowerFactor(broker) | Self::Needed(broker, _) => Some(broker),
@@ -71,13 +69,11 @@ impl Wait {
     }
 
     /// Returns true if time alone ends the wait: a running broker copies the partition.
-    #[must_use]
     pub fn is_routine(self, image: &ClusterImage) -> bool {
         matches!(self, Self::Copy(broker) if image.is_active(broker))
     }
 
     /// Returns the words that follow "waits for".
-    #[must_use]
     pub fn describe(self, image: &ClusterImage) -> String {
         let broker = |id: BrokerId| match image.brokers.get(&id) {
             Some(known) if known.fenced => format!("broker {id}, which is fenced"),

@@ -189,7 +189,6 @@ pub(super) fn add_unknown_users_secret(
 
 /// Evaluates [`SecurityCommand::DeleteAcls`]. A filter may examine all ACLs. It needs no [`Context`](super::Context), so
 /// that another thread can do it.
-#[must_use]
 pub fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> (Vec<MetadataRecord>, Outcome) {
     let mut found: Vec<Vec<Acl>> = Vec::with_capacity(filters.len());
     let refuse = |message: String| -> Evaluated {

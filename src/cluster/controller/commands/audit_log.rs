@@ -36,7 +36,6 @@ pub struct AuditLogSettings {
 
 impl AuditLogSettings {
     /// Reads the settings of a node.
-    #[must_use]
     pub fn of_node(config: &BrokerConfig) -> Self {
         let explicit = |key: &str| config.explicit(key).map(|_| config.integer(key));
         Self {

@@ -36,7 +36,6 @@ impl Move {
     }
 
     /// Returns true if the controller would accept the move.
-    #[must_use]
     pub fn is_possible(&self, image: &ClusterImage) -> bool {
         let (state, Some(partition)) = (&image.balancing, image.partition(self.partition)) else { return false };
         // The command may have waited while an operator cancelled its cause.
@@ -59,7 +58,6 @@ impl Move {
     }
 
     /// Returns the move and its reason in words.
-    #[must_use]
     pub fn describe(&self, image: &ClusterImage) -> String {
         let list = |ids: &[BrokerId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let (name, from, to) = (image.partition_name(self.partition), list(&self.from), list(&self.to));

@@ -135,7 +135,6 @@ pub fn may_move_replica(
 
 /// Returns why a broker's replica of a partition with several replicas must stay on its core for now. While replicas are
 /// elected, added or caught up, a move would be outdated before it is committed.
-#[must_use]
 pub fn obstacle_to_move(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId) -> Option<&'static str> {
     if partition.replicas.len() <= 1 {
         None

@@ -27,7 +27,6 @@ pub struct TrashRule {
 }
 
 /// Returns the longest `coreline.topic.trash.ms` that is stored for the cluster or for any broker.
-#[must_use]
 pub fn stored_trash_ms(image: &ClusterImage) -> i64 {
     image.broker_configs.values().filter_map(trash_ms).max().unwrap_or(0)
 }

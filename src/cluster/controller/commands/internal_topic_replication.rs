@@ -28,7 +28,6 @@ pub(super) fn factor_key(topic: &str) -> Option<&'static str> {
 
 /// Returns the command that gives internal topics more replicas; `None` if they have what the settings ask for, or as
 /// many as there are brokers that serve. The active controller calls this regularly.
-#[must_use]
 pub fn more_internal_replicas(image: &ClusterImage, config: &BrokerConfig) -> Option<Command> {
     let stored = DynamicValues { broker: None, default: image.broker_configs.get(&None) };
     let factor = |key| i16::try_from(config.effective_integer(stored, key)).unwrap_or(i16::MAX);

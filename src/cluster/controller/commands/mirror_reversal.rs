@@ -27,7 +27,6 @@ pub struct ReversedTopic {
 
 impl ReversedTopic {
     /// Returns true if this cluster has reversed this promotion before. Its ends say nothing about the logs then.
-    #[must_use]
     pub fn is_outdated(&self, image: &ClusterImage) -> bool {
         image.mirrors.topic(self.id).is_some_and(|t| t.source_id == self.source_id && t.since_ms == self.promoted_ms)
     }

@@ -78,7 +78,6 @@ fn handed_over_by_others<'a>(image: &'a ClusterImage, name: &str) -> BTreeSet<&'
 
 /// Returns the records that give this cluster the ACLs and quotas of a source. A link never changes or removes what this
 /// cluster has created for itself, nor what has moved here with an [application](crate::controller::mirrors::applications).
-#[must_use]
 pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurity) -> Vec<MetadataRecord> {
     let acls = source.acls.iter().flatten().map(|acl| (Copied::Acl(acl.clone()), None));
     let quotas = source.quotas.iter().flatten();

@@ -41,13 +41,11 @@ pub(super) fn shape_of(topic: &TopicImage) -> Shape<'_> {
 
 impl PolicyCheck {
     /// Prepares the check. `defaults` are those of [`policy::defaults`].
-    #[must_use]
     pub fn new(defaults: Settings) -> Self {
         Self { defaults, ..Self::default() }
     }
 
     /// Returns true if the check of a command depends on the defaults of topic settings.
-    #[must_use]
     pub const fn needs_defaults(command: &Command) -> bool {
         matches!(
             command,
@@ -59,13 +57,11 @@ impl PolicyCheck {
     }
 
     /// Returns true for the topics without which the cluster does not work. No policy applies to them.
-    #[must_use]
     pub fn exempts(topic: &str) -> bool {
         INTERNAL_TOPICS.contains(&topic) || is_registry_topic(topic) || topic == AUDIT_TOPIC
     }
 
     /// Returns what was found.
-    #[must_use]
     pub fn finish(self) -> Violations {
         self.found.into_inner()
     }

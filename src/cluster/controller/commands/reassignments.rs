@@ -39,7 +39,6 @@ pub(super) struct ReassignmentRules {
 }
 
 /// Returns true if a partition is getting other replicas.
-#[must_use]
 pub fn is_reassigning(partition: &PartitionImage) -> bool {
     partition.is_reassigning()
 }

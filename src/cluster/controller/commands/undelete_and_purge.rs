@@ -34,7 +34,6 @@ pub struct TrashEntry {
 
 impl TrashEntry {
     /// Returns the entry of an item of [`ClusterImage::trash`].
-    #[must_use]
     pub const fn of((topic, trashed): (&TopicImage, &Trashed)) -> Self {
         Self { id: topic.id, at_ms: trashed.at_ms }
     }

@@ -54,7 +54,6 @@ impl RenamedTopics {
 
 impl TopicImage {
     /// Returns true if the topic is in the trash. Clients must not see it then.
-    #[must_use]
     pub const fn is_trashed(&self) -> bool {
         self.trashed.is_some()
     }
@@ -79,19 +78,16 @@ impl ClusterImage {
     }
 
     /// Returns the topic with an id that a client has sent. It is not in the trash.
-    #[must_use]
     pub fn visible_topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topic_by_id(id).filter(|topic| !topic.is_trashed())
     }
 
     /// As [`Self::topic`], for the names that brokers use: a hidden name finds its topic, even if that has left the trash.
-    #[must_use]
     pub fn topic_or_trashed(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topic(name).or_else(|| self.topic_by_id(id_of_hidden(name)?))
     }
 
     /// Returns the topic with this [directory](TopicImage::directory).
-    #[must_use]
     pub fn topic_in_directory(&self, directory: &str) -> Option<&Arc<TopicImage>> {
         match self.renamed.by_directory.get(directory) {
             Some(id) => self.topic_by_id(*id),
@@ -108,13 +104,11 @@ impl ClusterImage {
     }
 
     /// Returns the number of topics in the trash.
-    #[must_use]
     pub fn trash_len(&self) -> usize {
         self.renamed.by_expiry.len()
     }
 
     /// Returns true if any topic is in the trash, or has been there.
-    #[must_use]
     pub fn has_former_names(&self) -> bool {
         !self.renamed.by_former_name.is_empty()
     }

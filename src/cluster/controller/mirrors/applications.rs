@@ -52,7 +52,6 @@ pub struct Application {
 
 impl Application {
     /// Returns true if both have a topic or a group in common, which makes them one application.
-    #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         !self.topics.is_disjoint(&other.topics) || !self.groups.is_disjoint(&other.groups)
     }
@@ -76,7 +75,6 @@ impl Application {
     }
 
     /// Removes those of some groups that were only taken along, and returns them with their principals and prefixes.
-    #[must_use]
     pub fn split_off(&mut self, groups: &BTreeSet<String>) -> Self {
         let (mut part, mut users) = (Self::default(), BTreeSet::new());
         for (id, of_group) in self.taken_along.extract_if(.., |id, _| groups.contains(id)) {
@@ -101,7 +99,6 @@ impl Application {
     }
 
     /// Describes it in one line, such as `topics a, b; groups g; users User:u`.
-    #[must_use]
     pub fn in_words(&self) -> String {
         let parts = [
             ("topics", &self.topics),
@@ -119,13 +116,11 @@ impl Application {
 }
 
 /// Returns the first name in the order of names that an ACL can be about. All others follow it without a gap.
-#[must_use]
 pub fn first_name(acl: &Acl) -> &str {
     if acl.pattern == PatternKind::Literal && acl.name == WILDCARD { "" } else { &acl.name }
 }
 
 /// Returns true for the operations that a consumer needs on a topic.
-#[must_use]
 pub const fn only_reads(operation: Operation) -> bool {
     matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
 }
@@ -179,7 +174,6 @@ impl<'a> Moved<'a> {
     }
 
     /// Returns true if a resource has moved. A topic that is only read has not.
-    #[must_use]
     pub fn has(&self, kind: ResourceKind, name: &str) -> bool {
         let uses = self.uses_from(kind, name).iter().take_while(|used| (used.kind, used.name) == (kind, name));
         uses.into_iter().any(|used| !used.is_input)
@@ -217,7 +211,6 @@ impl<'a> Moved<'a> {
     }
 
     /// Returns true if all ACLs and quotas of a principal have moved.
-    #[must_use]
     pub fn has_user(&self, principal: &str) -> bool {
         self.users.contains(principal)
     }
@@ -233,14 +226,12 @@ impl<'a> Moved<'a> {
     }
 
     /// Returns true if the quotas of an entity have moved.
-    #[must_use]
     pub fn owns_quota(&self, entity: &QuotaEntity) -> bool {
         matches!(&entity.user, Some(EntityPart::Named(name)) if self.users.contains(&*Principal::user(name).to_string()))
             || matches!(&entity.client_id, Some(EntityPart::Named(id)) if self.client_ids.contains(id.as_str()))
     }
 
     /// Returns true if this cluster decides about a copy now.
-    #[must_use]
     pub fn has_taken_over(&self, copied: &Copied) -> bool {
         match copied {
             Copied::Acl(acl) => self.owns_acl(acl) || !self.holders(acl).is_empty(),
@@ -249,7 +240,6 @@ impl<'a> Moved<'a> {
     }
 
     /// Returns true if an ACL that only the source has may be created here. If it `was_copied`, it has been deleted here since.
-    #[must_use]
     pub fn admits(&self, acl: &Acl, was_copied: bool) -> bool {
         if self.owns_acl(acl) {
             // Otherwise a prefix that has moved with the user would open a new topic that the source closes to it.
@@ -265,7 +255,6 @@ impl<'a> Moved<'a> {
 
     /// Returns what remains of an ACL that the source has removed: all of it, or the part that is about applications here.
     /// None of the results allows more than the ACL did.
-    #[must_use]
     pub fn remainder(&self, acl: &Acl) -> BTreeSet<Acl> {
         let denies = acl.permission == Permission::Deny;
         if self.owns_acl(acl) || denies && !self.holders(acl).is_empty() {
@@ -304,7 +293,6 @@ pub struct WholePromotions<'a> {
 
 impl<'a> WholePromotions<'a> {
     /// Finds those of one source.
-    #[must_use]
     pub fn of(image: &'a ClusterImage, cluster_id: &str) -> Self {
         let (mut found, mut mirrored, moved) = (Self::default(), BTreeSet::new(), image.mirrors.moved(cluster_id));
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
@@ -332,13 +320,11 @@ impl<'a> WholePromotions<'a> {
     }
 
     /// Returns true if an ACL or a quota has moved in this way.
-    #[must_use]
     pub fn has(&self, copied: &Copied) -> bool {
         self.copies.contains(copied)
     }
 
     /// As [`Moved::remainder`], and with the part of the ACL that is about these topics. Any user may be one of theirs.
-    #[must_use]
     pub fn remainder(&self, moved: &Moved<'_>, acl: &Acl) -> BTreeSet<Acl> {
         let topics =
             self.topics.range(first_name(acl).to_owned()..).take_while(|name| acl.is_about(ResourceKind::Topic, name));

@@ -14,7 +14,6 @@ pub fn local_logs(image: &ClusterImage) -> impl Iterator<Item = LocalLog> {
 
 /// Returns this cluster's own local log. While it exists, the registry writes no other topic. One that the cluster had lost, and
 /// that a mirror copies back, does not count.
-#[must_use]
 pub fn own_log(image: &ClusterImage) -> Option<LocalLog> {
     let newest = local_logs(image).filter(|log| log.is_of(&image.cluster_id)).max();
     newest.filter(|log| image.topic(&log.to_string()).is_some_and(|topic| image.mirrors.read_only(topic.id).is_none()))
@@ -22,7 +21,6 @@ pub fn own_log(image: &ClusterImage) -> Option<LocalLog> {
 
 /// Returns the mirror that copies `_schemas`, or that keeps the name free because its source may get that topic. Otherwise, both
 /// clusters would assign the same ids.
-#[must_use]
 pub fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
     match image.topic(TOPIC) {
         Some(topic) => image.mirrors.read_only(topic.id).map(|mirrored| &mirrored.link),
@@ -34,7 +32,6 @@ pub fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
 }
 
 /// Returns the change that keeps the origin of `_schemas` beyond the deletion of its link, if that topic stays a copy.
-#[must_use]
 pub fn origin_to_keep(image: &ClusterImage, link: &str, source_cluster_id: &str) -> Option<MirrorChange> {
     let id = image.topic(TOPIC)?.id;
     let copy = image.mirrors.topic(id).filter(|topic| topic.link == link && topic.stays_a_copy)?;
@@ -43,7 +40,6 @@ pub fn origin_to_keep(image: &ClusterImage, link: &str, source_cluster_id: &str)
 
 /// Returns true if a mirror may continue a topic that no mirror follows now, because it is a copy that this cluster never writes:
 /// the local log of another cluster, or `_schemas` of that source if it was promoted beside a local log.
-#[must_use]
 pub fn may_continue(image: &ClusterImage, local: &TopicImage, (source_cluster_id, source_id): (&str, Uuid)) -> bool {
     if !image.features.has_recorded_decisions() || image.mirrors.read_only(local.id).is_some() {
         return false;

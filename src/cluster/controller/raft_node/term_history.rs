@@ -45,7 +45,6 @@ impl TermHistory {
 
 impl RaftNode {
     /// Returns the terms up to the last applied entry, for the snapshot that [begins](Self::begin_snapshot) now.
-    #[must_use]
     pub fn term_history(&self) -> TermHistory {
         let log = self.raw.store();
         let TermHistory(mut terms) = TermHistory::of_snapshot(&log.snapshot.records);

@@ -18,7 +18,6 @@ const HEARD_WITHIN: Duration = Duration::from_millis(500);
 
 impl Leading {
     /// Returns the high watermark, or `None` if it must stand still. `end` is the end of what the leader has committed.
-    #[must_use]
     pub fn high_watermark(&self, end: i64) -> Option<i64> {
         if !self.may_commit {
             return None;

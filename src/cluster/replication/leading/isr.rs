@@ -37,7 +37,6 @@ impl std::fmt::Debug for IsrRules<'_> {
 
 impl Leading {
     /// Returns true if a follower that is not in sync could be. Cheap, for each new position.
-    #[must_use]
     pub fn has_candidate(&self, high_watermark: i64) -> bool {
         self.asked.is_none() && self.candidates(high_watermark).next().is_some()
     }
@@ -50,7 +49,6 @@ impl Leading {
     }
 
     /// Returns true if an in-sync follower has never told its position, although this leader has waited since this time.
-    #[must_use]
     pub fn has_missed_a_follower(&self, since: Duration) -> bool {
         self.in_sync().any(|follower| follower.end == UNKNOWN && follower.seen.1 <= since)
     }
@@ -64,7 +62,6 @@ impl Leading {
     }
 
     /// Returns true if a follower is in the ISR.
-    #[must_use]
     pub fn is_in_sync(&self, follower: BrokerId) -> bool {
         self.isr.contains(&follower)
     }
@@ -82,13 +79,11 @@ impl Leading {
     }
 
     /// Returns true if this process of a follower has told a later position than `end`.
-    #[must_use]
     pub fn has_passed(&self, (id, epoch): (BrokerId, i64), end: i64) -> bool {
         self.followers.iter().any(|follower| (follower.id, follower.epoch) == (id, epoch) && follower.end > end)
     }
 
     /// Returns true if a follower lacks records, and has not told its position after `since`.
-    #[must_use]
     pub fn has_waited_for(&self, id: BrokerId, leader_end: i64, since: Duration) -> bool {
         self.followers.iter().any(|follower| follower.id == id && follower.end < leader_end && follower.seen.1 <= since)
     }
@@ -188,7 +183,6 @@ impl Leading {
 
     /// Returns true if [`Self::due_change`] need not be called again until something happens to the partition: until a
     /// record is committed, a follower tells its position, or the metadata change.
-    #[must_use]
     pub const fn is_at_rest(&self) -> bool {
         self.is_at_rest
     }

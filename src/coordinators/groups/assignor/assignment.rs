@@ -14,7 +14,6 @@ impl Assignment {
     pub const EMPTY: Self = Self { topics: Vec::new() };
 
     /// Creates a set from topics and partitions in any order, with or without duplicates.
-    #[must_use]
     pub fn from_parts(parts: impl IntoIterator<Item = (TopicId, Vec<i32>)>) -> Self {
         let mut topics: Vec<(TopicId, Vec<i32>)> = parts.into_iter().collect();
         topics.sort_by_key(|(topic, _)| *topic);
@@ -36,7 +35,6 @@ impl Assignment {
     }
 
     /// Creates a set from single partitions in any order, with or without duplicates.
-    #[must_use]
     pub fn from_pairs(pairs: impl IntoIterator<Item = (TopicId, i32)>) -> Self {
         let mut pairs: Vec<(TopicId, i32)> = pairs.into_iter().collect();
         pairs.sort_unstable();
@@ -60,13 +58,11 @@ impl Assignment {
     }
 
     /// True if the set has no partitions.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
 
     /// Number of partitions.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.topics.iter().map(|(_, partitions)| partitions.len()).sum()
     }
@@ -82,25 +78,21 @@ impl Assignment {
     }
 
     /// The partitions of a topic.
-    #[must_use]
     pub fn of(&self, topic: TopicId) -> &[i32] {
         self.topics.binary_search_by_key(&topic, |(t, _)| *t).map_or(&[], |at| &self.topics[at].1)
     }
 
     /// True if the set contains the partition.
-    #[must_use]
     pub fn contains(&self, topic: TopicId, partition: i32) -> bool {
         self.of(topic).binary_search(&partition).is_ok()
     }
 
     /// True if `other` contains all partitions of this set.
-    #[must_use]
     pub fn is_subset(&self, other: &Self) -> bool {
         self.pairs().all(|(topic, partition)| other.contains(topic, partition))
     }
 
     /// True if both sets have a partition in common.
-    #[must_use]
     pub fn intersects(&self, other: &Self) -> bool {
         self.pairs().any(|(topic, partition)| other.contains(topic, partition))
     }

@@ -30,7 +30,6 @@ impl Assignor {
     pub const ALL: &'static [Self] = &[Self::Uniform, Self::Range];
 
     /// The name in requests and in `group.consumer.assignors`.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -39,7 +38,6 @@ impl Assignor {
     }
 
     /// The assignor of this name.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|a| a.name() == name)
     }
@@ -52,7 +50,6 @@ impl Assignor {
     ///
     /// The work grows as n log n in the number of partitions plus the size of the subscriptions. Members that share one
     /// list of topics count it once.
-    #[must_use]
     pub fn assign(self, members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
         match self {
             Self::Uniform => uniform::assign(members, topics),

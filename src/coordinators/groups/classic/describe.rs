@@ -8,7 +8,6 @@ use kafka_protocol::protocol::StrBytes;
 impl ClassicGroup {
     /// Describes the group; the caller adds the group's id. Like Kafka, it shows the members' metadata only while the
     /// group is stable.
-    #[must_use]
     pub fn describe(&self) -> DescribedGroup {
         let protocol = self.protocol.as_deref().filter(|_| self.state == State::Stable).unwrap_or_default();
         let members = self.members.values().map(|member| {

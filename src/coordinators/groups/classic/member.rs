@@ -62,7 +62,6 @@ impl Member {
     }
 
     /// The member's metadata for a protocol; empty if it does not support the protocol.
-    #[must_use]
     pub fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()

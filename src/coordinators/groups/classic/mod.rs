@@ -44,7 +44,6 @@ pub enum State {
 
 impl State {
     /// Kafka's name of the state.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -100,7 +99,6 @@ pub struct ClassicGroup {
 
 impl ClassicGroup {
     /// An empty group. Without members and protocol type, it is what Kafka calls a simple group: it only has offsets.
-    #[must_use]
     pub fn new(id: Arc<str>, wall_ms: i64) -> Self {
         Self {
             id,
@@ -127,7 +125,6 @@ impl ClassicGroup {
     }
 
     /// The group of a record.
-    #[must_use]
     pub fn from_record(id: Arc<str>, value: GroupMetadataValue) -> Self {
         let mut group = Self::new(id, 0);
         group.state = if value.members.is_empty() { State::Empty } else { State::Stable };
@@ -146,7 +143,6 @@ impl ClassicGroup {
     }
 
     /// The record of the group's current state.
-    #[must_use]
     pub fn to_record(&self) -> GroupMetadataValue {
         GroupMetadataValue {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
@@ -195,13 +191,11 @@ impl ClassicGroup {
     }
 
     /// State of the group.
-    #[must_use]
     pub fn state(&self) -> State {
         self.state
     }
 
     /// True if the group has no members.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
@@ -212,19 +206,16 @@ impl ClassicGroup {
     }
 
     /// The current generation.
-    #[must_use]
     pub fn generation(&self) -> i32 {
         self.generation
     }
 
     /// The protocol type: `consumer`, `connect`, …; `None` if no member has ever joined.
-    #[must_use]
     pub fn protocol_type(&self) -> Option<&str> {
         self.protocol_type.as_deref()
     }
 
     /// The protocol that was selected for this generation.
-    #[must_use]
     pub fn protocol(&self) -> Option<&Arc<str>> {
         self.protocol.as_ref()
     }

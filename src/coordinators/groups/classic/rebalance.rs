@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// An error response to JoinGroup.
-#[must_use]
 pub fn join_error(code: ErrorCode, member: StrBytes) -> codec::JoinGroupResponse {
     codec::JoinGroupResponse::default()
         .with_error_code(code as i16)
@@ -23,7 +22,6 @@ pub fn join_error(code: ErrorCode, member: StrBytes) -> codec::JoinGroupResponse
 }
 
 /// An error response to SyncGroup.
-#[must_use]
 pub(super) fn sync_error(code: ErrorCode) -> codec::SyncGroupResponse {
     codec::SyncGroupResponse::default().with_error_code(code as i16)
 }

@@ -14,7 +14,6 @@ impl ClassicGroup {
     }
 
     /// True if a member may be subscribed to the topic.
-    #[must_use]
     pub fn is_subscribed(&self, topic: &str) -> bool {
         self.subscribed.as_ref().map_or(self.has_consumers(), |topics| topics.contains(topic))
     }
@@ -26,7 +25,6 @@ impl ClassicGroup {
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds. `None` if no offset may expire
     /// now.
-    #[must_use]
     pub fn retention_start(&self) -> Option<i64> {
         if self.protocol_type.is_none() {
             return Some(0);

@@ -17,7 +17,6 @@ type Names = BTreeMap<TopicId, StrBytes>;
 
 impl ConsumerGroup {
     /// Kafka's name of the group's state. Kafka has another one, `Dead`, for groups that do not exist.
-    #[must_use]
     pub fn state_name(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
@@ -31,7 +30,6 @@ impl ConsumerGroup {
     }
 
     /// Describes the group.
-    #[must_use]
     pub fn describe(&self, config: &GroupsConfig, topics: &dyn Topics) -> response::DescribedGroup {
         // Each topic is read once: that takes as long as it has partitions, and many members may have one of them.
         let assignments = self.members.values().flat_map(|member| [&member.current.assigned, &member.target]);

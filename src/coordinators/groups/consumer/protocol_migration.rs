@@ -99,7 +99,6 @@ impl ConsumerGroup {
     }
 
     /// True if all remaining members use the classic protocol, and the settings allow the downgrade.
-    #[must_use]
     pub fn should_downgrade(&self, config: &GroupsConfig) -> bool {
         let allowed =
             matches!(config.consumer_migration_policy, MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade);

@@ -54,7 +54,6 @@ pub struct ConsumerGroup {
 
 impl ConsumerGroup {
     /// An empty group with epoch 0.
-    #[must_use]
     pub fn new(id: Arc<str>) -> Self {
         Self {
             id,
@@ -75,19 +74,16 @@ impl ConsumerGroup {
     }
 
     /// Id of the group.
-    #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
     /// Number of members.
-    #[must_use]
     pub fn members_len(&self) -> usize {
         self.members.len()
     }
 
     /// True if the group has no members.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -99,13 +95,11 @@ impl ConsumerGroup {
     }
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds.
-    #[must_use]
     pub fn retention_start(&self) -> i64 {
         if self.is_empty() { self.epoch_since_ms } else { 0 }
     }
 
     /// True if a tombstone has deleted the group.
-    #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.is_deleted
     }

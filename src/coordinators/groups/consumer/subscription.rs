@@ -75,7 +75,6 @@ impl ConsumerGroup {
     }
 
     /// True if a member is subscribed to the topic.
-    #[must_use]
     pub fn is_subscribed(&self, topic: &str) -> bool {
         self.members.values().any(|m| m.info.topics.binary_search_by(|name| (**name).cmp(topic)).is_ok())
             || self.regexes.values().any(|topics| topics.binary_search_by(|name| (**name).cmp(topic)).is_ok())

@@ -105,7 +105,6 @@ impl ShareGroupMetadataValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = begin();
         buf.put_i32(self.epoch);
@@ -140,7 +139,6 @@ impl ShareGroupMemberMetadataValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = begin();
         put_nullable_string(&mut buf, true, self.rack_id.as_deref());
@@ -173,7 +171,6 @@ impl ShareGroupCurrentMemberAssignmentValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = begin();
         buf.put_i32(self.member_epoch);
@@ -221,7 +218,6 @@ impl ShareGroupStatePartitionMetadataValue {
     }
 
     /// Encodes version 0.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = begin();
         put_length(&mut buf, true, 0);

@@ -52,7 +52,6 @@ pub struct ShareGroup {
 
 impl ShareGroup {
     /// An empty group. As in Kafka, its epoch is 1.
-    #[must_use]
     pub fn new(id: Arc<str>) -> Self {
         let metadata = ShareGroupMetadataValue { epoch: 1, metadata_hash: 0 };
         let (members, topics) = (BTreeMap::new(), BTreeMap::new());
@@ -68,7 +67,6 @@ impl ShareGroup {
     }
 
     /// Number of members.
-    #[must_use]
     pub fn members_len(&self) -> usize {
         self.members.len()
     }
@@ -85,7 +83,6 @@ impl ShareGroup {
     }
 
     /// Kafka's name of the group's state.
-    #[must_use]
     pub fn state_name(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }

@@ -19,7 +19,6 @@ use std::sync::Arc;
 
 impl StreamsGroup {
     /// Kafka's name of the group's state.
-    #[must_use]
     pub fn state_name(&self) -> &'static str {
         let topology_epoch = self.topology.as_ref().map(|topology| topology.value.epoch);
         if self.members.is_empty() {

@@ -112,7 +112,6 @@ impl StreamsGroup {
     }
 
     /// An empty group. As in Kafka, its epochs are 1, so a member has a valid epoch before the first assignment.
-    #[must_use]
     pub fn new(id: Arc<str>) -> Self {
         Self {
             id,
@@ -138,19 +137,16 @@ impl StreamsGroup {
     }
 
     /// Number of members.
-    #[must_use]
     pub fn members_len(&self) -> usize {
         self.members.len()
     }
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds.
-    #[must_use]
     pub fn retention_start(&self) -> i64 {
         if self.members.is_empty() { self.epoch_since_ms } else { 0 }
     }
 
     /// True if the group has members, and its topology reads the topic.
-    #[must_use]
     pub fn is_subscribed(&self, topic: &str) -> bool {
         !self.members.is_empty() && self.topology.as_ref().is_some_and(|topology| topology.readers.contains_key(topic))
     }

@@ -54,7 +54,6 @@ fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
 
 impl BatchBuilder {
     /// Creates a builder with room for `bytes` of encoded records.
-    #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         let mut bytes = Vec::with_capacity(HEADER_LEN + bytes);
         bytes.resize(HEADER_LEN, 0);
@@ -129,13 +128,11 @@ impl BatchBuilder {
     }
 
     /// Returns the batch as [`Self::finish`] does, in a buffer of its own.
-    #[must_use]
     pub fn build(&self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Vec<u8> {
         self.clone().finish(base_offset, leader_epoch)
     }
 
     /// Returns the finished batch at `base_offset`. Panics without a record.
-    #[must_use]
     pub fn finish(self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Vec<u8> {
         assert!(self.count > 0, "a batch needs a record");
         let mut out = self.bytes;

@@ -20,13 +20,11 @@ pub struct CleanerCheckpoint {
 
 impl CleanerCheckpoint {
     /// Returns the contents of the file.
-    #[must_use]
     pub fn encode(self, topic: &str, partition: i32) -> String {
         format!("0\n1\n{topic} {partition} {}\nremoved {}\n", self.compacted_end, self.removed_end)
     }
 
     /// Reads the file. If it does not say what was removed, that may be anything in the compacted part.
-    #[must_use]
     pub fn decode(file: &[u8]) -> Self {
         let text = String::from_utf8_lossy(file);
         let offset =

@@ -68,7 +68,6 @@ pub struct Assessment {
 
 impl Assessment {
     /// The ratio of dirty bytes to all bytes, 0 to 1.
-    #[must_use]
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.dirty_bytes;
         if total == 0 { 0.0 } else { self.dirty_bytes as f64 / total as f64 }
@@ -76,7 +75,6 @@ impl Assessment {
 }
 
 /// Determines what can be cleaned in a log.
-#[must_use]
 pub fn assess(log: &LogView<'_>, rules: &CleaningRules, now_ms: i64) -> Assessment {
     let known = log.log_start..=log.active_base;
     let first_dirty = if known.contains(&log.checkpoint) { log.checkpoint } else { log.log_start };

@@ -53,7 +53,6 @@ impl Retention<'_> {
     }
 
     /// True if the batch's tombstones or marker may go.
-    #[must_use]
     pub fn is_past_horizon(&self, header: &RecordBatchHeader) -> bool {
         self.all_in_sync && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
     }

@@ -29,7 +29,6 @@ pub struct OffsetMap {
 impl OffsetMap {
     /// A map for at most `records` records. Takes at most `bytes` and is filled up to `load_factor`
     /// (`log.cleaner.io.buffer.load.factor`). There is always room for two keys, so that each cleaning makes progress.
-    #[must_use]
     pub fn new(bytes: usize, load_factor: f64, records: u64, seed: (u64, u64)) -> Self {
         let slots = Self::bytes_needed(bytes, load_factor, records) / ENTRY_BYTES;
         let used_max = ((slots as f64 * load_factor.clamp(LOAD_FACTOR_MIN, 1.0)) as usize).clamp(2, slots - 1);
@@ -37,32 +36,27 @@ impl OffsetMap {
     }
 
     /// The memory that [`Self::new`] takes with these arguments, in bytes.
-    #[must_use]
     pub fn bytes_needed(bytes: usize, load_factor: f64, records: u64) -> usize {
         let wanted = ((records as f64 / load_factor.clamp(LOAD_FACTOR_MIN, 1.0)) as u64).saturating_add(2);
         (bytes / ENTRY_BYTES).min(usize::try_from(wanted).unwrap_or(usize::MAX)).max(3) * ENTRY_BYTES
     }
 
     /// Number of keys.
-    #[must_use]
     pub const fn len(&self) -> usize {
         self.used
     }
 
     /// True if the map has no key.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.used == 0
     }
 
     /// Memory used, in bytes.
-    #[must_use]
     pub const fn bytes(&self) -> usize {
         self.entries.len() * ENTRY_BYTES
     }
 
     /// Records that `key` was last seen at `offset`. False if the key is new and the map is full.
-    #[must_use]
     pub fn put(&mut self, key: &[u8], offset: i64) -> bool {
         assert!(offset >= 0, "offset {offset}");
         let digest = self.digest(key);
@@ -78,7 +72,6 @@ impl OffsetMap {
     }
 
     /// The last offset of `key`.
-    #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<i64> {
         let end = self.entries[self.find(self.digest(key))][2];
         end.checked_sub(1).map(|offset| offset as i64)

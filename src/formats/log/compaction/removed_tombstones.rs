@@ -22,7 +22,6 @@ pub struct FollowerLog {
 
 impl FollowerLog {
     /// Returns true if the log may continue with one that lacks tombstones and markers before `removed_end`.
-    #[must_use]
     pub fn can_continue(&self, removed_end: Offset) -> bool {
         self.offsets.is_empty() || self.offsets.end >= removed_end
     }

@@ -5,7 +5,6 @@ use super::{CleaningRules, SegmentView};
 /// Groups neighbouring segments that are joined into one, so that segments do not become ever smaller. A group stays
 /// within the maximum size of a segment and of its indexes. `segments` are those to copy; the segment after them begins
 /// at `end`.
-#[must_use]
 pub fn group(segments: &[SegmentView], end: i64, rules: &CleaningRules) -> Vec<std::ops::Range<usize>> {
     let mut groups = Vec::new();
     let mut at = 0;

@@ -26,13 +26,11 @@ impl Swap {
     pub const SUFFIX: &'static str = ".cleaned";
 
     /// The base offset of the new segment.
-    #[must_use]
     pub fn target(&self) -> i64 {
         self.replaced[0]
     }
 
     /// The text of the file.
-    #[must_use]
     pub fn encode(&self) -> String {
         assert!(!self.replaced.is_empty() && self.replaced.is_sorted());
         let mut text = format!("0\n{}\n", self.replaced.len());
@@ -43,7 +41,6 @@ impl Swap {
     }
 
     /// Parses the text of the file; `None` if it is damaged.
-    #[must_use]
     pub fn decode(text: &str) -> Option<Self> {
         let mut lines = text.lines();
         let version = lines.next()?;

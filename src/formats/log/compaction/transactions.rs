@@ -25,7 +25,6 @@ const COMMIT: i16 = 1;
 
 impl Transactions {
     /// Begins with the aborted transactions that overlap the range to clean.
-    #[must_use]
     pub fn new(aborted: impl IntoIterator<Item = AbortedTxn>) -> Self {
         Self { aborted: aborted.into_iter().map(|t| (t.first_offset, t)).collect(), ..Self::default() }
     }

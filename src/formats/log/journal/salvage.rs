@@ -33,7 +33,6 @@ pub struct LogEnd {
 
 impl LogEnd {
     /// Returns the end of a log whose last batch has this header.
-    #[must_use]
     pub fn after(batch: &RecordBatchHeader) -> Self {
         Self { epoch: batch.partition_leader_epoch, offset: batch.next_offset() }
     }
@@ -78,7 +77,6 @@ fn frame_at(bytes: &Bytes) -> Option<(FrameHeader, Result<Vec<Entry>, u8>)> {
 
 impl LapPart {
     /// Reads the newest lap of a journal file; `None` if no frame is intact.
-    #[must_use]
     pub fn read(file: &Bytes) -> Option<Self> {
         let begin = |lap| Self { lap, frames: Vec::new(), newer: None };
         let mut part = begin(Lap::default());
@@ -104,7 +102,6 @@ impl LapPart {
     }
 
     /// The lap.
-    #[must_use]
     pub const fn lap(&self) -> Lap {
         self.lap
     }
@@ -210,7 +207,6 @@ impl Salvage {
     }
 
     /// Returns the ends of the logs that the remaining entries have records of. Their segments may reach further.
-    #[must_use]
     pub fn log_ends(&self) -> BTreeMap<PartitionId, LogEnd> {
         let mut ends = BTreeMap::<PartitionId, LogEnd>::new();
         for entry in self.frames.iter().flatten() {
@@ -242,7 +238,6 @@ impl Salvage {
     }
 
     /// The missing offsets as text; `name` returns a partition's name. `None` if nothing is missing.
-    #[must_use]
     pub fn missing_in_words(&self, name: impl Fn(PartitionId) -> String) -> Option<String> {
         let one = |m: &Missing| format!("{} offsets {} to {}", name(m.partition), m.from, m.to - 1);
         let mut words: Vec<String> = self.missing.iter().take(NAMED_MAX).map(one).collect();

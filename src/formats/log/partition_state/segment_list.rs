@@ -59,13 +59,11 @@ pub struct Found<'a> {
 
 impl SegmentList {
     /// Of several lists of a partition, the one with the highest rank counts.
-    #[must_use]
     pub fn rank_in(&self, generation: i64) -> (Option<LeaderEpoch>, i64, i64) {
         (self.epoch, generation, self.end)
     }
 
     /// The [rank](Self::rank_in) among lists of one generation.
-    #[must_use]
     pub fn rank(&self) -> (Option<LeaderEpoch>, i64) {
         (self.epoch, self.end)
     }
@@ -76,7 +74,6 @@ impl SegmentList {
     /// listed  0 100 200 | end 250    found  100 200    start 120 → nothing is missing: 0..100 is before the start
     ///                                                  start 0   → 0
     /// ```
-    #[must_use]
     pub fn missing(&self, found: Found<'_>) -> Option<i64> {
         if found.rewrite != self.rewrite {
             // Compaction joins segments, and the joined segment has the base offset of its first: the oldest segment
@@ -91,7 +88,6 @@ impl SegmentList {
     }
 
     /// The minimum end offset of the log; `None` if the list is too old to tell.
-    #[must_use]
     pub fn end_at_least(&self, start: i64, rewrite: u64) -> Option<i64> {
         (rewrite == self.rewrite && self.end > start).then_some(self.end)
     }
@@ -108,7 +104,6 @@ pub struct Encoder {
 
 impl Encoder {
     /// Creates an encoder with room for this many lists of a few segments. A longer file is copied when it grows.
-    #[must_use]
     pub fn with_capacity(lists: usize) -> Self {
         let mut out = Vec::with_capacity(HEADER_LEN + lists * 3 * ENTRY_LEN);
         out.put_bytes(0, HEADER_LEN);
@@ -143,7 +138,6 @@ impl Encoder {
     }
 
     /// Returns the file.
-    #[must_use]
     pub fn finish(self) -> Vec<u8> {
         let (mut out, entries) = (self.out, self.entries.to_be_bytes());
         let len = u32::try_from(out.len() - HEADER_LEN).expect("the lists of a shard take less than 4 GiB");
@@ -155,7 +149,6 @@ impl Encoder {
 
 /// Encodes the file at once.
 #[doc(hidden)] // For the tests of other crates.
-#[must_use]
 pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -> Vec<u8> {
     let mut file = Encoder::with_capacity(0);
     lists.for_each(|(id, list)| file.push(id, list));
@@ -163,13 +156,11 @@ pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -
 }
 
 /// Decodes the file; `None` if it is damaged. An entry with a leader epoch counts as an empty list.
-#[must_use]
 pub fn decode(file: &[u8]) -> Option<impl Iterator<Item = (PartitionId, SegmentList)>> {
     Some(decode_with_generations(file)?.map(|(_, id, list)| (id, list)))
 }
 
 /// As [`decode`], with the generation of each list.
-#[must_use]
 pub fn decode_with_generations(mut file: &[u8]) -> Option<impl Iterator<Item = (i64, PartitionId, SegmentList)>> {
     if file.len() < HEADER_LEN || file.get_u32() != MAGIC || file.get_u32() != crc32c(file) {
         return None;

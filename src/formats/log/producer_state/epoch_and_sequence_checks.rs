@@ -96,7 +96,6 @@ impl ProducerStates {
     }
 
     /// Returns true if a marker would change nothing: the producer has no open transaction, and both epochs are known.
-    #[must_use]
     pub fn knows_marker(&self, id: ProducerId, epoch: ProducerEpoch, marker: EndTxnMarker) -> bool {
         self.producers.get(&id).is_some_and(|known| {
             known.current_txn_first_offset.is_none()

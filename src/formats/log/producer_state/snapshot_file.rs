@@ -18,7 +18,6 @@ impl ProducerStates {
     /// Encodes Kafka's snapshot file. Kafka writes only the last batch of each producer. This broker writes one entry
     /// for each remembered batch, oldest first, so that duplicates are recognised after a restart; Kafka's reader uses
     /// the last entry.
-    #[must_use]
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(4 + self.producers.len() * SNAPSHOT_ENTRY_LEN);
         body.put_i32(self.producers.values().map(|p| p.batches.len().max(1)).sum::<usize>() as i32);
@@ -44,13 +43,11 @@ impl ProducerStates {
     }
 
     /// Returns a lower bound of the length of [`Self::encode_snapshot`], without the work of encoding.
-    #[must_use]
     pub fn snapshot_len_min(&self) -> usize {
         self.producers.len() * SNAPSHOT_ENTRY_LEN
     }
 
     /// Decodes a snapshot file; `None` if it is damaged.
-    #[must_use]
     pub fn decode_snapshot(bytes: &[u8]) -> Option<Self> {
         let mut states = Self::default();
         for read in snapshot_entries(bytes)? {
@@ -102,7 +99,6 @@ pub struct SnapshotEntry {
 }
 
 /// The entries of a snapshot file, in file order; `None` if it is damaged.
-#[must_use]
 pub fn snapshot_entries(mut bytes: &[u8]) -> Option<Vec<SnapshotEntry>> {
     if bytes.len() < 10 || bytes.get_i16() != SNAPSHOT_VERSION || bytes.get_u32() != crc32c::crc32c(bytes) {
         return None;

@@ -3,7 +3,6 @@
 use crate::protocol::source_versions;
 
 /// Returns the highest version of an API that is sent to other clusters.
-#[must_use]
 pub fn source_version(key: i16) -> Option<i16> {
     source_versions::usable_versions(key).map(|versions| *versions.end())
 }

@@ -47,7 +47,6 @@ pub struct ShareCallRequest {
 
 impl ShareCallRequest {
     /// Creates a request about some partitions.
-    #[must_use]
     pub fn about(operation: i8, partitions: &[PartitionId]) -> Self {
         Self {
             operation,
@@ -57,7 +56,6 @@ impl ShareCallRequest {
     }
 
     /// Creates a [`BACKLOG`] request.
-    #[must_use]
     pub fn backlog(all: &[(PartitionId, Position)]) -> Self {
         let (ids, mut payload) = (Vec::from_iter(all.iter().map(|(id, _)| *id)), BytesMut::new());
         for (_, position) in all {
@@ -67,7 +65,6 @@ impl ShareCallRequest {
     }
 
     /// Returns the content of a [`BACKLOG`] request; `None` unless it has one position for each partition.
-    #[must_use]
     pub fn positions(&self) -> Option<Vec<(PartitionId, Position)>> {
         let mut payload = self.payload.clone();
         let all: Option<_> = self.ids().map(|id| Some((id, Position::get(&mut payload).ok()?))).collect();

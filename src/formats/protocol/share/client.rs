@@ -77,7 +77,6 @@ impl<const KEY: i16, const VERSION: i16> Body<KEY, VERSION, 2> {
 
 impl FetchRequest {
     /// Encodes a request. Its partitions without valid acknowledgements get none.
-    #[must_use]
     pub fn new(request: &ShareRequest) -> Self {
         let FetchLimits { max_wait_ms, min_bytes, max_bytes, max_records, acquire_mode } =
             request.fetch.unwrap_or_default();
@@ -132,13 +131,11 @@ impl FetchRequest {
 
 impl OffsetsRequest {
     /// Asks for all share-partitions of a group.
-    #[must_use]
     pub fn new(group: &str) -> Self {
         Self::of_group(group, false)
     }
 
     /// Also asks for the age of the oldest unfinished record of each.
-    #[must_use]
     pub fn with_backlog(group: &str) -> Self {
         Self::of_group(group, true)
     }

@@ -185,7 +185,6 @@ pub(super) fn put_error(buf: &mut BytesMut, error: Option<&CommandError>) {
 
 impl ShareResponse {
     /// Encodes the response to `request`, without a copy of the records. Partitions of one topic must follow each other.
-    #[must_use]
     pub fn encode(&self, request: &Request) -> ResponseFrame {
         let (version, is_fetch) = (request.response_version(), request.api.key == ApiKey::ShareFetch);
         let capacity = 64 + 64 * self.partitions.len();

@@ -78,7 +78,6 @@ pub fn parse(request: &Request, body: &[u8]) -> Result<Vec<WantedGroup>, DecodeE
 }
 
 /// Encodes the response to `request`.
-#[must_use]
 pub fn encode(request: &Request, groups: &[GroupOffsets]) -> ResponseFrame {
     let version = request.response_version();
     let mut response = begin_response(request.api, version, request.header.correlation_id, 128);

@@ -28,7 +28,6 @@ impl Position {
     }
 
     /// Returns true if a letter can be at this position.
-    #[must_use]
     pub const fn is_valid(self) -> bool {
         self.epoch >= 0 && self.offset >= 0 && self.offset < i64::MAX
     }
@@ -99,7 +98,6 @@ pub enum Verdict {
 
 impl Verdict {
     /// Returns the verdict with this code.
-    #[must_use]
     pub fn from_code(code: i8) -> Option<Self> {
         use Verdict::{Compacted, Deleted, Earlier, Full, Later, Redriven, TooScattered, Truncated, Unfinished};
         let all = [Redriven, Unfinished, Earlier, Deleted, Compacted, Truncated, Full, Later, TooScattered];

@@ -115,7 +115,6 @@ pub struct DescribedGroup {
 
 impl DescribedGroup {
     /// Returns the result for a group that is not described.
-    #[must_use]
     pub fn failed(group_id: &Arc<str>, code: ErrorCode, message: Option<&str>) -> Self {
         let error_message = message.map(Arc::from);
         Self { error_code: code.code(), error_message, group_id: group_id.clone(), ..Self::default() }

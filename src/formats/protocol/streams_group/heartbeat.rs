@@ -145,7 +145,6 @@ pub enum StatusCode {
 
 impl StatusCode {
     /// Returns a status with this code.
-    #[must_use]
     pub fn with(self, detail: impl Into<Arc<str>>) -> Status {
         Status { status_code: self as i8, status_detail: detail.into() }
     }

@@ -137,7 +137,6 @@ impl ProtobufSchema {
 /// Returns the text of a schema that is stored as a descriptor; `None` if it is a text already. Without the schema's
 /// references, custom options that they define are not in it: [`Parsed::text_of_descriptor`](super::Parsed::text_of_descriptor)
 /// has those, too.
-#[must_use]
 pub fn text_of_descriptor(schema: &str) -> Option<String> {
     from_base64(schema)?;
     let Compiled { pool, file, .. } = compile::without_references(schema).ok()?;
