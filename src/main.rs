@@ -1,8 +1,8 @@
-//! The `coreline` binary, which runs [`coreline::cli`].
+//! The `coreline` binary, which runs [`coreline_cli`].
 
 #[global_allocator]
 static ALLOCATOR: coreline_io::CountingAllocator = coreline_io::CountingAllocator;
 
 fn main() -> std::process::ExitCode {
-    coreline::cli::main()
+    coreline_cli::main()
 }

@@ -29,7 +29,6 @@ pub mod answer;
 pub mod app;
 mod cluster_status;
 pub mod console;
-mod deprecated;
 mod endpoint;
 pub mod history;
 mod in_process_client;
@@ -64,7 +63,6 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
-pub use coreline_rest as rest;
 pub use login::{User, fuzz_single_sign_on};
 
 /// Threads that wait for brokers, decide about schemas, check passwords, wait for the identity provider and convert records, and

@@ -156,14 +156,6 @@ impl Archive {
         top + mean * sizes.len().min(if mean > 1 { 2 } else { 1 + OLDER_SUBFOLDERS_MAX })
     }
 
-    /// Checks a chunk, and copies it to another store.
-    ///
-    /// # Errors
-    /// See [`Archive`].
-    pub async fn copy_chunk(&self, to: &Self, chunk: &Chunk) -> Result<Result<(), String>, BackupError> {
-        self.copy_chunks(to, std::slice::from_ref(chunk)).await
-    }
-
     /// Checks chunks of one object, and copies them to another store. The other chunks of a pack are left out.
     ///
     /// # Errors

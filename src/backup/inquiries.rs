@@ -14,7 +14,6 @@ const INQUIRY_BYTES_MAX: usize = 64;
 
 /// A request of an operator. The response is a [`BackupState`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Inquiry {
     /// Changes nothing.
     Describe,
@@ -39,7 +38,6 @@ impl Inquiry {
 
 /// What a broker knows of the backups. The default is that of a broker without them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BackupState {
     /// True if backups are enabled on this broker.
     pub is_enabled: bool,

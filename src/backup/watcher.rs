@@ -18,7 +18,6 @@ const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Reads the head unless [`Cluster::drives`]. One shard of each broker has one while backups are enabled.
-#[non_exhaustive]
 pub struct Watcher<R: Runtime> {
     rt: R,
     archive: Archive,

@@ -56,7 +56,6 @@ mod tests;
 mod tolerance;
 
 pub use concurrent_move_limits::Schedule;
-pub use coreline_cluster::singleton_tasks::staying_broker as runner;
 pub use plan_history::{Memory, Situation};
 pub use plan_steps::{DiskMove, Goal, Plan, plan};
 pub use report::report;
@@ -68,6 +67,3 @@ use std::collections::BTreeMap;
 
 /// What the brokers that have responded report.
 pub type Loads = BTreeMap<BrokerId, ReplicaLoadsResponse>;
-
-// The names that they were released with.
-pub use move_rate_controller as pace;

@@ -29,7 +29,6 @@
 //! | `telemetry` | collects and forwards client metrics |
 //! | `long_work` | runs long computations on helper threads |
 //! | `logging_rate_limit` | rate limit for log messages |
-//! | `deprecated` | what earlier releases exported |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 //!
@@ -62,7 +61,6 @@ pub mod controller;
 mod controller_service;
 pub mod coordinator;
 pub mod cores;
-mod deprecated;
 pub mod diagnostics;
 pub mod disks;
 pub mod fatal;
@@ -87,9 +85,5 @@ pub mod shard;
 mod telemetry;
 mod write_refusals;
 
-/// The storage engine, under the path that it was released with.
-pub use coreline_store as store;
-#[doc(hidden)] // For the fuzz targets.
-pub use coreline_usage::fuzz as fuzz_topic_use;
 pub use open_listeners::open_http_listener;
 pub use shard::Shard;

@@ -1,4 +1,4 @@
-//! `coreline bench-suite`: runs a set of workloads against 1 or 2 clusters, and writes one HTML page.
+//! `coreline bench suite`: runs a set of workloads against 1 or 2 clusters, and writes one HTML page.
 
 use super::client_security::ConfigArgs;
 use super::kafka::client_config::options_of_file;

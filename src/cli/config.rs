@@ -12,6 +12,7 @@ use coreline_config::{Explained, Origin, Override, Unused, explain, unused_setti
 use load::{Loaded, is_formatted};
 use node_settings::NodeSettings;
 use std::fmt::Write as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Check and explain the settings of a node.
@@ -28,7 +29,13 @@ enum Action {
     /// startup.
     Check(SettingsArgs),
     /// Print the effective value of each key, and where it comes from.
-    Show(SettingsArgs),
+    Show {
+        /// The same as --config.
+        #[arg(conflicts_with = "config")]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        settings: SettingsArgs,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -44,8 +51,11 @@ struct SettingsArgs {
 pub fn run(args: &ConfigArgs) -> ExitCode {
     let invalid = ExitCode::from(ExitReason::Configuration.code());
     let print = |text: String| super::finish(Ok((text, true)));
-    let (Action::Check(settings) | Action::Show(settings)) = &args.action;
-    let loaded = match settings.node.load() {
+    let (settings, loaded) = match &args.action {
+        Action::Show { file: Some(file), settings } => (settings, settings.node.load_file(file)),
+        Action::Check(settings) | Action::Show { settings, .. } => (settings, settings.node.load()),
+    };
+    let loaded = match loaded {
         Ok(loaded) => loaded,
         Err(problem) => {
             super::print_error(&problem);
@@ -58,12 +68,12 @@ pub fn run(args: &ConfigArgs) -> ExitCode {
             let printed = print(if settings.json { found.json() } else { found.text() });
             if config.is_ok() { printed } else { invalid }
         }
-        (Action::Show(_), Ok(config)) => {
+        (Action::Show { .. }, Ok(config)) => {
             let all = explain(config, &loaded.settings);
             let part = config.part_in_cluster();
             print(if settings.json { as_json(&all) } else { format!("# {part}\n{}", as_text(&all)) })
         }
-        (Action::Show(_), Err(errors)) => {
+        (Action::Show { .. }, Err(errors)) => {
             errors.iter().for_each(|error| super::print_error(&error.to_string()));
             invalid
         }

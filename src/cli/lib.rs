@@ -227,7 +227,7 @@ pub fn main() -> ExitCode {
         return tool(&mut words);
     }
     let tree = kafka::client_config::with_servers_of_file(command_tree::tree());
-    let matches = tree.try_get_matches_from(command_tree::with_new_names(words));
+    let matches = tree.try_get_matches_from(words);
     let matches = matches.unwrap_or_else(|error| with_tip(error).exit());
     let code = run(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command);
     if let Some(command) = dry_run_of(&matches) {

@@ -109,38 +109,11 @@ pub(super) fn to_stderr() {
     }
 }
 
-/// Messages carry the name of their crate, while released filters name modules by their path below `coreline`.
-const MODULE_PATHS: [(&str, &str); 7] = [
-    ("coreline::broker::store", "coreline_store"),
-    ("coreline::broker", "coreline_broker"),
-    ("coreline::admin", "coreline_admin"),
-    ("coreline::client", "coreline_client"),
-    ("coreline::cli", "coreline_cli"),
-    ("coreline_pure::registry", "coreline_registry"),
-    ("coreline_bench::client", "coreline_connection"),
-];
-
-/// Translates the directives of a filter, see [`MODULE_PATHS`]. A directive also covers the crates that were below its
-/// module, unless a more specific one does.
-fn with_crate_names(filter: &str) -> String {
-    let (mut inherited, mut translated) = (Vec::new(), Vec::new());
-    for directive in filter.split(',').map(str::trim) {
-        let (target, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
-        let below = MODULE_PATHS.iter().filter(|(path, _)| path.starts_with(&format!("{target}::")));
-        inherited.extend(below.map(|(_, name)| format!("{name}{rest}")));
-        let named =
-            MODULE_PATHS.iter().find_map(|(path, name)| Some(format!("{name}{}", directive.strip_prefix(path)?)));
-        translated.push(named.unwrap_or_else(|| directive.to_owned()));
-    }
-    // Of two directives for one target, the later one counts.
-    [inherited, translated].concat().join(",")
-}
-
 /// Returns the filter that is set, or the default and what is wrong with the setting.
 fn filter(set: Option<&OsStr>) -> (EnvFilter, Option<String>) {
     let default = || EnvFilter::new(FILTER_DEFAULT);
     let Some(set) = set else { return (default(), None) };
-    match EnvFilter::try_new(with_crate_names(&set.to_string_lossy())) {
+    match EnvFilter::try_new(set.to_string_lossy()) {
         Ok(filter) => (filter, None),
         Err(error) => {
             let expected =
@@ -162,22 +135,6 @@ fn is_json(set: Option<&OsStr>) -> (bool, Option<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn released_module_paths_select_their_crates() {
-        for (set, used) in [
-            ("warn,coreline::broker::store::journal=debug", "warn,coreline_store::journal=debug"),
-            ("coreline::client=off", "coreline_client=off"),
-            ("coreline::broker=debug", "coreline_store=debug,coreline_broker=debug"),
-            (
-                "coreline::broker::store=off,coreline::broker=debug",
-                "coreline_store=debug,coreline_store=off,coreline_broker=debug",
-            ),
-            ("coreline_broker::net=trace", "coreline_broker::net=trace"),
-        ] {
-            assert_eq!(with_crate_names(set), used);
-        }
-    }
 
     #[test]
     fn a_message_is_one_printable_line() {

@@ -10,7 +10,6 @@ pub(super) mod new_controller;
 mod recover;
 
 use super::CommonArgs;
-use crate::config::node_settings::NodeFile;
 use crate::dry_run::DryRun;
 use crate::table::joined;
 use coreline_client::in_words::not_found;
@@ -37,10 +36,10 @@ enum Action {
     /// Print the active controller, the voters and observers, and the metadata lag of each node.
     Describe,
     /// Add the controller that is running on this machine to the quorum as a voter.
-    #[command(group(clap::ArgGroup::new("controller").args(["config", "file"]).required(true)), override_usage = "coreline quorum add [OPTIONS] --config <FILE>")]
     Add {
-        #[command(flatten)]
-        file: NodeFile,
+        /// The configuration file of the node, in the format of Kafka's server.properties.
+        #[arg(long, value_name = "FILE")]
+        config: std::path::PathBuf,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -70,8 +69,8 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
             let quorum = Quorum::describe_patiently(&mut connect()?)?;
             Ok(if as_json { format!("{}\n", to_json(&quorum)) } else { to_text(&quorum) })
         }
-        Action::Add { file, dry_run } => {
-            let voter = new_controller::read(file.path().expect("clap requires it"))?;
+        Action::Add { config, dry_run } => {
+            let voter = new_controller::read(config)?;
             let note = if dry_run.is_on {
                 check_new_voter(&Quorum::describe(&mut connect()?)?, &voter).map(|()| None)?
             } else {

@@ -3,7 +3,6 @@
 
 pub mod backup_holds;
 pub mod controller;
-mod deprecated;
 pub mod disks;
 pub mod replication;
 pub mod settings;

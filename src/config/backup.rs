@@ -54,18 +54,8 @@ impl BrokerConfig {
     }
 
     /// Returns the interval between backups in the file; `None` if it disables them.
-    pub fn backup_interval(&self) -> Option<Duration> {
+    fn backup_interval(&self) -> Option<Duration> {
         self.effective_backup_interval(DynamicValues::default())
-    }
-
-    /// Returns how long the objects of replaced backups stay, according to the file.
-    pub fn backup_delete_delay(&self) -> Duration {
-        Duration::from_millis(self.integer(DELETE_DELAY).unsigned_abs())
-    }
-
-    /// Returns how long earlier backups are kept, according to the file; 0 if backups are disabled.
-    pub fn backup_keep(&self) -> Duration {
-        Duration::from_millis(self.backup_interval().map_or(0, |_| self.integer(KEEP).unsigned_abs()))
     }
 
     /// Checks that backups, if they are enabled, have an object store.

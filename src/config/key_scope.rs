@@ -8,7 +8,6 @@ use super::deletion::MIN_FREE_PERCENT;
 
 /// Whom a setting belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum KeyScope {
     /// Each node has its own value: its addresses, paths, secrets and resources.
     Node,

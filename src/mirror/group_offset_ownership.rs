@@ -13,9 +13,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-#[allow(deprecated)]
-pub use crate::deprecated::offset_to_commit;
-
 /// What a cluster tells its former source about groups. Its other offsets may be stale copies of those that the former source has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -32,7 +32,6 @@ pub mod access;
 pub mod acl_lockout;
 pub mod application;
 pub mod copied_acls_and_quotas;
-mod deprecated;
 pub mod driver;
 pub mod fetch_session;
 pub mod fetch_size_and_throttle;
@@ -58,17 +57,9 @@ pub mod topic_restore;
 pub mod topic_selection;
 pub mod verify;
 
-pub use coreline_formats::log::synthetic_batches as own_batches;
-
 /// Joins the first few of some texts, and counts the others.
 pub fn first_few(texts: &[String], separator: &str) -> String {
     const SHOWN: usize = 5;
     let shown = texts[..texts.len().min(SHOWN)].join(separator);
     if texts.len() > SHOWN { format!("{shown}{separator}and {} more", texts.len() - SHOWN) } else { shown }
 }
-
-// The names that they were released with.
-pub use group_offset_ownership as group_offsets;
-pub use next_offset_and_batches as cursor;
-pub use source_response_parsing as source;
-pub use topic_selection as topics;

@@ -14,10 +14,10 @@
 //!
 //! Batches get the leader epoch of this cluster, which the checksum does not cover. Everything else stays as it is.
 
-use super::own_batches::{Batch, SPAN_MAX, end_markers, fillers};
 use bytes::BytesMut;
 use coreline_formats::ids::{LeaderEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchError, RecordBatchHeader};
+use coreline_formats::log::synthetic_batches::{Batch, SPAN_MAX, end_markers, fillers};
 use std::ops::Range;
 
 /// The largest gap in the offsets of a source. Each 2^31 offsets of a gap take one segment.

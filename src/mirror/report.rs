@@ -77,14 +77,8 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
     }
 }
 
-/// Returns the details of some links as JSON, by name.
-pub fn details(image: &ClusterImage, rows: &[MirrorRow]) -> Appended {
-    details_with_states(image, rows, &[])
-}
-
 /// The details of a link, with the table of its source. Older clients ignore that.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Details {
     /// Its filters, and the applications that have moved.
     #[serde(flatten)]
@@ -94,7 +88,8 @@ pub struct Details {
     pub states: Vec<Row>,
 }
 
-pub(crate) fn details_with_states(image: &ClusterImage, rows: &[MirrorRow], states: &[Row]) -> Appended {
+/// Returns the details of some links as JSON, by name.
+pub(crate) fn details(image: &ClusterImage, rows: &[MirrorRow], states: &[Row]) -> Appended {
     let of = |link: &Link| LinkDetails {
         filters: link.filters.clone(),
         tiered: link.tiers,

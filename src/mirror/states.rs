@@ -32,7 +32,6 @@ const NAMES_MAX: usize = 1000;
 /// Who decides about an item of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum State {
     /// The source does.
     Following,
@@ -53,7 +52,6 @@ pub enum State {
 /// The kinds of items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum Kind {
     Topic,
@@ -104,7 +102,6 @@ pub(crate) type Inventory = BTreeMap<Item, Finding>;
 
 /// The items of one kind that have one state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Row {
     /// Their kind.
     pub kind: Kind,

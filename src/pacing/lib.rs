@@ -1,7 +1,6 @@
 //! How fast work may go. Everything here takes the time as an argument.
 
 pub mod backoff;
-mod deprecated;
 pub mod fair_share;
 pub mod rate_limiter;
 pub mod read_window;

@@ -27,7 +27,6 @@ const PROBES: u32 = 3;
 
 /// See the [module](self).
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ReadWindow {
     bytes: usize,
     undisturbed: Duration,

@@ -30,6 +30,3 @@ pub mod v3;
 pub use error::{ApiError, code, quoted};
 pub use json::compact;
 pub use record::{Draft, Entry, Format, RECORDS_MAX, SchemaChoice, UsedSchema};
-
-// The name that it was released with.
-pub use produce_batching_and_retries as delivery;

@@ -20,7 +20,7 @@ use checkpoint::Checkpoint;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse};
 use coreline_host::{Host, Metrics};
-use coreline_monitoring::metrics::{Metric, Page};
+use coreline_monitoring::metrics::{Family, Page};
 use coreline_store::{ReadError, Verified, VerifyFrom};
 use findings::Findings;
 use futures_util::future::join3;
@@ -83,7 +83,7 @@ struct Counts {
 
 impl Metrics for Counts {
     fn write(page: &mut Page, shards: &[&Self]) {
-        page.add(Metric::ScrubbedBytes, &[], shards.iter().map(|counts| counts.bytes).sum());
-        page.add(Metric::CorruptReplicas, &[], shards.iter().map(|counts| counts.corrupt).sum());
+        page.whole(Family::ScrubbedBytes, &[], shards.iter().map(|counts| counts.bytes).sum());
+        page.whole(Family::CorruptReplicas, &[], shards.iter().map(|counts| counts.corrupt).sum());
     }
 }

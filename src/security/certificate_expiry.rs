@@ -14,7 +14,6 @@ pub const WARNING_KIND: &str = "certificate";
 
 /// The end of a certificate's validity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Expiry {
     /// In seconds since 1970.
     pub not_after: i64,

@@ -87,8 +87,3 @@ pub use principal::{Identity, Principal};
 pub use protocol::{Mechanism, SecurityProtocol};
 pub use roles::Groups;
 pub use secret::Secret;
-
-// The names that they were released with.
-pub use acl_binding as acl;
-pub use acl_matching as acls;
-pub use tls_config as certificates;

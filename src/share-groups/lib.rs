@@ -28,8 +28,3 @@ pub mod session;
 mod tests;
 
 pub use coreline_coordinators::share_state::{lineage, progress, redriven, snapshot};
-
-// The names that they were released with.
-pub use batch_acquisition as delivery;
-pub use dead_letter_records as dead_letter;
-pub use record_delivery_state as partition;

@@ -126,8 +126,6 @@ use crate::truncation::Truncation;
 use crate::verification::Verifier;
 
 pub use api::append::{Append, Committed};
-#[allow(deprecated)]
-pub use api::deprecated::Rewinder;
 pub use api::disk_failure_alarm::{Alarm, Patience, Trouble};
 pub use api::log::{PartitionLog, Routed, Routes};
 pub use api::metrics::{LogFacts, LogsById, Survey};

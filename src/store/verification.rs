@@ -22,7 +22,6 @@ const BATCH_BYTES_MAX: usize = 100 << 20;
 
 /// Where a verification continues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VerifyFrom {
     /// The first offset that is not verified yet.
     pub offset: i64,
@@ -39,7 +38,6 @@ impl VerifyFrom {
 
 /// The result for one piece.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verified {
     /// The bytes that were read.
     pub bytes: u64,

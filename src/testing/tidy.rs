@@ -73,7 +73,6 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("stalls", &[]),
             ("controller", &["stalls"]),
             ("replication", &["controller", "stalls"]),
-            ("deprecated", &["controller", "replication", "stalls"]),
         ],
     ),
     (
@@ -125,20 +124,8 @@ const BROKER_EDGES: Edges = &[
         "controller",
         &["cores/messages", "disks/create", "disks/stores", "fatal", "logging_rate_limit", "peers", "security"],
     ),
-    (
-        "metrics",
-        &[
-            "controller/handle",
-            "controller/settings",
-            "controller/status",
-            "cores/messages",
-            "disks",
-            "peers",
-            "security",
-            "shard",
-        ],
-    ),
-    ("cores", &["controller/handle", "controller/settings", "disks", "fatal", "lease", "metrics", "shard"]),
+    ("metrics", &["controller/handle", "controller/status", "cores/messages", "disks", "peers", "security", "shard"]),
+    ("cores", &["controller/handle", "disks", "fatal", "lease", "metrics", "shard"]),
     (
         "net",
         &[
@@ -150,15 +137,14 @@ const BROKER_EDGES: Edges = &[
             "security",
         ],
     ),
-    ("replication", &["controller/settings", "disks", "lease", "peers", "shard"]),
+    ("replication", &["disks", "lease", "peers", "shard"]),
     ("telemetry", &["cores/messages", "logging_rate_limit", "net", "security", "shard"]),
     ("self_test", &["disks", "metrics", "shard"]),
-    ("coordinator", &["controller/settings", "cores", "logging_rate_limit", "net/timeline", "shard"]),
+    ("coordinator", &["cores", "logging_rate_limit", "net/timeline", "shard"]),
     (
         "features",
         &[
             "producer_id_throttle",
-            "controller/settings",
             "controller/handle",
             "coordinator",
             "cores",
@@ -183,7 +169,6 @@ const BROKER_EDGES: Edges = &[
             "advertised_brokers",
             "controller/handle",
             "controller/meta_properties",
-            "controller/settings",
             "coordinator",
             "cores",
             "diagnostics",
@@ -200,7 +185,6 @@ const BROKER_EDGES: Edges = &[
     ("controller_service", &["controller", "handlers", "metrics", "net"]),
     ("open_listeners", &["cores/core_brokers", "fatal", "net/listener"]),
     ("open_controller", &["controller", "controller_service", "metrics", "net", "open_listeners", "security"]),
-    ("deprecated", &["controller", "cores", "disks", "security"]),
     ("http_link", &["handlers", "metrics", "net", "peers", "security", "shard"]),
     (
         "server",

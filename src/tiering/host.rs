@@ -110,11 +110,6 @@ pub trait LocalLogs {
     fn fate(&self, topic: TopicId) -> Fate;
     /// Returns true if a topic exists.
     fn exists(&self, topic: TopicId) -> bool;
-    /// Returns the index of the metadata if, as of that index, the partition's topic does not exist or is not tiered.
-    #[deprecated(note = "tiered storage no longer asks this; use `fate` and `metadata_index`")]
-    fn untiered_at(&self, id: PartitionId) -> Option<u64> {
-        (matches!(self.fate(id.topic), Fate::Untiered(_)) || !self.exists(id.topic)).then(|| self.metadata_index())
-    }
     /// Returns true if a partition exists.
     fn has_partition(&self, id: PartitionId) -> bool;
     /// Returns true if this shard should clean up after deleted topics. It is safe if several do.

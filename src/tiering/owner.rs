@@ -189,5 +189,5 @@ impl Bucket {
 
 /// Returns the advice to give the store to an incarnation.
 pub(crate) fn take_over_by(incarnation: Incarnation) -> String {
-    format!("run `coreline tier take-over server.properties --incarnation {incarnation}`")
+    format!("run `coreline tier take-over --config server.properties --incarnation {incarnation}`")
 }

@@ -65,17 +65,6 @@ impl<R: Runtime> Tiers<R> {
         Ok(true)
     }
 
-    /// Uploads a few objects of what is due or before `offset`, even from the active segment, and returns the manifest. Nothing
-    /// is uploaded from the last stable offset on, or with `remote.log.copy.disable`.
-    ///
-    /// # Errors
-    /// This shard does not lead the partition, or a request has failed.
-    pub async fn upload_to(&self, id: PartitionId, offset: i64) -> Result<Rc<Manifest>, TierError> {
-        let led = self.led(id)?;
-        self.upload_some(&led, offset, || {}).await?;
-        led.manifest.borrow().clone().ok_or(TierError::NotLeader)
-    }
-
     /// Returns the manifest as this leader has written it, without uploading or waiting for the quota.
     ///
     /// # Errors

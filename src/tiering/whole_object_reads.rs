@@ -7,9 +7,8 @@ use crate::object_format::{Block, decode_index, select};
 use bytes::Bytes;
 use coreline_formats::ids::PartitionId;
 use futures_util::future::{LocalBoxFuture, try_join_all};
-use futures_util::{FutureExt, Stream, StreamExt, stream};
+use futures_util::{FutureExt, Stream, stream};
 use std::ops::Range;
-use std::pin::pin;
 
 /// An object of up to this size is read with one request, instead of its index first and then its blocks.
 const SMALL_BYTES: u64 = 1 << 20;
@@ -20,24 +19,8 @@ type Parts = Result<Vec<Bytes>, String>;
 type Unread<'a> = (Range<i64>, u64, LocalBoxFuture<'a, Result<Parts, TierError>>);
 
 impl Bucket {
-    /// Downloads the first object that ends after `offset`. Returns its end, and its batches from the one with that offset on;
-    /// `None` if the manifest has no later records.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub async fn read_object(
-        &self,
-        id: PartitionId,
-        manifest: &Manifest,
-        offset: i64,
-    ) -> Result<Option<(i64, Parts)>, TierError> {
-        let Some(first) = pin!(self.unread_objects(id, manifest, offset)).next().await else { return Ok(None) };
-        let (offsets, _, download) = first?;
-        Ok(Some((offsets.end, download.await?)))
-    }
-
-    /// Lists the objects that end after `offset`, in order, so that the caller can download many at once. Each download is that of
-    /// [`Self::read_object`]. A page that is missing or corrupt counts as one object. An error means that the store cannot be read.
+    /// Lists the objects that end after `offset`, in order, so that the caller can download many at once. Each download gives the
+    /// object's batches from the one with that offset on. A page that is missing or corrupt counts as one object. An error means that the store cannot be read.
     pub fn unread_objects<'a>(
         &'a self,
         id: PartitionId,

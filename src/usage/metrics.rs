@@ -3,7 +3,7 @@
 use crate::topic_lag::Totals;
 use crate::{GroupId, Usage, UsageHost};
 use coreline_host::Metrics;
-use coreline_monitoring::metrics::{Family, Metric, Page};
+use coreline_monitoring::metrics::{Family, Page};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -28,20 +28,23 @@ const FAMILIES: [(Read, Write); 6] = [
     ),
     (
         |totals, _| Some(totals.age_ms? as u64),
-        |page, labels, ms| page.add_real(Metric::GroupLagSeconds, labels, ms as f64 / 1000.0),
+        |page, labels, ms| page.real(Family::GroupLagSeconds, labels, ms as f64 / 1000.0),
     ),
     (
         |totals, _| Some(totals.catch_up_ms? as u64),
-        |page, labels, ms| page.add(Metric::GroupCatchUp, labels, ms / 1000),
+        |page, labels, ms| page.whole(Family::GroupCatchUp, labels, ms / 1000),
     ),
     (
         |totals, _| (totals.retention_used > 0.0).then_some((totals.retention_used * 1000.0) as u64),
-        |page, labels, thousandths| page.add_real(Metric::GroupRetentionUsed, labels, thousandths as f64 / 1000.0),
+        |page, labels, thousandths| page.real(Family::GroupRetentionUsed, labels, thousandths as f64 / 1000.0),
     ),
-    (|totals, _| Some(totals.expired as u64), |page, labels, records| page.add(Metric::GroupExpired, labels, records)),
+    (
+        |totals, _| Some(totals.expired as u64),
+        |page, labels, records| page.whole(Family::GroupExpired, labels, records),
+    ),
     (
         |totals, _| (totals.unmeasured > 0).then_some(totals.unmeasured as u64),
-        |page, labels, partitions| page.add(Metric::GroupUnmeasured, labels, partitions),
+        |page, labels, partitions| page.whole(Family::GroupUnmeasured, labels, partitions),
     ),
 ];
 

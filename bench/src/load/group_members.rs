@@ -1,4 +1,4 @@
-//! The group members of `bench-groups`, of the classic or the consumer protocol. Several members share a connection.
+//! The group members of `bench groups`, of the classic or the consumer protocol. Several members share a connection.
 
 use super::LoadError;
 use super::connection::Connection;

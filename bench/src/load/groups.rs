@@ -1,4 +1,4 @@
-//! `bench-groups`: loads group coordinators with heartbeats, one large rebalance, or offset commits.
+//! `bench groups`: loads group coordinators with heartbeats, one large rebalance, or offset commits.
 //!
 //! `lanes` groups are created at a time. Each of their members has its own connection, because JoinGroup blocks until the other
 //! members have joined; the next groups use the same connections again. For groups of the classic protocol, set the broker's

@@ -208,7 +208,7 @@ fn an_export_of_a_pack_has_only_the_chunks_that_were_asked_for() {
         assert_eq!(chunks[0].name, chunks[1].name);
         let to = Archive::new(Rc::new(SimObjects::new(world.rt.clone(), &Rc::default())));
         for (chunk, expected) in chunks.iter().zip([[true, false], [true, true]]) {
-            assert_eq!(world.archive().copy_chunk(&to, chunk).await, Ok(Ok(())));
+            assert_eq!(world.archive().copy_chunks(&to, std::slice::from_ref(chunk)).await, Ok(Ok(())));
             let problems = to.problems_of(&chunks).await.expect("no faults");
             assert_eq!(Vec::from_iter(problems.iter().map(Option::is_none)), expected);
         }

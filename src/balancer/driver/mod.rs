@@ -68,7 +68,8 @@ impl<H: BalancerHost> Balancer<H> {
     /// Returns the state of the balancer in numbers, if this shard is the one that runs it.
     pub fn figures(&self) -> Option<Figures> {
         let (host, image) = (self.host(), self.host.image());
-        let runs_it = host.id() == host.last_shard() && crate::runner(&image) == Some(host.node_id());
+        let runs_it = host.id() == host.last_shard()
+            && coreline_cluster::singleton_tasks::staying_broker(&image) == Some(host.node_id());
         (runs_it && check_balancing_level(&image).is_ok())
             .then(|| Figures::new(&image, self.planner.figures.get(), self.planner.started.get()))
     }

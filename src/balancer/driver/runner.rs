@@ -6,10 +6,11 @@ use super::loads::{call, collect};
 use super::metrics::PlanFigures;
 use super::planner::{Planner, excluded_topics, settings};
 use crate::host::BalancerHost;
-use crate::{DiskMove, Loads, Plan, Schedule, Situation, runner};
+use crate::{DiskMove, Loads, Plan, Schedule, Situation};
 use coreline_cluster::controller::balancing::DECISIONS_MAX;
 use coreline_cluster::controller::commands::{BalanceCommand, check_balancing_level};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_cluster::singleton_tasks::staying_broker;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
@@ -93,7 +94,7 @@ impl<H: BalancerHost> Runner<H> {
 
     fn has_task(&mut self, image: &ClusterImage) -> bool {
         let is_automatic = settings(&*self.host, image).is_automatic;
-        if !(is_automatic || is_busy(image)) || runner(image) != Some(self.host.node_id()) {
+        if !(is_automatic || is_busy(image)) || staying_broker(image) != Some(self.host.node_id()) {
             return false;
         }
         let checked = check_balancing_level(image);

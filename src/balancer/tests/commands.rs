@@ -171,7 +171,10 @@ fn tasks_leave_a_broker_in_maintenance_only_when_no_node_has_the_old_rule() {
     use coreline_cluster::singleton_tasks::runner;
     let mut cluster = Cluster::new("abc");
     cluster.command(BalanceCommand::Maintenance(BrokerId(1), true)).expect("it has no replicas");
-    assert_eq!((runner(&cluster.image), crate::runner(&cluster.image)), (Some(BrokerId(1)), Some(BrokerId(2))));
+    assert_eq!(
+        (runner(&cluster.image), coreline_cluster::singleton_tasks::staying_broker(&cluster.image)),
+        (Some(BrokerId(1)), Some(BrokerId(2)))
+    );
     cluster.image.features.set(FORMAT_VERSION, 1);
     assert_eq!(runner(&cluster.image), Some(BrokerId(2)));
 }

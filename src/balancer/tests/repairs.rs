@@ -114,7 +114,7 @@ fn only_a_broker_that_keeps_restarting_by_itself_is_unstable() {
 fn an_unstable_broker_is_emptied_whether_or_not_it_runs() {
     let (mut cluster, broker) = (Cluster::newest("aaaa"), BrokerId(1));
     cluster.command(BalanceCommand::Unstable(broker, true)).expect("accepted");
-    assert_eq!(crate::runner(&cluster.image), Some(BrokerId(2)));
+    assert_eq!(coreline_cluster::singleton_tasks::staying_broker(&cluster.image), Some(BrokerId(2)));
     let mut down = cluster.clone();
     down.set_active(1, false);
     assert_eq!(Situation::of(&down.image, settings()), Situation::of(&cluster.image, settings()));

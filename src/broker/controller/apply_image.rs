@@ -1,10 +1,10 @@
 //! Applies a new metadata image to the log of one shard: partitions are added, deleted, and get new settings.
 //! Partitions of other brokers do not concern it.
 
-use super::settings::{dynamic_values, topic_config};
 use crate::disks::Stores;
 use coreline_cluster::controller::departed_replicas::may_delete_at_once;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_cluster::settings::{dynamic_values, topic_config};
 use coreline_config::{BrokerConfig, resolve_cleaner};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_formats::log::log_config::LogConfig;

@@ -4,9 +4,7 @@
 use super::change_log::Change;
 use super::security_change_log::deleted_acls;
 use coreline_audit::{Action, Actor, Changes, Recorder, Status, Verb};
-use coreline_cluster::controller::commands::{
-    REPLACES, ResourceRef, SecurityCommand, TopicRef, TrashEntry, find_topic,
-};
+use coreline_cluster::controller::commands::{ResourceRef, SecurityCommand, TopicRef, TrashEntry, find_topic};
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_config::TOPIC_KEYS;
@@ -138,8 +136,8 @@ fn items(command: &Command, change: Option<&Change>, image: &ClusterImage) -> Ve
             };
             topics.iter().map(|topic| of_topic(Verb::Delete, "topic deleted", &name(topic), String::new())).collect()
         }
-        (Command::UndeleteTopics { topics, settings, .. }, _) => Vec::from_iter(topics.iter().map(|(entry, name)| {
-            let replaces = settings.iter().any(|(key, _)| key == REPLACES) && image.topic(name).is_some();
+        (Command::UndeleteTopics { topics, changes, .. }, _) => Vec::from_iter(topics.iter().map(|(entry, name)| {
+            let replaces = changes.replaces && image.topic(name).is_some();
             let more = if replaces { ", and replaces a topic, which goes to the trash" } else { "" };
             of_topic(Verb::Create, "topic undeleted", name, format!("it was {}{more}", in_trash(entry)))
         })),

@@ -33,7 +33,7 @@
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
 //! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status`, `stuck_jobs` | [`Controller`] | startup, requests of other nodes, metrics, the jobs of dedicated controllers |
 //!
-//! `apply_image` and `settings` say what an image means for the logs of a shard.
+//! `apply_image` says what an image means for the logs of a shard.
 
 mod apply_image;
 mod audited_commands;
@@ -69,7 +69,6 @@ mod rack_defaults;
 mod registration;
 mod replica;
 mod security_change_log;
-pub mod settings;
 mod snapshot_schedule;
 mod stall_watch;
 mod status;

@@ -41,12 +41,7 @@ impl InternalTopic {
     /// The replication factor is the setting, or less where there are fewer brokers: the active controller adds the
     /// others when there are more. Kafka refuses to create the topic in that case, and no group or transaction works
     /// until the setting or the cluster is changed.
-    pub fn new_topic(&self, config: &BrokerConfig, brokers: usize) -> NewTopic {
-        self.new_topic_with(config, DynamicValues::default(), brokers)
-    }
-
-    /// As [`Self::new_topic`], with the settings that were made at run time.
-    pub(crate) fn new_topic_with(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>, brokers: usize) -> NewTopic {
+    pub(crate) fn new_topic(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>, brokers: usize) -> NewTopic {
         let wanted = config.effective_integer(dynamic, self.replication_key);
         let replicas = wanted.min(i64::try_from(brokers.max(1)).unwrap_or(i64::MAX));
         let settings = [
@@ -114,7 +109,7 @@ impl InternalTopic {
         if image.topic(self.name).is_some() {
             return Ok(());
         }
-        let mut topic = self.new_topic_with(&shard.config, cluster_values(&image), candidates(&image).len());
+        let mut topic = self.new_topic(&shard.config, cluster_values(&image), candidates(&image).len());
         // With fewer replicas than `min.insync.racks`, the topic would be refused, and no client could ever find a coordinator.
         let racks = RackSettings::of_node(&shard.config).of_topic(&image, &topic.configs).min;
         topic.replication_factor = topic.replication_factor.max(i16::try_from(racks).unwrap_or(i16::MAX));

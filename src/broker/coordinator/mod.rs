@@ -53,11 +53,11 @@ pub mod transactions;
 pub(crate) use calls::PendingCall;
 
 use crate::Shard;
-use crate::controller::settings::topic_config;
 use crate::cores::messages::CoordinatorReply;
 use crate::cores::resolve::led_partition;
 use backlog::Input;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_cluster::settings::topic_config;
 use coreline_coordinators::coordinator::{Now, Token};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;

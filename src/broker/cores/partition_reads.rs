@@ -1,15 +1,14 @@
 //! Reads the partitions of a fetch on the shard that owns them.
 
-use super::messages::{PartitionRead, PartitionReply};
+use super::messages::{PartitionRead, ShardRead};
 use super::pauses::Pauses;
 use crate::Shard;
 use crate::lease::IN_DOUBT;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::{Monotonic, Runtime};
-use coreline_store::{DiskWaits, ReadError, ReadRequest, ReadResult};
+use coreline_store::{DiskWaits, ReadError, ReadRequest};
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::time::Duration;
 
 /// How many partitions a fetch reads before it lets others run. Most fetches have fewer, and are not interrupted.
 const READ_WITHOUT_PAUSE: usize = 32;
@@ -17,21 +16,6 @@ const READ_WITHOUT_PAUSE: usize = 32;
 const SMALL_READ: usize = 256 << 10;
 /// The most partitions that one fetch reads from the disk at the same time. Other fetches may wait behind all of them.
 const PARALLEL_MAX: usize = 8;
-
-/// What a shard has read for a fetch.
-pub(crate) struct ShardRead {
-    pub(crate) results: Vec<Result<ReadResult, ReadError>>,
-    pub(crate) took: Duration,
-    pub(crate) waits: DiskWaits,
-}
-
-impl ShardRead {
-    /// Adds the waits to the request that is being handled on `shard`, and returns the rest.
-    pub(super) fn into_reply<R: Runtime>(self, shard: &Shard<R>) -> PartitionReply {
-        shard.current_request.waited_for_disk(self.waits);
-        PartitionReply::Read { results: self.results, took: self.took }
-    }
-}
 
 /// The memory for the records of one fetch, until they are part of a response.
 struct Reserved<'a> {

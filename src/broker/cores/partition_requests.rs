@@ -2,10 +2,10 @@
 //! to other shards go through the mesh.
 
 use super::messages::{
-    AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, FeatureMessage, OffsetLookup, PartitionReply,
-    PartitionRequest, Reply, Request,
+    AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, OffsetLookup, PartitionReply, PartitionRequest, Reply,
+    Request,
 };
-use super::partition_reads::{ShardRead, read_here};
+use super::partition_reads::read_here;
 use super::pauses::Pauses;
 use crate::Shard;
 use crate::disks::Stores;
@@ -188,7 +188,7 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         PartitionRequest::Append(request) => {
             PartitionReply::Appended(append(shard, request, shard.runtime.now(), None).await)
         }
-        PartitionRequest::Read { reads, max_bytes } => read_here(shard, reads, max_bytes).await.into_reply(shard),
+        PartitionRequest::Read { reads, max_bytes } => PartitionReply::Read(read_here(shard, reads, max_bytes).await),
         PartitionRequest::FindOffsets { lookups, gives_way } => {
             let max = found_at_once(&lookups, gives_way);
             let find = |lookup| find_offset(store, lookup);
@@ -369,7 +369,6 @@ async fn send<R: Runtime>(shard: &Shard<R>, to: ShardId, request: PartitionReque
             }
             Some(reply)
         }
-        Ok(Reply::Feature(read)) => Some(read.open::<ShardRead>().into_reply(shard)),
         Ok(other) => unreachable!("expected a reply about partitions, got {other:?}"),
         Err(_) => None,
     }
@@ -401,8 +400,7 @@ pub(crate) fn serve<R: Runtime>(
             let shard = Rc::clone(shard);
             runtime.spawn(TaskGroup::Requests, "remote-read", async move {
                 let read = quota.measure(|| shard.runtime.now().nanos, pin!(read_here(&shard, reads, max_bytes))).await;
-                // `PartitionReply` is released, and has no place for the waits.
-                reply_to.send(Reply::Feature(FeatureMessage::new(read)));
+                reply_to.send(Reply::Partitions { reply: PartitionReply::Read(read), took: None });
                 drop(permit);
             })
         }

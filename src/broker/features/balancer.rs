@@ -2,7 +2,6 @@
 
 use super::feature_trait::{Call, Feature, Waits};
 use super::host::ShardHost;
-use crate::controller::settings::dynamic_values;
 use crate::cores::messages::FeatureMessage;
 use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Trouble};
@@ -17,6 +16,7 @@ use coreline_balancer::host::BalancerHost;
 use coreline_balancer::rates::{ReplicaSample, TopicSample};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_cluster::settings::dynamic_values;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, DiskRow};

@@ -9,7 +9,7 @@ use crate::metrics::{FeatureReport, ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use coreline_host::Metrics;
 use coreline_io::Runtime;
-use coreline_monitoring::metrics::{Metric, Page};
+use coreline_monitoring::metrics::{Family, Page};
 use futures_util::future::LocalBoxFuture;
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -32,7 +32,7 @@ struct FullIn(Vec<(String, Duration)>);
 impl Metrics for FullIn {
     fn write(page: &mut Page, shards: &[&Self]) {
         for (directory, left) in shards.iter().flat_map(|all| &all.0) {
-            page.add(Metric::DiskFullIn, &[("directory", directory)], left.as_secs());
+            page.whole(Family::DiskFullIn, &[("directory", directory)], left.as_secs());
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::net::request_memory::RequestMemory;
 use crate::producer_id_throttle::Askers;
 use coreline_host::{Metrics, ShardCall};
 use coreline_io::Runtime;
-use coreline_monitoring::metrics::{Metric, Page};
+use coreline_monitoring::metrics::{Family, Page};
 use coreline_shards::ShardId;
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
@@ -36,8 +36,8 @@ struct Counts {
 
 impl Metrics for Counts {
     fn write(page: &mut Page, shards: &[&Self]) {
-        page.add(Metric::ProducerStates, &[], shards.iter().map(|counts| counts.producers).sum());
-        page.add(Metric::ThrottledProducerIds, &[], shards.iter().map(|counts| counts.delayed).sum());
+        page.whole(Family::ProducerStates, &[], shards.iter().map(|counts| counts.producers).sum());
+        page.whole(Family::ThrottledProducerIds, &[], shards.iter().map(|counts| counts.delayed).sum());
     }
 }
 

@@ -260,7 +260,7 @@ impl<R: Runtime> Consumer for Client<'_, R> {
     }
 
     fn note_read(&self, topic: &TopicImage) {
-        self.context.session.borrow_mut().note_use(self.shard.audit.as_ref(), &self.context.request, topic, false);
+        self.context.session.borrow_mut().note_access(self.shard.audit.as_ref(), &self.context.request, topic, false);
     }
 
     fn sessions(&self) -> RefMut<'_, Vec<ShareSession>> {

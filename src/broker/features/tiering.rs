@@ -27,7 +27,7 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-/// The name that its messages were released with.
+/// The logger of its messages.
 const LOGGER: &str = "coreline_broker::tiering";
 /// How long startup waits for the object store. A node must be able to start during an outage of the store.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);

@@ -3,10 +3,10 @@
 
 use super::support::metadata_access::MetadataAccess;
 use crate::Shard;
-use crate::controller::settings::dynamic_values;
 use crate::net::RequestContext;
 use coreline_cluster::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;

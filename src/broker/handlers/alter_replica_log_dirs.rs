@@ -2,10 +2,10 @@
 //! them carry them out.
 
 use crate::Shard;
-use crate::controller::settings::dynamic_values;
 use crate::disks::absolute;
 use crate::net::RequestContext;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::is_same_path;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};

@@ -1,7 +1,7 @@
 //! Version 1 of DescribeConnections, an API of Coreline: closes the connections of a user to this broker.
 
 use crate::Shard;
-use crate::cores::messages::{FeatureMessage, Reply, Request};
+use crate::cores::messages::{Reply, Request};
 use crate::metrics::{Disconnect, disconnect_on_core};
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
@@ -48,8 +48,8 @@ async fn on_core<R: Runtime>(shard: &Shard<R>, core: ShardId, disconnect: &Disco
     if core == shard.id {
         return disconnect_on_core(shard, disconnect).await;
     }
-    match shard.mesh.call(core, Request::Feature(FeatureMessage::new(disconnect.clone()))).await {
-        Ok(Reply::Feature(count)) => count.open(),
+    match shard.mesh.call(core, Request::Disconnect(Box::new(disconnect.clone()))).await {
+        Ok(Reply::Disconnected(count)) => count,
         Ok(other) => unreachable!("expected the number of closed connections, got {other:?}"),
         // A core that does not answer is stopping, which closes its connections.
         Err(_) => 0,

@@ -2,8 +2,8 @@
 
 use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
-use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::{describe_topic, validate_effective};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;

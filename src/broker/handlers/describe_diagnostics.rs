@@ -2,11 +2,11 @@
 
 use super::support::metadata_access::MetadataAccess;
 use crate::Shard;
-use crate::controller::settings::dynamic_values;
 use crate::cores::messages::{Reply, Request};
 use crate::diagnostics::{process_files, settings_file};
 use crate::metrics::PageSource;
 use bytes::Bytes;
+use coreline_cluster::settings::dynamic_values;
 use coreline_formats::protocol::describe_diagnostics::{DescribeDiagnosticsRequest, DescribeDiagnosticsResponse};
 use coreline_io::{Runtime, within};
 use coreline_security::Resource;

@@ -455,7 +455,7 @@ impl<R: Runtime> FetchHandler<R> {
             }
         };
         if allowed.noted.replace(topic.id) != Some(topic.id) {
-            allowed.context.session.borrow_mut().note_use(
+            allowed.context.session.borrow_mut().note_access(
                 self.shard.audit.as_ref(),
                 &allowed.context.request,
                 topic,
@@ -650,9 +650,10 @@ impl<R: Runtime> FetchHandler<R> {
         let wrap = |reads| PartitionRequest::Read { reads, max_bytes };
         let slowest = Cell::new(Duration::ZERO);
         let unwrap = |reply| match reply {
-            PartitionReply::Read { results, took } => {
-                slowest.set(slowest.get().max(took));
-                results
+            PartitionReply::Read(read) => {
+                self.shard.current_request.waited_for_disk(read.waits);
+                slowest.set(slowest.get().max(read.took));
+                read.results
             }
             other => unreachable!("expected records, got {other:?}"),
         };

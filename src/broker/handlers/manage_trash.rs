@@ -2,7 +2,7 @@
 
 use super::support::metadata_access::MetadataAccess;
 use crate::cores::pauses::Pauses;
-use coreline_cluster::controller::commands::{PurgeReason, REPLACES, TrashEntry};
+use coreline_cluster::controller::commands::{PurgeReason, TrashEntry, UndeleteChanges};
 use coreline_cluster::controller::trash::Trashed;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
 use coreline_cluster::settings::dynamic_values;
@@ -97,11 +97,9 @@ async fn change<R: Runtime>(
         }
         let topics = found.iter().map(|found| (TrashEntry::of(*found), next_name(request, &found.1.name).to_owned()));
         let (accept_loss, validate_only) = (request.accept_loss, request.validate_only);
-        // The client's own settings were checked, so this is not among them.
-        let replaces = (request.action == REPLACE).then(|| (REPLACES.to_owned(), String::new()));
         Command::UndeleteTopics {
             topics: topics.collect(),
-            settings: request.settings.iter().cloned().chain(replaces).collect(),
+            changes: UndeleteChanges { settings: request.settings.clone(), replaces: request.action == REPLACE },
             accept_loss,
             validate_only,
         }

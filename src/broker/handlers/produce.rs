@@ -197,7 +197,7 @@ impl<R: Runtime> ProduceHandler<R> {
             is_of_node: session.borrow().is_of_node,
         };
         let note_write =
-            |topic: &TopicImage| session.borrow_mut().note_use(self.shard.audit.as_ref(), &request, topic, true);
+            |topic: &TopicImage| session.borrow_mut().note_access(self.shard.audit.as_ref(), &request, topic, true);
         // Without a clone of the image: all shards would write to its counter with each request.
         let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks, note_write), image.index);
         let ((mut outcomes, mut routed), index) = self.shard.controller.look(route);

@@ -35,7 +35,7 @@ pub async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str) -> Des
 
 /// Which connections to close.
 #[derive(Clone, Debug)]
-pub(crate) struct Disconnect {
+pub struct Disconnect {
     pub(crate) principal: Principal,
     /// The client that has asked, and waits for the response.
     pub(crate) spared: SocketAddr,

@@ -25,7 +25,7 @@ use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup, within};
-use coreline_monitoring::metrics::Metric;
+use coreline_monitoring::metrics::Family;
 use coreline_monitoring::metrics::http::{OK, Resource, Status, UNAVAILABLE};
 use coreline_monitoring::metrics::{Format, Page};
 use coreline_shards::{Blocking, ShardId};
@@ -330,13 +330,13 @@ impl<R: Runtime> Endpoint<R> {
         };
         let (mut page, steps) = (Page::new(format, kafka_names), Steps::begin(&self.runtime, longest_step));
         write_page(&mut page, report, &self.other_topics, &async || steps.pause().await).await;
-        page.add(Metric::DroppedLogMessages, &[], coreline_shards::standard_error::dropped());
+        page.whole(Family::DroppedLogMessages, &[], coreline_shards::standard_error::dropped());
         // The files may be on a disk that hangs.
         let expiries =
             within(&self.runtime, RESPONSE_MAX, self.certificates.look(&serving.config, &self.helpers)).await;
         for (listener, all) in expiries.flatten().unwrap_or_default() {
             let Some(first) = all.first() else { continue };
-            page.add(Metric::CertificateExpiry, &[("listener", &listener)], first.not_after.try_into().unwrap_or(0));
+            page.whole(Family::CertificateExpiry, &[("listener", &listener)], first.not_after.try_into().unwrap_or(0));
         }
         page.finish().into_iter().map(Bytes::from).collect()
     }

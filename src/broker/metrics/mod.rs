@@ -68,7 +68,3 @@ pub use page_source::PageSource;
 pub use shard_report::{CoreLoad, CoreTraffic, HandlerStats, ShardReport};
 pub use steps::Steps;
 pub use stuck_jobs::stuck_jobs;
-
-// The reports of features, under the paths that they were released with.
-pub use coreline_mirror::metrics::{MirrorReport, MirrorTotals};
-pub use coreline_share_groups::metrics::{SharePartitionReport, ShareReport};

@@ -34,6 +34,3 @@ pub use disconnect_detection::Presence;
 pub use max_connections::{ConnectionSlot, ConnectionSlots};
 pub use service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 pub use session::{ClientSoftware, RequestContext, Session};
-
-// The name that it was released with.
-pub use response_order as pipeline;

@@ -109,14 +109,16 @@ impl Session {
         RequestClient { address: self.peer, id, principal, api: request.api.key, is_http: self.gives_way }
     }
 
-    /// Audits the first read and the first write of a topic. Those of nodes are left out: each write of events would cause another.
-    pub fn note_access(&mut self, audit: &Recorder, request: &Request, topic: &TopicImage, writes: bool) {
-        self.note_use(Some(audit), request, topic, writes);
-    }
-
-    /// Remembers that the connection uses a topic. With an audit log, see [`Self::note_access`].
+    /// Remembers that the connection uses a topic, and audits its first read and its first write. Those of nodes are left out:
+    /// each write of events would cause another.
     #[inline]
-    pub(crate) fn note_use(&mut self, audit: Option<&Recorder>, request: &Request, topic: &TopicImage, writes: bool) {
+    pub(crate) fn note_access(
+        &mut self,
+        audit: Option<&Recorder>,
+        request: &Request,
+        topic: &TopicImage,
+        writes: bool,
+    ) {
         if self.used_topics.is_first(topic.id, writes)
             && !self.is_of_node
             && let Some(audit) = audit

@@ -548,7 +548,7 @@ impl<R: Runtime> Follower<R> {
                     self.shard
                         .store
                         .log(id)
-                        .receive_in_place(epoch, news.records.clone(), is_kept, of_leader)
+                        .receive_fetched(epoch, news.records.clone(), is_kept, of_leader)
                         .await
                         .map(Some)
                 }

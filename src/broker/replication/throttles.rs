@@ -4,8 +4,8 @@
 //! A broker's limit is for all its cores. Those that have something to limit get equal parts of it: each core finds out
 //! in the metadata which ones these are.
 
-use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_pacing::rate_limiter::RateLimiter;

@@ -14,7 +14,6 @@ const USERS_MAX: usize = 100;
 
 /// See the [module](self).
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct MissingClaimLog(Mutex<Warned>);
 
 /// The users who were named since a time, for one claim.

@@ -112,13 +112,7 @@ impl Known {
 #[derive(Debug)]
 struct Account(Arc<Ledger>, Owner);
 
-impl TimeAccount for Account {
-    /// If it is too much, the client learns it with the next response whose own time is counted.
-    fn spend(&self, now: u64, held: u64) {
-        let Self(ledger, owner) = self;
-        ledger.spend(owner, Monotonic { nanos: now }, held as f64);
-    }
-}
+impl TimeAccount for Account {}
 
 impl KnownQuotas {
     /// Returns true if the time of the client's requests is limited, as far as the connection knows.

@@ -6,7 +6,6 @@
 
 use super::error::{ServerError, data_dir_error};
 use super::node::Node;
-use crate::controller::settings::dynamic_values;
 use crate::controller::{Controller, ControllerHandle};
 use crate::fatal::ExitReason;
 use crate::peers::Peers;
@@ -14,6 +13,7 @@ use crate::security::outgoing::Outgoing;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::settings::cluster_values;
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::founding::STRICT;
 use coreline_config::shared_defaults::{self, BrokerDefaults, FILE};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};

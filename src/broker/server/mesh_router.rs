@@ -2,10 +2,10 @@
 
 use crate::controller::{apply_image, apply_settings, is_for_same_process};
 use crate::cores::connection_hand_over::Arrivals;
-use crate::cores::messages::{BrokerMesh, Event, FeatureMessage, Reply, Request};
+use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
 use crate::cores::{balancing, partition_moves, partition_requests};
 use crate::handlers::Handlers;
-use crate::metrics::{Disconnect, core_connections, core_load, core_traffic, disconnect_on_core};
+use crate::metrics::{core_connections, core_load, core_traffic, disconnect_on_core};
 use crate::shard::Shard;
 use coreline_cluster::controller::{ClusterImage, Outcome};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
@@ -147,12 +147,10 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                     reply.send(Reply::SelfTest(measured));
                 });
             }
-            // The released enum of requests is exhaustive, so this one travels as the messages of features do.
-            (Request::Feature(call), Some(handlers)) if call.is::<Disconnect>() => {
+            (Request::Disconnect(disconnect), Some(handlers)) => {
                 let shard = handlers.shard().clone();
                 self.runtime.spawn(TaskGroup::Background, "connections", async move {
-                    let count = disconnect_on_core(&shard, &call.open::<Disconnect>()).await;
-                    reply.send(Reply::Feature(FeatureMessage::new(count)));
+                    reply.send(Reply::Disconnected(disconnect_on_core(&shard, &disconnect).await));
                 });
             }
             (Request::Feature(call), Some(handlers)) => {

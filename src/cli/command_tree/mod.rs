@@ -10,7 +10,6 @@ use super::units::{duration, size};
 use clap::builder::{TypedValueParser, ValueParser};
 use clap::{Command, CommandFactory};
 use examples::EXAMPLES;
-use std::ffi::OsString;
 use std::fmt::Write as _;
 
 /// The commands by task.
@@ -27,24 +26,12 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Migrate, tier and restore", &["import", "mirror", "tier", "backup", "restore"]),
     ("Measure", &["self-test", "bench"]),
 ];
-/// The names under which released versions have the subcommands of `bench`.
-const OLD_NAMES: [&str; 4] = ["bench-suite", "bench-groups", "bench-table", "bench-page"];
 
 pub(super) fn tree() -> Command {
     let tree = with_examples(Arguments::command(), "").mut_subcommand("bench", with_units);
     let tree = tree.mut_subcommand("produce", with_units);
     let template = grouped(&tree);
     tree.help_template(template).after_help("Each command shows examples with --help, such as: coreline topic --help")
-}
-
-/// Returns the words of a command line, with today's name for the command.
-pub(super) fn with_new_names(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
-    let mut words: Vec<OsString> = words.collect();
-    let at = if words.get(1).is_some_and(|word| word == "help") { 2 } else { 1 };
-    if let Some(old) = OLD_NAMES.iter().find(|old| words.get(at).is_some_and(|word| word == **old)) {
-        words.splice(at..=at, old.split('-').map(OsString::from));
-    }
-    words
 }
 
 /// Adds examples to the subcommands. `path` has the names that lead to them, each followed by a blank.
@@ -89,8 +76,6 @@ fn grouped(tree: &Command) -> String {
             list = list.subcommands(about.map(|about| Command::new(*name).about(about.clone())));
         }
     }
-    headings.push((OLD_NAMES[0], "Names in earlier versions"));
-    list = list.subcommands(OLD_NAMES.map(|old| Command::new(old).about(format!("Same as {}", old.replace('-', " ")))));
     let (header, mut text) = (tree.get_styles().get_header(), String::new());
     for line in list.render_help().to_string().lines() {
         let name = line.strip_prefix("  ").and_then(|rest| rest.split(' ').next());

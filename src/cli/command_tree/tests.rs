@@ -42,7 +42,7 @@ fn has_flag(command: &Command, name: &str) -> bool {
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     thread_local!(static TREE: std::cell::RefCell<Command> = tree().into());
-    let words = with_new_names(["coreline"].into_iter().chain(line.split(' ')).map(OsString::from));
+    let words = ["coreline"].into_iter().chain(line.split(' '));
     Arguments::from_arg_matches(&TREE.with_borrow_mut(|tree| tree.try_get_matches_from_mut(words))?)
 }
 
@@ -102,7 +102,8 @@ fn the_file_of_a_node_is_always_given_with_config() {
             assert!(!is_file || flag.get_long() == Some("config"), "{path}: {}", flag.get_id());
         }
     }
-    assert!(parse("config check --config a b").is_err() && parse("quorum add").is_err());
+    assert!(parse("config check a").is_err() && parse("quorum add").is_err());
+    assert!(parse("config show a").is_ok() && parse("config show --config a b").is_err());
 }
 
 #[test]
@@ -135,19 +136,17 @@ fn the_help_lists_every_command_once_below_a_task() {
     let help = tree().render_help().to_string();
     let listed: Vec<&str> =
         help.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty()).collect();
-    for name in tree().get_subcommands().map(Command::get_name).chain(OLD_NAMES) {
+    for name in tree().get_subcommands().map(Command::get_name) {
         assert_eq!(listed.iter().filter(|line| line.starts_with(&format!("  {name} "))).count(), 1, "{name}: {help}");
     }
     assert!(GROUPS.iter().all(|(heading, _)| listed.contains(&format!(" {heading}").as_str())), "{help}");
 }
 
 #[test]
-fn released_spellings_mean_the_same() {
+fn numbers_without_a_unit_have_their_usual_one() {
     for (old, new) in [
-        ("bench-suite --seconds 90", "bench suite --seconds 1m30s"),
-        ("bench-groups commits --seconds 0.5", "bench groups commits --seconds 500ms"),
-        ("bench-table a", "bench table a"),
-        ("bench-page a", "bench page a"),
+        ("bench suite --seconds 90", "bench suite --seconds 1m30s"),
+        ("bench groups commits --seconds 0.5", "bench groups commits --seconds 500ms"),
         ("bench --topic table --bytes 1024 produce", "bench produce --topic table --bytes 1KiB"),
         ("produce t --timeout 60", "produce t --timeout 1m"),
         ("transaction list --longer-than 2000", "transaction list --longer-than 2s"),
@@ -157,8 +156,5 @@ fn released_spellings_mean_the_same() {
     ] {
         let parsed = |line| format!("{:?}", parse(line).unwrap_or_else(|error| panic!("{line}: {error}")));
         assert_eq!(parsed(old), parsed(new));
-    }
-    for line in ["config check f", "quorum add f", "tier status f", "backup list f", "restore f"] {
-        assert!(parse(line).is_ok(), "{line}");
     }
 }

@@ -4,28 +4,12 @@ use super::load::{Loaded, environment, load, load_as_given};
 use coreline_config::{Override, parse_override};
 use std::path::{Path, PathBuf};
 
-/// The configuration file of a node.
-#[derive(Debug, clap::Args)]
-pub(crate) struct NodeFile {
-    /// The configuration file of the node, in the format of Kafka's server.properties.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// The same without the flag, as released versions take it.
-    #[arg(hide = true, conflicts_with = "config")]
-    file: Option<PathBuf>,
-}
-
-impl NodeFile {
-    pub(crate) fn path(&self) -> Option<&Path> {
-        self.config.as_deref().or(self.file.as_deref())
-    }
-}
-
 /// Where the settings of a node come from. Without a file, only overrides and defaults apply.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeSettings {
-    #[command(flatten)]
-    file: NodeFile,
+    /// The configuration file of the node, in the format of Kafka's server.properties.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Also read settings from environment variables, as `coreline start` does with this flag.
     #[arg(long)]
     kafka_variables: bool,
@@ -39,14 +23,19 @@ impl NodeSettings {
         self.load_with(&[])
     }
 
+    /// Loads the settings with a file that was not given with `--config`.
+    pub(crate) fn load_file(&self, file: &Path) -> Result<Loaded, String> {
+        load(Some(file), &self.variables(), &self.overrides)
+    }
+
     /// Loads the settings with further overrides, which take precedence over all others.
     pub(crate) fn load_with(&self, more: &[Override]) -> Result<Loaded, String> {
-        load(self.file.path(), &self.variables(), &[&self.overrides[..], more].concat())
+        load(self.config.as_deref(), &self.variables(), &[&self.overrides[..], more].concat())
     }
 
     /// Loads the settings with the data directory that they name, whatever the volumes are.
     pub(crate) fn load_as_given(&self) -> Result<Loaded, String> {
-        load_as_given(self.file.path(), &self.variables(), &self.overrides)
+        load_as_given(self.config.as_deref(), &self.variables(), &self.overrides)
     }
 
     fn variables(&self) -> Vec<(String, String)> {

@@ -7,7 +7,6 @@ use coreline_monitoring::latency::Stage;
 
 /// The fetches of one broker in the last 10 to 20 seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FetchTimes {
     pub broker: i32,
     pub all: i64,

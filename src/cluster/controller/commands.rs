@@ -84,7 +84,7 @@ pub use coreline_formats::error_code::CommandError;
 pub use delete_topics::{TrashRule, find_topic, stored_trash_ms};
 pub use mirrored_acls_and_quotas::{SourceSecurity, security_records};
 pub use mirrored_topics::SourceTopic;
-pub use undelete_and_purge::{PurgeReason, REPLACES, TrashEntry};
+pub use undelete_and_purge::{PurgeReason, TrashEntry, UndeleteChanges};
 
 use super::broker_sessions::DiskState;
 use super::core_placement;
@@ -251,8 +251,8 @@ pub enum Command {
     UndeleteTopics {
         /// The topics, each with the name that it gets.
         topics: Vec<(TrashEntry, String)>,
-        /// Settings that change in the same step, and possibly [`REPLACES`].
-        settings: Vec<(String, String)>,
+        /// What changes in the same step.
+        changes: UndeleteChanges,
         /// Whether a topic may have lost records in the trash.
         accept_loss: bool,
         /// Check the command without carrying it out.
@@ -641,8 +641,8 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
         }
         Command::DeleteTopics { topics } => delete_topics::delete_topics(image, topics, TrashRule::default(), context),
         Command::TrashTopics { topics, rule } => delete_topics::delete_topics(image, topics, *rule, context),
-        Command::UndeleteTopics { topics, settings, accept_loss, validate_only } => {
-            undelete_and_purge::undelete(image, topics, settings, *accept_loss, *validate_only, context)
+        Command::UndeleteTopics { topics, changes, accept_loss, validate_only } => {
+            undelete_and_purge::undelete(image, topics, changes, *accept_loss, *validate_only, context)
         }
         Command::PurgeTopics { topics, reason } => undelete_and_purge::purge(image, topics, reason),
         Command::CreatePartitions { topics, validate_only } => {

@@ -8,7 +8,6 @@ use super::meta_properties::MetaProperties;
 use super::raft_log::{SnapshotFile, decode_snapshot, encode_group, encode_snapshot, log_name};
 use super::raft_node::Durable;
 use super::records::{MetadataRecord, decode_records, encode_records};
-use super::security::SecurityChange;
 use super::voters::{Voters, parse_directory_id, voter_id};
 use bytes::Bytes;
 use coreline_formats::ids::{BrokerId, TopicId};
@@ -33,12 +32,7 @@ pub const FIRST_INDEX: u64 = 1;
 /// A file of a data directory: its path there, and its contents.
 pub type NewFile = (String, Bytes);
 
-/// Returns the file with the users of a new cluster.
-pub fn first_users_file(users: &[SecurityChange]) -> NewFile {
-    first_records_file(&users.iter().cloned().map(MetadataRecord::Security).collect::<Vec<_>>())
-}
-
-/// Returns the same file with any records that a new cluster begins with, such as its settings.
+/// Returns the file with the records that a new cluster begins with, such as its users and settings.
 pub fn first_records_file(records: &[MetadataRecord]) -> NewFile {
     let file = encode_snapshot(&SnapshotFile { records: encode_records(records), ..SnapshotFile::default() });
     (format!("{METADATA_DIRECTORY}/{FIRST_USERS}"), file)
@@ -135,6 +129,7 @@ pub fn first_snapshot(cluster_id: &str, voters: &Voters, levels: &FeatureLevels)
 mod tests {
     use super::*;
     use crate::controller::raft_log::replay;
+    use crate::controller::security::SecurityChange;
     use crate::controller::voters::Voter;
     use coreline_security::protocol::ScramHash;
 
@@ -171,7 +166,7 @@ mod tests {
     #[test]
     fn the_first_users_are_read_again() {
         let user = SecurityChange::Scram { user: "alice".to_owned(), hash: ScramHash::Sha256, credential: None };
-        let (path, file) = first_users_file(std::slice::from_ref(&user));
+        let (path, file) = first_records_file(&[MetadataRecord::Security(user.clone())]);
         assert_eq!(path, "__cluster_metadata-0/first-users");
         assert_eq!(read_first_users(file.clone()), Ok(vec![MetadataRecord::Security(user)]));
         let mut damaged = file.to_vec();

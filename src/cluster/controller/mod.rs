@@ -102,7 +102,3 @@ pub use moved_replicas::MovedReplicas;
 pub use rack_settings::RackSettings;
 pub use records::{ConfigResource, MetadataRecord};
 pub use replicas_by_core::ReplicasByCore;
-
-// The names that they were released with.
-pub use preferred_leader_return as leader_return;
-pub use unclean_election_history as unclean_elections;

@@ -25,7 +25,6 @@
 //! | `long_link` | decides how many requests a follower that catches up sends at once |
 //! | `backlog` | the partitions in which a follower is in sync, but far behind |
 //! | `response_size` | divides the memory for replication among the connections of a core |
-//! | `throttle` | limits the bytes per second for replicas that are not in sync |
 //! | `truncation` | decides whether a follower may remove what its leader does not have |
 
 pub mod backlog;
@@ -38,5 +37,4 @@ pub mod long_link;
 mod model_tests;
 pub mod response_size;
 pub mod session;
-pub mod throttle;
 pub mod truncation;

@@ -48,7 +48,6 @@ pub enum Verdict {
 
 /// How a follower frees a full disk for a truncation, which needs space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Relief {
     /// It first deletes what the leader has deleted.
     FollowLogStart,

@@ -12,7 +12,6 @@ const STEP: usize = 256;
 
 /// How far a group has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupPositions {
     /// The group.
     pub group: Arc<str>,

@@ -22,7 +22,6 @@ use std::collections::BTreeSet;
 
 /// Asks the last shard for its broker's part of the table of a mirror.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct StatesCall(String);
 
 impl ShardCall for StatesCall {

@@ -80,7 +80,7 @@ impl<H: MirrorHost> Mirrors<H> {
             (vec![row?], states)
         };
         Ok(DescribeMirrorResponse {
-            details_json: report::details_with_states(&self.host.image(), &mirrors, &states),
+            details_json: report::details(&self.host.image(), &mirrors, &states),
             mirrors,
             ..Default::default()
         })

@@ -1,6 +1,5 @@
 //! Checks that the Grafana dashboard and the alert rules in `scripts` use only metrics and labels that exist.
 
-use super::metric_names::{Description, descriptions};
 use super::{Family, Kind};
 use regex::Regex;
 use serde_json::Value;
@@ -15,18 +14,18 @@ fn script(name: &str) -> String {
 }
 
 /// Returns the names of all series, each with its family.
-fn series() -> BTreeMap<String, Description> {
-    let names = |family: Description| {
-        let suffixes: &[&str] = match family.kind {
+fn series() -> BTreeMap<String, Family> {
+    let names = |family: Family| {
+        let suffixes: &[&str] = match family.kind() {
             Kind::Counter => &["_total"],
             Kind::Gauge => &[""],
             Kind::Histogram => &["_bucket", "_sum", "_count"],
             Kind::Summary => &["", "_sum", "_count"],
         };
-        let name = family.name;
+        let name = family.name();
         suffixes.iter().map(move |suffix| (format!("{name}{suffix}"), family)).collect::<Vec<_>>()
     };
-    descriptions().flat_map(names).collect()
+    Family::ALL.iter().copied().flat_map(names).collect()
 }
 
 /// Returns the metrics in an expression that do not exist, and the labels that none of its metrics has.
@@ -36,8 +35,8 @@ fn unknown(expression: &str) -> Vec<String> {
     for name in metric.find_iter(expression).map(|found| found.as_str()) {
         match series.get(name) {
             // Dashboards work with coreline.metrics.kafka.names=off, too.
-            Some(family) if !Family::ALL.iter().any(|f| f.name() == family.name && f.is_for_kafka_dashboards()) => {
-                known.extend(family.labels)
+            Some(family) if !Family::ALL.iter().any(|f| f.name() == family.name() && f.is_for_kafka_dashboards()) => {
+                known.extend(family.labels())
             }
             _ => wrong.push(name.to_owned()),
         }

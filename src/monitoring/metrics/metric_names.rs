@@ -25,10 +25,6 @@ macro_rules! families {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            const fn describe(self) -> Description {
-                Description { name: self.name(), kind: self.kind(), help: self.help(), #[cfg(test)] labels: self.labels() }
-            }
-
             /// Returns the family's description.
             pub const fn help(self) -> &'static str {
                 match self { $(Self::$variant => $help,)* }
@@ -52,51 +48,6 @@ impl Family {
     pub const fn is_for_kafka_dashboards(self) -> bool {
         self as usize >= Self::BrokerState as usize
     }
-}
-
-/// What the table says about a [`Family`] or a [`Metric`].
-#[derive(Clone, Copy)]
-pub(super) struct Description {
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
-    pub(super) help: &'static str,
-    #[cfg(test)]
-    pub(super) labels: &'static [&'static str],
-}
-
-/// Returns the descriptions of all families, and then those of all metrics.
-pub(super) fn descriptions() -> impl Iterator<Item = Description> {
-    Family::ALL.iter().map(|family| family.describe()).chain(Metric::ALL.iter().map(|metric| metric.describe()))
-}
-
-families! {
-    /// A family that 0.4.0 did not have. [`Family`] cannot grow, because it was released as an exhaustive enum.
-    #[non_exhaustive]
-    Metric:
-    DiskFullIn Gauge "coreline_disk_full_in_seconds" ["directory"]
-        "Time until a log directory reaches its reserve at the present growth. Absent while it does not grow.";
-    DroppedLogMessages Counter "coreline_log_messages_dropped" []
-        "Log messages that were dropped, because standard error did not accept them in time.";
-    ProducerStates Gauge "coreline_producer_states" []
-        "Producer IDs that the loaded partitions remember, counted once for each partition. Decreases at each check for expired ones.";
-    ThrottledProducerIds Counter "coreline_producer_ids_throttled" []
-        "Requests for a new producer ID that were delayed, because the node had reached coreline.producer.states.max.";
-    ScrubbedBytes Counter "coreline_scrub_bytes" []
-        "Bytes of segments that the scrubber has verified.";
-    CorruptReplicas Gauge "coreline_scrub_corrupt_replicas" []
-        "Replicas that the scrubber has found corrupt or unreadable, and that have not verified since.";
-    CertificateExpiry Gauge "coreline_certificate_expiry_timestamp_seconds" ["listener"]
-        "When the certificate of a TLS listener expires, or that of its CA if that is earlier, in seconds since 1970.";
-    GroupLagSeconds Gauge "coreline_group_lag_seconds" ["group" "topic"]
-        "Age of the oldest record of a topic that a group of any type has not read; 0 without one. Only the 1,000 largest values are exported.";
-    GroupCatchUp Gauge "coreline_group_catch_up_seconds" ["group" "topic"]
-        "Time until a group has caught up, at its speed of the last minute. Absent unless its lag shrinks.";
-    GroupRetentionUsed Gauge "coreline_group_retention_used_ratio" ["group" "topic"]
-        "Part of retention.ms or retention.bytes that the oldest unread record of a group has used up. From 1 on, it may be deleted. Absent while it is 0.";
-    GroupExpired Counter "coreline_group_expired_records" ["group" "topic"]
-        "Records that retention or DeleteRecords has deleted before a group had read them.";
-    GroupUnmeasured Gauge "coreline_group_unmeasured_partitions" ["group" "topic"]
-        "Partitions of a group that have no leader, or whose leader does not respond. Their last lag counts. Absent while it is 0.";
 }
 
 families! {
@@ -432,6 +383,30 @@ families! {
         "User and system CPU time of the process.";
     OpenFds Gauge "process_open_fds" []
         "Open file descriptors.";
+    DiskFullIn Gauge "coreline_disk_full_in_seconds" ["directory"]
+        "Time until a log directory reaches its reserve at the present growth. Absent while it does not grow.";
+    DroppedLogMessages Counter "coreline_log_messages_dropped" []
+        "Log messages that were dropped, because standard error did not accept them in time.";
+    ProducerStates Gauge "coreline_producer_states" []
+        "Producer IDs that the loaded partitions remember, counted once for each partition. Decreases at each check for expired ones.";
+    ThrottledProducerIds Counter "coreline_producer_ids_throttled" []
+        "Requests for a new producer ID that were delayed, because the node had reached coreline.producer.states.max.";
+    ScrubbedBytes Counter "coreline_scrub_bytes" []
+        "Bytes of segments that the scrubber has verified.";
+    CorruptReplicas Gauge "coreline_scrub_corrupt_replicas" []
+        "Replicas that the scrubber has found corrupt or unreadable, and that have not verified since.";
+    CertificateExpiry Gauge "coreline_certificate_expiry_timestamp_seconds" ["listener"]
+        "When the certificate of a TLS listener expires, or that of its CA if that is earlier, in seconds since 1970.";
+    GroupLagSeconds Gauge "coreline_group_lag_seconds" ["group" "topic"]
+        "Age of the oldest record of a topic that a group of any type has not read; 0 without one. Only the 1,000 largest values are exported.";
+    GroupCatchUp Gauge "coreline_group_catch_up_seconds" ["group" "topic"]
+        "Time until a group has caught up, at its speed of the last minute. Absent unless its lag shrinks.";
+    GroupRetentionUsed Gauge "coreline_group_retention_used_ratio" ["group" "topic"]
+        "Part of retention.ms or retention.bytes that the oldest unread record of a group has used up. From 1 on, it may be deleted. Absent while it is 0.";
+    GroupExpired Counter "coreline_group_expired_records" ["group" "topic"]
+        "Records that retention or DeleteRecords has deleted before a group had read them.";
+    GroupUnmeasured Gauge "coreline_group_unmeasured_partitions" ["group" "topic"]
+        "Partitions of a group that have no leader, or whose leader does not respond. Their last lag counts. Absent while it is 0.";
 
     BrokerState Gauge "kafka_server_kafkaserver_brokerstate" []
         "The broker state: 3 while running, 7 while shutting down.";
@@ -536,9 +511,9 @@ mod tests {
 
     fn table() -> String {
         let mut text = "\n| metric | kind | labels | |\n| --- | --- | --- | --- |\n".to_owned();
-        for family in descriptions() {
-            let (labels, suffix) = (family.labels.join(", "), family.kind.suffix());
-            let (name, kind, help) = (family.name, family.kind.name(), family.help);
+        for family in Family::ALL {
+            let (labels, suffix) = (family.labels().join(", "), family.kind().suffix());
+            let (name, kind, help) = (family.name(), family.kind().name(), family.help());
             writeln!(text, "| `{name}{suffix}` | {kind} | {labels} | {help} |").expect("a String takes it");
         }
         text.push('\n');
@@ -565,8 +540,8 @@ mod tests {
             assert!(family.name().starts_with("kafka_"), "{family:?}");
         }
         let mut names = BTreeSet::new();
-        for family in descriptions() {
-            let name = family.name;
+        for family in Family::ALL {
+            let name = family.name();
             assert!(names.insert(name), "{name} twice");
             assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_'), "{name}");
             let own = ["coreline_", "kafka_", "process_"].iter().any(|prefix| name.starts_with(prefix));
@@ -574,7 +549,7 @@ mod tests {
             for suffix in ["_total", "_bucket", "_sum", "_created", "_info"] {
                 assert!(!name.ends_with(suffix), "{name}: {suffix} is the format's own");
             }
-            assert!(!family.help.contains(['\n', '\\', '"']), "{name}: its help would need escapes");
+            assert!(!family.help().contains(['\n', '\\', '"']), "{name}: its help would need escapes");
         }
     }
 
@@ -585,13 +560,13 @@ mod tests {
         let not_basic = ["minutes", "hours", "days", "weeks", "bits", "milliseconds", "microseconds", "kilobytes"];
         let types = ["counter", "gauge", "histogram", "summary"];
         let mut broken = Vec::new();
-        for family in descriptions() {
-            let (name, is_summary) = (family.name, family.kind == Kind::Summary);
+        for family in Family::ALL {
+            let (name, is_summary) = (family.name(), family.kind() == Kind::Summary);
             for word in name.split('_') {
                 assert!(![&not_basic[..], &types].concat().contains(&word), "{name}: {word}");
             }
-            assert_eq!(family.labels.contains(&"quantile"), is_summary, "{name}: only summaries have quantiles");
-            assert!(!family.labels.contains(&"le"), "{name}");
+            assert_eq!(family.labels().contains(&"quantile"), is_summary, "{name}: only summaries have quantiles");
+            assert!(!family.labels().contains(&"le"), "{name}");
             if name.ends_with("_count") && !is_summary || name.split('_').any(|word| short.contains(&word)) {
                 broken.push(name);
             }

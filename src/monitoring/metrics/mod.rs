@@ -9,7 +9,7 @@ pub mod http;
 mod metric_names;
 mod page;
 
-pub use metric_names::{Family, Metric};
+pub use metric_names::Family;
 pub use page::{Format, Page};
 
 use smallvec::SmallVec;

@@ -1,7 +1,6 @@
 //! The text of a scrape, in OpenMetrics or in the older text format of Prometheus. Samples have the same names and
 //! labels in both; only the comments about counters differ.
 
-use super::metric_names::{Description, Metric, descriptions};
 use super::{BOUNDS_NANOS, Family, Kind, Summary, Times, Value};
 use std::fmt::{Display, Write};
 
@@ -30,7 +29,7 @@ impl Format {
 pub struct Page {
     format: Format,
     kafka_names: bool,
-    /// The samples of each family of [`descriptions`], as text.
+    /// The samples of each family of [`Family::ALL`], as text.
     families: Vec<String>,
 }
 
@@ -38,7 +37,7 @@ impl Page {
     /// Creates an empty page. Without `kafka_names`, it leaves out the families that are there only for Kafka's
     /// dashboards.
     pub fn new(format: Format, kafka_names: bool) -> Self {
-        Self { format, kafka_names, families: vec![String::new(); descriptions().count()] }
+        Self { format, kafka_names, families: vec![String::new(); Family::ALL.len()] }
     }
 
     /// Returns true if the page has this family.
@@ -67,18 +66,6 @@ impl Page {
         self.put(family, labels, &Value::Whole(value));
     }
 
-    /// Adds a sample of a counter or a gauge.
-    pub fn add(&mut self, metric: Metric, labels: &[(&str, &str)], value: u64) {
-        let text = &mut self.families[Family::ALL.len() + metric as usize];
-        Lines { text, name: metric.name(), labels }.add(metric.kind().suffix(), None, value);
-    }
-
-    /// Adds a floating-point number to a family that 0.4.0 did not have.
-    pub fn add_real(&mut self, metric: Metric, labels: &[(&str, &str)], value: f64) {
-        let text = &mut self.families[Family::ALL.len() + metric as usize];
-        Lines { text, name: metric.name(), labels }.add(metric.kind().suffix(), None, value);
-    }
-
     /// Adds a floating-point number.
     pub fn real(&mut self, family: Family, labels: &[(&str, &str)], value: f64) {
         self.put(family, labels, &Value::Real(value));
@@ -87,9 +74,8 @@ impl Page {
     /// Returns the text in pieces: the families in the order of the table, each after its description.
     pub fn finish(self) -> Vec<String> {
         let mut pieces = Vec::with_capacity(2 * self.families.len() + 1);
-        for (Description { name, kind, help, .. }, samples) in
-            descriptions().zip(self.families).filter(|(_, samples)| !samples.is_empty())
-        {
+        for (family, samples) in Family::ALL.iter().zip(self.families).filter(|(_, samples)| !samples.is_empty()) {
+            let (name, kind, help) = (family.name(), family.kind(), family.help());
             let suffix = if self.format == Format::Text { kind.suffix() } else { "" };
             let kind = kind.name();
             pieces.push(format!("# HELP {name}{suffix} {help}\n# TYPE {name}{suffix} {kind}\n"));

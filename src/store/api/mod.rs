@@ -4,7 +4,6 @@
 pub(crate) mod append;
 mod backup;
 mod cleanup;
-pub(crate) mod deprecated;
 pub(crate) mod disk_failure_alarm;
 mod leftovers;
 pub(crate) mod log;

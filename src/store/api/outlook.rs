@@ -7,7 +7,6 @@ use coreline_io::Runtime;
 
 /// How close the record at an offset is to its deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Outlook {
     /// Changes when records are replaced, as by compaction.
     pub version: u64,

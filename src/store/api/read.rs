@@ -14,9 +14,8 @@ impl<R: Runtime> PartitionLog<'_, R> {
     /// # Errors
     /// `OFFSET_OUT_OF_RANGE`, `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, `UNKNOWN_TOPIC_OR_PARTITION`,
     /// `NOT_LEADER_OR_FOLLOWER`, `KAFKA_STORAGE_ERROR`.
-    #[expect(clippy::manual_async_fn, reason = "the signature is released")]
-    pub fn read_local(self, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
-        async move { self.read_local_timed(request, &DiskWaits::default()).await }
+    pub async fn read_local(self, request: ReadRequest) -> Result<ReadResult, ReadError> {
+        self.read_local_timed(request, &DiskWaits::default()).await
     }
 
     /// Begins to read from the disk what [`Self::read_local`] will need, so that the partitions of a fetch are read in parallel.

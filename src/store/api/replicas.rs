@@ -180,24 +180,13 @@ impl<R: Runtime> PartitionLog<'_, R> {
     /// After the load of a log, and after each truncation, [`PartitionLog::committed_end`] must tell where to fetch from.
     /// Until then, all batches are refused: they may have been asked for before, and would leave a gap.
     ///
+    /// With `is_kept`, large batches are not copied, and keep the whole buffer of `records` in memory. Batches below the leader's
+    /// `high_watermark` are not new, and do not renew their producers.
+    ///
     /// # Errors
     /// `FENCED_LEADER_EPOCH`, `OFFSET_OUT_OF_RANGE`, `CORRUPT_MESSAGE`, `KAFKA_STORAGE_ERROR`,
     /// `UNKNOWN_TOPIC_OR_PARTITION`; `OFFSET_NOT_AVAILABLE` for a gap that is refused.
     pub async fn receive_fetched(
-        self,
-        leader_epoch: LeaderEpoch,
-        records: Bytes,
-        gap: LeadingGap,
-    ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError> {
-        self.receive_in_place(leader_epoch, records, false, (gap, Offset(0))).await
-    }
-
-    /// As [`Self::receive_fetched`]. With `is_kept`, large batches are not copied, and keep the whole buffer of `records` in memory.
-    /// Batches below the leader's `high_watermark` are not new, and do not renew their producers.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn receive_in_place(
         self,
         leader_epoch: LeaderEpoch,
         records: Bytes,

@@ -4,22 +4,13 @@
 use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
-use crate::types::{PartitionSpec, ReadError, ReadRequest, ReadResult};
+use crate::types::{PartitionSpec, ReadError};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::Runtime;
 use std::ops::Range;
 
 impl<R: Runtime> PartitionLog<'_, R> {
-    /// The same as [`Self::read_local`].
-    ///
-    /// # Errors
-    /// As [`Self::read_local`].
-    #[deprecated(since = "0.5.0", note = "use `read_local`")]
-    pub fn read_local_once(self, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
-        self.read_local(request)
-    }
-
     /// Waits a moment for the current group commit, if the disk has light clients. Call it between the turns of a transfer.
     pub async fn yield_to_light_clients(self) {
         if let Some((store, _)) = self.store() {

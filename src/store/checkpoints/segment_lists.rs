@@ -23,7 +23,7 @@ use crate::shared::startup_reads::Unclaimed;
 use crate::types::{StoreError, StoreOptions};
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
-use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode_with_generations};
+use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode};
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
@@ -297,7 +297,7 @@ impl<R: Runtime> SegmentLists<R> {
             let after = |last| self.partitions.after(last).into_iter().chain(self.after(last)).min();
             for id in walk(after) {
                 if let Some((generation, list)) = self.list_to_write(id) {
-                    lists.push_in(generation, id, &list);
+                    lists.push(generation, id, &list);
                 }
                 self.rt.yield_if_due().await;
             }
@@ -373,7 +373,7 @@ impl ListsInFiles {
             let Some(shard) = entry.name.strip_prefix("shard-").and_then(|n| n.parse().ok()) else { continue };
             let path = dir.join(&entry.name);
             let file = rt.read_file(&path).await;
-            let Some(lists) = file.as_ref().ok().and_then(|file| decode_with_generations(file)) else {
+            let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
                 let why = file.err().map_or_else(|| "checksum mismatch".to_owned(), |error| error.to_string());
                 tracing::warn!(path = %path.display(), why, "failed to read a segment list; its partitions will not be checked for missing segments");
                 continue;

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 /// How long reads have waited for the disk.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DiskWaits {
     /// For their turn beside commits and other reads.
     pub budget: Cell<Duration>,

@@ -22,6 +22,39 @@ pub(super) const NOW: i64 = 1_767_225_600_000;
 /// The reasons that the fatal hook was called with.
 pub(super) type Fatals = Rc<RefCell<Vec<FatalReason>>>;
 
+/// Shorthands for appends.
+impl<R: Runtime> LogStore<R> {
+    pub(super) fn append(
+        self: &Rc<Self>,
+        id: PartitionId,
+        records: BytesMut,
+        origin: AppendOrigin,
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
+        self.append_transactional(id, records, origin, TxnAppend::default())
+    }
+
+    pub(super) fn append_transactional(
+        self: &Rc<Self>,
+        id: PartitionId,
+        records: BytesMut,
+        origin: AppendOrigin,
+        txn: TxnAppend,
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
+        let appending = self.log(id).append(Append::batch(records, origin, txn));
+        async move { appending.await.map(|(appended, _)| appended) }
+    }
+
+    pub(super) fn append_fetched(
+        self: &Rc<Self>,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        records: bytes::Bytes,
+    ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R> {
+        let replicas = Rc::clone(&self.replicas);
+        async move { replicas.receive_fetched(id, epoch, records, false, (LeadingGap::Accept, Offset(0))).await?.await }
+    }
+}
+
 pub(super) fn world(seed: u64) -> (SimWorld, SimNode) {
     world_with(seed, CrashKind::PowerLoss)
 }

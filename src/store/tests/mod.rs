@@ -8,7 +8,6 @@
 //! | `cache` | the memory for flushed batches |
 //! | `commits` | what counts as committed in a log that has other replicas |
 //! | `compression` | batches that helper threads compress again |
-//! | `deprecated` | the methods of earlier releases |
 //! | `direct_writes` | which appends go past the journal |
 //! | `faults` | disks that fail, fill up, or lose files; a damaged journal, or end of a log |
 //! | `flush_pace` | how much flushes write between two group commits |
@@ -52,7 +51,6 @@ mod compaction;
 mod compaction_on_demand;
 mod compaction_rounds;
 mod compression;
-mod deprecated;
 mod direct_writes;
 mod fair_share;
 mod faults;

@@ -74,7 +74,12 @@ fn a_follower_receives_while_it_commits_but_leaves_no_gap() {
         let store = open_as(&node, &Fatals::default(), Role::Follower, 1).await;
         store.log(id(0)).committed_end().await.expect("it loads");
         let receive = |base: i64| {
-            store.log(id(0)).receive_fetched(LeaderEpoch(1), stored(base, &[7], 1).into(), LeadingGap::Refuse)
+            store.log(id(0)).receive_fetched(
+                LeaderEpoch(1),
+                stored(base, &[7], 1).into(),
+                false,
+                (LeadingGap::Refuse, Offset(0)),
+            )
         };
         node.disk_faults(|faults| faults.stuck(DiskOp::Sync, ""));
         let (first, second) = (receive(0).await.expect("added"), receive(1).await.expect("added"));

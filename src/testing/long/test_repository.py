@@ -3,7 +3,6 @@
 import pytest
 
 from harness import tools
-from harness.paths import TESTING
 
 pytestmark = pytest.mark.computing
 
@@ -15,13 +14,8 @@ def test_documents_of_the_code(programs):
 
 
 @pytest.mark.long(minutes=5)
-def test_library_keeps_its_exports(programs):
-    programs.run(TESTING / "released/library.py", "98a750f9")
-
-
-@pytest.mark.long(minutes=5)
-def test_library_builds_without_glommio(programs):
-    programs.run("cargo", "check", "-q", "-p", "coreline", "--no-default-features")
+def test_crates_build_without_glommio(programs):
+    programs.run("cargo", "check", "-q", "-p", "coreline-cli", "--no-default-features")
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""This binary must read the data of each released cluster, and offer all of its interfaces. `cluster.py` also records a new release."""
+"""This binary must read the data of each released cluster, and offer the interfaces of the newest. `cluster.py` also records a new release."""
 
 import fcntl
 from pathlib import Path
@@ -8,7 +8,7 @@ import pytest
 HERE = Path(__file__).parent
 RELEASES = sorted(archive.parent.name for archive in HERE.glob("*/cluster.tar.zst"))
 # Each release costs up to 25 CPU seconds, so these do not run for every commit.
-OLDER = "08069890", "b1b18319"
+OLDER = "08069890", "b1b18319", "98a750f9"
 
 
 @pytest.mark.parametrize("release", [pytest.param(name, marks=[pytest.mark.rotating] if name in OLDER else []) for name in RELEASES])

@@ -1,4 +1,4 @@
-//! Light and heavy clients, sends without a copy, and `coreline bench-suite`, on real nodes. Nothing here asserts a speed.
+//! Light and heavy clients, sends without a copy, and `coreline bench suite`, on real nodes. Nothing here asserts a speed.
 
 use super::commands::spawn;
 use super::metrics::{ANY_PORT, endpoint, scrape, sum};
@@ -14,7 +14,8 @@ fn a_suite_compares_two_clusters_and_leaves_no_topics() {
     let [first, second] = dirs.each_ref().map(|dir| Node::start(dir.path(), &["coreline.cores=1", "num.partitions=7"]));
     let [workload, page] = ["w.yaml", "page.html"].map(|name| dirs[0].path().join(name).display().to_string());
     std::fs::write(&workload, WORKLOAD).expect("written");
-    let arguments = ["bench-suite", &workload, "--seconds", "1", "--warmup", "0", "--threads", "2", "--output", &page];
+    let arguments =
+        ["bench", "suite", &workload, "--seconds", "1", "--warmup", "0", "--threads", "2", "--output", &page];
     let report =
         first.json(&[&arguments[..], &["--json", "--compare", &second.address, "--compare-name", "other"]].concat());
     let steps = report["workloads"][0]["steps"].as_array().expect("steps");

@@ -243,7 +243,7 @@ fn controllers_get_votes_by_command() {
         cluster.storage(&["format", "-t", id.trim(), "-c", &file(node), flag]);
     }
     let [first, second, third] = cluster.start_all();
-    let said = first.ok(&["quorum", "add", &file(2)], "");
+    let said = first.ok(&["quorum", "add", "--config", &file(2)], "");
     assert!(said.starts_with("node 2 is now a voter\n") && said.contains("has two voters"), "{said}");
     let (server, third_file) = (second.address.as_str(), file(3));
     let add = ["--bootstrap-server", server, "--command-config", third_file.as_str(), "add-controller"];

@@ -1,7 +1,7 @@
 //! The data directory: reserved names, missing files, and directories without a topic.
 
 use crate::{Node, coreline, directory, expected, lines, refused, start_command, text};
-use coreline::protocol::topic_name::{BROKER_ENTRIES, parse_directory};
+use coreline_formats::protocol::topic_name::{BROKER_ENTRIES, parse_directory};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Compatibility with released versions: this version reads their data completely, and their commands, flags and settings
-//! still exist.
+//! Compatibility with released versions: this version reads their data completely.
 //!
 //! Each folder of `src/testing/released` is named after the commit of a release. `cluster.py` checks those with the data of
 //! a cluster. Those with the data of a single node contain:
@@ -8,12 +7,9 @@
 //! | --- | --- |
 //! | `killed.tar.zst` | the data directory (`d`) of that release after a `kill -9` |
 //! | `expected.txt` | facts about this data, as the release itself reported them |
-//! | `surface.txt` | the subcommands and flags of the release, and its broker settings |
-//!
-//! `CORELINE_RECORD=1 cargo test --test start released` writes the two text files. Run it once, with the release itself.
 
-use super::{Node, coreline, directory, text};
-use std::collections::{BTreeMap, BTreeSet};
+use super::{Node, directory, text};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -117,55 +113,16 @@ pub(super) fn facts(node: &Node, links: &Path) -> String {
     facts
 }
 
-/// Collects the flags of a command and of all its subcommands.
-fn flags(command: &[&str], found: &mut BTreeSet<String>) {
-    let help = coreline().args(command).arg("--help").output().expect("the binary runs");
-    let help = text(&help.stdout);
-    for line in help.lines().filter(|line| line.trim_start().starts_with('-')) {
-        let flag = line.split(|c: char| c.is_whitespace() || c == ',').find(|word| word.starts_with("--"));
-        if let Some(flag) = flag.filter(|flag| !["--help", "--version"].contains(flag)) {
-            found.insert([command, &[flag]].concat().join(" "));
-        }
-    }
-    let subcommands = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-    for line in subcommands.filter(|line| line.starts_with("  ") && !line.starts_with("   ")) {
-        let name = line.split_whitespace().next().expect("a name");
-        if name != "help" {
-            flags(&[command, &[name]].concat(), found);
-        }
-    }
-}
-
-/// Returns all subcommands with their flags, and all broker settings.
-fn surface(node: &Node, links: &Path) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    flags(&[], &mut found);
-    let broker = ["--entity-type", "brokers", "--entity-name", "1", "--describe", "--all"];
-    let settings = tool(node, links, "kafka-configs", &broker);
-    let names = settings.lines().filter_map(|line| line.trim_start().split_once('=')).map(|(name, _)| name.to_owned());
-    found.extend(names.filter(|name| name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.')));
-    found
-}
-
 #[test]
-fn released_data_is_complete_and_released_commands_exist() {
+fn released_data_is_complete() {
     for release in releases() {
         let name = release.file_name().expect("a commit").to_string_lossy().into_owned();
         let dir = directory();
         unpack(&release, dir.path());
         let node = Node::start(dir.path(), &KEEP);
-        let (now, offered) = (facts(&node, dir.path()), surface(&node, dir.path()));
-        if std::env::var_os("CORELINE_RECORD").is_some() {
-            let offered: String = offered.iter().map(|line| format!("{line}\n")).collect();
-            std::fs::write(release.join("expected.txt"), &now).expect("written");
-            std::fs::write(release.join("surface.txt"), offered).expect("written");
-            continue;
-        }
-        let read = |file: &str| std::fs::read_to_string(release.join(file)).expect("a file of the release");
-        assert_eq!(now, read("expected.txt"), "{name}: its data reads differently now");
-        let surface = read("surface.txt");
-        let gone: Vec<&str> = surface.lines().filter(|line| !offered.contains(*line)).collect();
-        assert_eq!(gone, Vec::<&str>::new(), "{name} had these commands or settings, and they no longer exist");
+        let now = facts(&node, dir.path());
+        let expected = std::fs::read_to_string(release.join("expected.txt")).expect("a file of the release");
+        assert_eq!(now, expected, "{name}: its data reads differently now");
 
         // New records continue the logs, and a restart changes nothing of the stored data.
         node.ok(&["produce", "again", "-k", ":"], "k:after\n");

@@ -26,7 +26,9 @@ fn a_mistyped_data_directory_does_not_silently_begin_a_new_cluster() {
         let settings =
             format!("listeners=PLAINTEXT://127.0.0.1:0\ncoreline.cores=1\n{SMALL_JOURNAL}\nlog.dirs={value}\n");
         fs::write(dir.path().join("server.properties"), settings).expect("written");
-        let output = at_home(dir.path(), &["config", "check", "server.properties"]).output().expect("the binary runs");
+        let output = at_home(dir.path(), &["config", "check", "--config", "server.properties"])
+            .output()
+            .expect("the binary runs");
         (output.status.code(), text(&output.stdout))
     };
     let start = || at_home(dir.path(), &["start", "--config", "server.properties"]);
@@ -138,7 +140,8 @@ fn status_and_console_fit_the_state_of_the_cluster() {
 
     // No file sets default.replication.factor.
     let file = cluster.home(1).join("server.properties");
-    let checked = text(&coreline().args(["config", "check"]).arg(&file).output().expect("the binary runs").stdout);
+    let checked =
+        text(&coreline().args(["config", "check", "--config"]).arg(&file).output().expect("the binary runs").stdout);
     assert!(
         checked.contains("default.replication.factor is not set") && !checked.contains("storage format"),
         "{checked}"

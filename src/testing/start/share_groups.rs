@@ -137,7 +137,9 @@ fn records_at_offsets_that_a_restore_has_reused_are_delivered() {
     let file = new.path().join("server.properties");
     let text = format!("log.dirs={}\n{}\n", new.path().join("data").display(), settings.join("\n"));
     std::fs::write(&file, text).expect("a configuration file");
-    let restore = |flags: &[&str]| coreline().arg("restore").arg(&file).args(flags).output().expect("the binary runs");
+    let restore = |flags: &[&str]| {
+        coreline().args(["restore", "--config"]).arg(&file).args(flags).output().expect("the binary runs")
+    };
 
     work(old.path(), lines(0..3));
     let node = Node::start(old.path(), &[settings[0], settings[1], "coreline.backup.interval.ms=1000"]);

@@ -2,8 +2,8 @@
 
 use super::{Node, directory};
 use bytes::{BufMut, Bytes, BytesMut};
-use coreline::ids::{LeaderEpoch, Offset};
-use coreline::log::batch::BatchBuilder;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::BatchBuilder;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};

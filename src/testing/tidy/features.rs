@@ -37,7 +37,7 @@ fn the_tests_of_one_crate_share_the_build_of_all() {
 }
 
 #[test]
-fn the_library_without_its_default_feature_has_no_glommio() {
+fn a_build_without_the_default_feature_has_no_glommio() {
     let has_glommio = |flag| {
         packages(&["--package=coreline", "--edges=normal,build", flag]).iter().any(|line| name(line) == "glommio")
     };

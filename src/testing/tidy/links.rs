@@ -1,7 +1,5 @@
 //! Checks the links of README, changelog and manual: to files, to headings, and source paths in code style. In all
 //! other files, checks the names of scripts, and the sections that messages, alerts and comments name.
-//!
-//! rustdoc checks the same pages as documentation of the crate (`src/docs/mod.rs`). This test is for people who read the files.
 
 use super::{TOP_LEVEL, report, root, walk};
 use std::collections::BTreeSet;
@@ -109,10 +107,6 @@ fn problems_of(page: &Page) -> Vec<String> {
     let defined = definitions(&plain);
     let inline = between(&plain, "](", ')');
     problems.extend(inline.iter().chain(defined.iter().map(|(_, t)| t)).filter_map(|t| dead(page, t)));
-    for target in inline.iter().filter(|t| page.is_in_manual() && t.contains(".md") && !t.contains("://")) {
-        let fix = format!("write [text][{target}], and [{target}]: {target} at the end (see src/docs/mod.rs)");
-        problems.push(format!("{}: an inline link to {target}: {fix}", page.name()));
-    }
     for label in between(&plain, "][", ']') {
         if !defined.iter().any(|(known, _)| *known == label) {
             problems.push(format!("{}: [{label}] is used, but not defined at the end of the page", page.name()));
@@ -201,20 +195,6 @@ fn every_script_that_is_named_exists() {
 }
 
 #[test]
-fn every_page_is_in_the_documentation_of_the_crate() {
-    let list = fs::read_to_string(root().join("src/docs/mod.rs")).expect("the list of pages");
-    let mut problems = Vec::new();
-    for page in pages().iter().filter(|p| p.is_in_manual()) {
-        let file = page.path.file_name().unwrap_or_default().to_string_lossy();
-        let entry = format!("{}: \"{file}\",", module_of(&file));
-        if !list.lines().any(|line| line.trim() == entry) {
-            problems.push(format!("{}: add `{entry}` to src/docs/mod.rs", page.name()));
-        }
-    }
-    report(&problems);
-}
-
-#[test]
 fn every_page_is_in_the_table_of_contents() {
     let index = Page::read(root().join("src/docs").join(INDEX));
     let listed = between(&index.text, "][", ']');
@@ -228,43 +208,6 @@ fn every_page_is_in_the_table_of_contents() {
     report(&problems);
 }
 
-/// Returns the name of a page's module in rustdoc: `getting_started` for `getting-started.md`.
-fn module_of(file: &str) -> String {
-    if file == INDEX { "index".to_owned() } else { file.trim_end_matches(".md").replace('-', "_") }
-}
-
-/// Returns the definitions that point rustdoc to modules, for all references from these pages to pages of the manual.
-fn rustdoc_links(pages: &[Page]) -> String {
-    let mut lines = BTreeSet::new();
-    for page in pages.iter().filter(|page| page.is_in_manual()) {
-        for (label, target) in definitions(&without_code(&page.text)) {
-            let (file, section) = target.split_at(target.find('#').unwrap_or(target.len()));
-            if Path::new(file).extension().is_some_and(|e| e == "md") && !file.contains('/') {
-                lines.insert(format!("[{label}]: crate::docs::{}{section}\n", module_of(file)));
-            }
-        }
-    }
-    lines.into_iter().collect()
-}
-
-/// rustdoc does not warn about a link to `cores.md#x` that has no such definition: the link would just be dead.
-#[test]
-fn the_links_for_rustdoc_are_up_to_date() {
-    let (path, made) = (root().join("src/docs/rustdoc_links.txt"), rustdoc_links(&pages()));
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&path, &made).expect("a writable manual");
-    }
-    let stored = fs::read_to_string(&path).expect("the links for rustdoc");
-    assert!(stored == made, "src/docs/rustdoc_links.txt is stale: UPDATE_DOCS=1 cargo test --test tidy");
-}
-
-#[test]
-fn rustdoc_gets_links_to_pages_and_sections_only() {
-    let text = "[a-b.md#c-d]: a-b.md#c-d\n[e.md]: e.md\n[f.svg]: figures/f.svg\n[g]: https://example.org/g.md\n";
-    let links = rustdoc_links(&[Page { path: root().join("src/docs/cores.md"), text: text.to_owned() }]);
-    assert_eq!(links, "[a-b.md#c-d]: crate::docs::a_b#c-d\n[e.md]: crate::docs::e\n");
-}
-
 #[test]
 fn dead_links_are_found() {
     let page = |text: &str| Page { path: root().join("src/docs/architecture.md"), text: without_blocks(text) };
@@ -274,9 +217,9 @@ fn dead_links_are_found() {
     assert_eq!(count("[cores.md]: core.md\n"), 1, "no file");
     assert_eq!(count("[x]: cores.md#connection-steering\n"), 0);
     assert_eq!(count("[x]: cores.md#steering\n"), 1, "the other page does not have this heading");
-    assert_eq!(count("[a](../../README.md)\n"), 1, "inline");
+    assert_eq!(count("[a](../../README.md) [b](README.txt)\n"), 1, "inline");
     assert_eq!(count("[a](https://example.org/x.md) `[a](b.md)`\n```text\n[a](b.md)\n```\n"), 0);
     assert_eq!(count("# One thing\n[x]: #one-thing\n"), 1, "the file does not have this heading");
-    assert_eq!(count("`src/lib.rs` `src/no.rs` `src/{a,b}`\n"), 1);
+    assert_eq!(count("`src/main.rs` `src/no.rs` `src/{a,b}`\n"), 1);
     assert_eq!(anchor(" The `log`: one, two"), "the-log-one-two");
 }

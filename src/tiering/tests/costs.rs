@@ -22,7 +22,8 @@ fn upload(single: &Single, times: u64) {
     single.world.block_on(async {
         for _ in 0..times {
             single.broker.append(0);
-            single.tiers.upload_to(partition(0), single.broker.end()).await.expect("the store works");
+            let led = single.tiers.led(partition(0)).expect("it leads");
+            single.tiers.upload_some(&led, single.broker.end(), || {}).await.expect("the store works");
             single.tiers.rt.sleep(SECOND).await;
             single.tiers.pass().await;
         }

@@ -5,6 +5,7 @@ use crate::rehearsal::{OVERDUE_OBJECTS_MAX, convert, production_of};
 use coreline_cluster::controller::mirrors::{Link, LinkState, MirrorChange};
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, RackSettings};
 use coreline_io::objects::{Condition, ObjectError};
+use futures_util::TryStreamExt;
 
 /// Starts a rehearsal of a backup that has the offsets before `cut`.
 fn rehearse(production: &Single, cut: i64) -> Single {
@@ -39,7 +40,7 @@ fn a_rehearsal_serves_the_backup_and_its_own_records_and_changes_nothing() {
 
     rehearsal.world.block_on(async {
         assert!(rehearsal.tiers.delete_records(partition(0), 10).await.is_err());
-        assert!(rehearsal.tiers.upload_to(partition(0), 80).await.is_err());
+        assert!(rehearsal.tiers.uploaded(partition(0)).await.is_err());
         let store = rehearsal.tiers.store();
         assert!(matches!(store.put("x", Vec::new(), Condition::Unique).await, Err(ObjectError::Refused(_))));
         assert!(matches!(store.delete("owner").await, Err(ObjectError::Refused(_))));
@@ -100,12 +101,15 @@ fn the_metadata_of_a_rehearsal_have_another_id_and_neither_active_mirrors_nor_pr
 fn whole_objects_are_read_from_any_offset_and_a_missing_one_is_named() {
     let single = Single::new(1, 0..40, small_options());
     let (bucket, id) = (&single.tiers.bucket, partition(0));
-    let read_from = |mut offset| {
+    let read_from = |from| {
         single.world.block_on(async {
             let (manifest, _) = bucket.manifest(id).await.expect("readable").expect("a manifest");
             let (mut records, mut lost) = (Vec::new(), Vec::new());
-            while let Some((end, parts)) = bucket.read_object(id, &manifest, offset).await.expect("readable") {
-                match parts {
+            let mut offset = from;
+            let mut objects = std::pin::pin!(bucket.unread_objects(id, &manifest, from));
+            while let Some((offsets, _, download)) = objects.try_next().await.expect("readable") {
+                let end = offsets.end;
+                match download.await.expect("readable") {
                     Ok(parts) => records.extend(parts.concat()),
                     Err(_) => lost.push((offset, end)),
                 }

@@ -1,4 +1,4 @@
-//! `coreline bench-suite`: runs a set of workloads against 1 or 2 clusters, and reports them side by side.
+//! `coreline bench suite`: runs a set of workloads against 1 or 2 clusters, and reports them side by side.
 //!
 //! | module | purpose |
 //! | --- | --- |

@@ -271,7 +271,7 @@ async fn empty(input: Input) -> Result<Plan, Refusal> {
     let name = topic.name.to_string();
     check_not_system(topic)?;
     check_unprotected(topic)?;
-    if !coreline_broker::controller::settings::topic_config(&input.app.config, &input.image, topic).0.deletes {
+    if !coreline_cluster::settings::topic_config(&input.app.config, &input.image, topic).0.deletes {
         return Err(conflict(format!("{name} cannot be emptied, because its cleanup.policy does not include delete")));
     }
     let effect = html! {

@@ -2,12 +2,12 @@
 //! maintenance. Otherwise a broker that was restarted would lead nothing.
 
 use super::Brokers;
-use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::elections::led_in_maintenance;
 use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::DynamicValues;
 use coreline_io::Runtime;
 use std::rc::Rc;

@@ -2,8 +2,8 @@
 //! before it serves clients.
 
 use super::{OwnBroker, RETRY, is_passing};
-use crate::controller::settings::topic_config;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage, TopicImage};
+use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};

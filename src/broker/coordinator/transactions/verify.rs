@@ -3,9 +3,9 @@
 
 use super::kind::Transactions;
 use super::other_brokers;
-use crate::controller::settings::dynamic_values;
 use crate::cores::resolve::owned_without_replicas;
 use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::settings::dynamic_values;
 use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, Response, TopicPartition};
 use coreline_formats::error_code::ErrorCode;

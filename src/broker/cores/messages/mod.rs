@@ -10,14 +10,12 @@ pub use coordinators::{CoordinatorMessage, CoordinatorReply, GroupMessage, Trans
 pub use feature::FeatureMessage;
 pub use partitions::{
     AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply, PartitionRequest,
+    ShardRead,
 };
-// The messages of features, under the paths that they were released with.
-pub use coreline_mirror::driver::{MirrorCall, MirrorReply};
-pub use coreline_share_groups::driver::{Acquire, ShareMessage, ShareReply, ShareTask};
 pub use telemetry::{TelemetryCall, TelemetryReply};
 
 use crate::fatal::ExitReason;
-use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
+use crate::metrics::{CoreLoad, CoreTraffic, Disconnect, ShardReport};
 use bytes::Bytes;
 use coreline_cluster::controller::core_balancing::LoadSummary;
 use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
@@ -99,6 +97,8 @@ pub enum Request {
         /// The text that selects them.
         filter: String,
     },
+    /// Close the receiver's connections of a user.
+    Disconnect(Box<Disconnect>),
     /// To the last shard: one measurement of a self-test.
     SelfTest {
         /// What to measure.
@@ -161,6 +161,8 @@ pub enum Reply {
     Traffic(Box<CoreTraffic>),
     /// To `Connections`.
     Connections(DescribeConnectionsResponse),
+    /// To `Disconnect`: the number of connections.
+    Disconnected(i64),
     /// To `SelfTest`.
     SelfTest(Result<Measurement, CommandError>),
     /// To `Feature`.

@@ -5,8 +5,8 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::Monotonic;
 use coreline_shards::ShardId;
 use coreline_store::{
-    Acks, AppendError, Appended, CommitTimes, CompactionState, EpochEnd, Isolation, OffsetFound, OffsetQuery,
-    ProducerInfo, ReadError, ReadRequest, ReadResult, TxnMarker, TxnProducer, TxnState, VerificationGuard,
+    Acks, AppendError, Appended, CommitTimes, CompactionState, DiskWaits, EpochEnd, Isolation, OffsetFound,
+    OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult, TxnMarker, TxnProducer, TxnState, VerificationGuard,
 };
 use std::time::Duration;
 
@@ -109,12 +109,7 @@ pub enum PartitionReply {
     /// To `Append`.
     Appended(AppendReply),
     /// To `Read`.
-    Read {
-        /// The records.
-        results: Vec<Result<ReadResult, ReadError>>,
-        /// How long the read took on the owner.
-        took: Duration,
-    },
+    Read(ShardRead),
     /// To `FindOffsets`.
     Offsets(Vec<Result<Option<OffsetFound>, ReadError>>),
     /// To `FindEpochEnds`.
@@ -129,6 +124,17 @@ pub enum PartitionReply {
     MarkersWritten(Vec<Result<Offset, AppendError>>),
     /// To `FindTxnStates`.
     TxnStates(Vec<Result<TxnState, ReadError>>),
+}
+
+/// What one shard has read for a fetch.
+#[derive(Debug)]
+pub struct ShardRead {
+    /// One for each partition.
+    pub results: Vec<Result<ReadResult, ReadError>>,
+    /// How long the read took on the owner.
+    pub took: Duration,
+    /// How long it waited for the read budget and the disk.
+    pub waits: DiskWaits,
 }
 
 /// The outcome of an [`AppendRequest`], and the times of its stages.

@@ -1,9 +1,9 @@
 //! The resources that have configurations. The handlers that read and change configurations share this module.
 
 use super::metadata_access::MetadataAccess;
-use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ResourceRef;
+use coreline_cluster::settings::dynamic_values;
 use coreline_config::{
     CORDONED_KEY, ConfigError, Described, ONLY_FOR_ALL_BROKERS, Source, backup, client_metrics, describe_broker,
     describe_group, describe_topic, tiering, validate_effective, validate_group,

@@ -122,9 +122,9 @@ fn new_topic<R: Runtime>(shard: &Shard<R>, name: &str, brokers: usize) -> NewTop
     let image = shard.image();
     match name {
         offsets_topic::OFFSETS_TOPIC => {
-            offsets_topic::OFFSETS.new_topic_with(&shard.config, cluster_values(&image), brokers)
+            offsets_topic::OFFSETS.new_topic(&shard.config, cluster_values(&image), brokers)
         }
-        state_topic::STATE_TOPIC => state_topic::STATE.new_topic_with(&shard.config, cluster_values(&image), brokers),
+        state_topic::STATE_TOPIC => state_topic::STATE.new_topic(&shard.config, cluster_values(&image), brokers),
         _ => NewTopic {
             name: name.to_owned(),
             // As in Kafka, this broker's setting counts. A controller that is no broker may not have it.

@@ -1,7 +1,6 @@
 //! Simulated nodes of several shards with the real log and handlers, but without Raft, and a client.
 
 use crate::Shard;
-use crate::controller::settings::topic_config;
 use crate::controller::{ControllerHandle, role_of};
 use crate::cores::connection_hand_over::{Arrivals, ConnectionMover};
 use crate::cores::connection_steering::SteeringRules;
@@ -24,6 +23,7 @@ use coreline_cluster::controller::node_messages::{Follower, QuorumState};
 use coreline_cluster::controller::{
     self, ClusterImage, Command, Member, MetadataRecord, NamedAddress, NewTopic, Outcome, PartitionImage,
 };
+use coreline_cluster::settings::topic_config;
 use coreline_config::{BrokerConfig, Endpoint, ListenerId};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::BatchBuilder;

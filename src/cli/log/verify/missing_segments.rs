@@ -10,7 +10,7 @@ use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
-use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode_with_generations};
+use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode};
 use coreline_formats::log::segment::FileKind;
 use std::collections::BTreeMap;
 use std::fs;
@@ -74,7 +74,7 @@ fn lists(directory: &Path, core_of: impl Fn(PartitionId) -> Option<u16>) -> BTre
         let name = file.file_name();
         let core: Option<u16> = name.to_str().and_then(|name| name.strip_prefix("shard-")?.parse().ok());
         let bytes = fs::read(file.path()).unwrap_or_default();
-        for (generation, id, list) in decode_with_generations(&bytes).into_iter().flatten() {
+        for (generation, id, list) in decode(&bytes).into_iter().flatten() {
             let rank = (list.rank_in(generation), core.is_some() && core == core_of(id));
             if lists.get(&id).is_none_or(|(known, _)| *known <= rank) {
                 lists.insert(id, (rank, list));
@@ -151,7 +151,7 @@ mod tests {
             let list = SegmentList { epoch, end, bases: vec![0], ..SegmentList::default() };
             let file = directory.path().join(format!("segment-lists/shard-{core:04}"));
             let mut encoder = Encoder::with_capacity(1);
-            encoder.push_in(generation, id, &list);
+            encoder.push(generation, id, &list);
             fs::write(file, encoder.finish()).expect("written");
         }
         for core in 0..4 {

@@ -91,7 +91,15 @@ fn a_topic_from_before_the_policy_stays_manageable() {
             image.trash().find(|(_, trashed)| &*trashed.name == from).map(TrashEntry::of).expect("in the trash");
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let topics = vec![(entry, to.to_owned())];
-        result(image, &Command::UndeleteTopics { topics, settings, accept_loss: false, validate_only: false })
+        result(
+            image,
+            &Command::UndeleteTopics {
+                topics,
+                changes: UndeleteChanges { settings, replaces: false },
+                accept_loss: false,
+                validate_only: false,
+            },
+        )
     };
     assert_eq!(undelete("old", "Old", &[]), REFUSED);
     assert_eq!(undelete("old", "old", &[("retention.ms", "-1")]), REFUSED);

@@ -41,7 +41,7 @@ fn undelete(image: &mut ClusterImage, id: TopicId, name: &str, accept_loss: bool
         image,
         &Command::UndeleteTopics {
             topics: vec![(entry, name.into())],
-            settings: Vec::new(),
+            changes: UndeleteChanges::default(),
             accept_loss,
             validate_only: false,
         },
@@ -173,8 +173,9 @@ fn older_nodes_get_no_setting_that_they_would_ignore() {
 
 fn replace(image: &mut ClusterImage, id: TopicId, validate_only: bool) -> Result<(), ErrorCode> {
     let entry = image.trash().map(TrashEntry::of).find(|entry| entry.id == id).expect("it is in the trash");
-    let (topics, settings) = (vec![(entry, "t".into())], vec![(REPLACES.into(), String::new())]);
-    decided(image, &Command::UndeleteTopics { topics, settings, accept_loss: false, validate_only })
+    let topics = vec![(entry, "t".into())];
+    let changes = UndeleteChanges { settings: Vec::new(), replaces: true };
+    decided(image, &Command::UndeleteTopics { topics, changes, accept_loss: false, validate_only })
 }
 
 #[test]

@@ -18,10 +18,33 @@ use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// A key among the settings of [`Command::UndeleteTopics`](super::Command::UndeleteTopics) that is no setting: the topics that have
-/// taken the names go into the trash in the same step. The released command cannot get another field. Only sent from level 2 of
-/// `coreline.format.version` on.
-pub const REPLACES: &str = "--replace";
+/// What changes in the step in which topics return from the trash.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Vec<(String, String)>", into = "Vec<(String, String)>")]
+pub struct UndeleteChanges {
+    /// Settings of the returning topics.
+    pub settings: Vec<(String, String)>,
+    /// Whether topics that have taken their names go into the trash.
+    pub replaces: bool,
+}
+
+/// Between nodes, [`UndeleteChanges::replaces`] travels as this key among the settings. No topic has such a setting.
+const REPLACES: &str = "--replace";
+
+impl From<Vec<(String, String)>> for UndeleteChanges {
+    fn from(mut settings: Vec<(String, String)>) -> Self {
+        let replaces = settings.extract_if(.., |(key, _)| key == REPLACES).count() > 0;
+        Self { settings, replaces }
+    }
+}
+
+impl From<UndeleteChanges> for Vec<(String, String)> {
+    fn from(changes: UndeleteChanges) -> Self {
+        let mut settings = changes.settings;
+        settings.extend(changes.replaces.then(|| (REPLACES.to_owned(), String::new())));
+        settings
+    }
+}
 
 /// One stay of a topic in the trash. A command that comes late does not apply to the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -71,19 +94,18 @@ fn evaluated(decided: Decided) -> Evaluated {
 pub(super) fn undelete(
     image: &ClusterImage,
     topics: &[(TrashEntry, String)],
-    settings: &[(String, String)],
+    changes: &UndeleteChanges,
     accept_loss: bool,
     validate_only: bool,
     context: &Context<'_>,
 ) -> Evaluated {
-    let (flags, settings): (Vec<_>, Vec<_>) = settings.iter().partition(|(key, _)| key == REPLACES);
     let decide = || -> Decided {
         let (mut working, mut records, mut texts) = (image.clone(), Vec::new(), Vec::new());
         for (entry, name) in topics {
             let mut seen_epoch = LeaderEpoch(0);
             // Not a topic that this command has brought back.
             let newer = working.topic(name).filter(|newer| image.visible_topic_by_id(newer.id).is_some()).cloned();
-            if let Some(newer) = newer.filter(|newer| !flags.is_empty() && !newer.internal) {
+            if let Some(newer) = newer.filter(|newer| changes.replaces && !newer.internal) {
                 let hiding = set_aside(&working, &newer, entry.find(&working)?.1, context)?;
                 texts.push(format!("moved topic {name} with id {} to the trash", encode_id(newer.id)));
                 // Clients that go by the name ignore metadata with a lower epoch than they have seen.
@@ -100,7 +122,7 @@ pub(super) fn undelete(
             working.apply(&renamed);
             records.extend([renamed, epochs]);
             let operations =
-                settings.iter().map(|(key, value)| (key.clone(), AlterOperation::Set, Some(value.clone())));
+                changes.settings.iter().map(|(key, value)| (key.clone(), AlterOperation::Set, Some(value.clone())));
             let (resource, operations) = (ResourceRef::Topic(name.clone()), operations.collect());
             let changed = alter_resource(&working, &ConfigChange { resource, operations, replace: false })?;
             // It counts as a topic that exists, so a policy that is newer than the topic cannot keep its records in the trash.

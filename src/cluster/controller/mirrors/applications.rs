@@ -285,7 +285,6 @@ impl<'a> Moved<'a> {
 /// What has moved with mirrors that were promoted as a whole, and recorded no [`Application`] because no other mirror ran: their
 /// topics, and all their ACLs and quotas, except those on topics that a later mirror copies.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct WholePromotions<'a> {
     topics: BTreeSet<String>,
     copies: BTreeSet<&'a Copied>,

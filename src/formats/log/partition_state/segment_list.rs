@@ -110,13 +110,8 @@ impl Encoder {
         Self { out, entries: 0, crc: 0 }
     }
 
-    /// Adds the list of a partition, without a generation.
-    pub fn push(&mut self, id: PartitionId, list: &SegmentList) {
-        self.push_in(0, id, list);
-    }
-
     /// Adds the list of a partition. Only a list with a leader epoch can have a generation.
-    pub fn push_in(&mut self, generation: i64, id: PartitionId, list: &SegmentList) {
+    pub fn push(&mut self, generation: i64, id: PartitionId, list: &SegmentList) {
         match list.epoch.map(|epoch| i64::from(epoch.0)) {
             Some(epoch) if generation == 0 => self.put(id, EPOCH, &[epoch]),
             Some(epoch) => self.put(id, EPOCH, &[epoch, generation]),
@@ -151,17 +146,13 @@ impl Encoder {
 #[doc(hidden)] // For the tests of other crates.
 pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -> Vec<u8> {
     let mut file = Encoder::with_capacity(0);
-    lists.for_each(|(id, list)| file.push(id, list));
+    lists.for_each(|(id, list)| file.push(0, id, list));
     file.finish()
 }
 
-/// Decodes the file; `None` if it is damaged. An entry with a leader epoch counts as an empty list.
-pub fn decode(file: &[u8]) -> Option<impl Iterator<Item = (PartitionId, SegmentList)>> {
-    Some(decode_with_generations(file)?.map(|(_, id, list)| (id, list)))
-}
-
-/// As [`decode`], with the generation of each list.
-pub fn decode_with_generations(mut file: &[u8]) -> Option<impl Iterator<Item = (i64, PartitionId, SegmentList)>> {
+/// Decodes the file into its lists, each with its generation; `None` if it is damaged. An entry with a leader epoch counts as an
+/// empty list.
+pub fn decode(mut file: &[u8]) -> Option<impl Iterator<Item = (i64, PartitionId, SegmentList)>> {
     if file.len() < HEADER_LEN || file.get_u32() != MAGIC || file.get_u32() != crc32c(file) {
         return None;
     }
@@ -247,9 +238,9 @@ mod tests {
         let (id, list, mut file) = (PartitionId::default(), list(&[0, 100], 150), Encoder::with_capacity(1));
         let epoch = SegmentList { rewrite: u64::MAX, bases: vec![9, 4], ..SegmentList::default() };
         let as_written = encode([(id, &epoch), (id, &list)].into_iter());
-        file.push_in(4, id, &SegmentList { epoch: Some(LeaderEpoch(9)), ..list });
+        file.push(4, id, &SegmentList { epoch: Some(LeaderEpoch(9)), ..list });
         assert_eq!(file.finish(), as_written);
-        let found = decode_with_generations(&as_written).expect("whole");
+        let found = decode(&as_written).expect("whole");
         let ranks: Vec<_> = found.map(|(generation, _, list)| list.rank_in(generation)).collect();
         assert_eq!(ranks, [(Some(LeaderEpoch(9)), 4, 0), (Some(LeaderEpoch(9)), 4, 150)]);
     }
@@ -261,7 +252,7 @@ mod tests {
         let came_back = SegmentList { rewrite: u64::MAX, ..SegmentList::default() };
         let list = list(&[0, 100], 150);
         let file = encode([(first, &came_back), (first, &list), (second, &list)].into_iter());
-        let ranks: Vec<_> = decode(&file).expect("whole").map(|(_, list)| list.rank()).collect();
+        let ranks: Vec<_> = decode(&file).expect("whole").map(|(_, _, list)| list.rank()).collect();
         assert_eq!(ranks, [(Some(UNKNOWN_EPOCH), 0), (Some(UNKNOWN_EPOCH), 150), (None, 150)]);
     }
 
@@ -276,7 +267,7 @@ mod tests {
                 (id, SegmentList { epoch: epoch.map(LeaderEpoch), end, rewrite, bases })
             }).collect();
             let mut file = encode(lists.iter().map(|(id, list)| (*id, list)));
-            let found = decode(&file).expect("whole").filter(|(_, list)| list.end > 0);
+            let found = decode(&file).expect("whole").map(|(_, id, list)| (id, list)).filter(|(_, list)| list.end > 0);
             prop_assert_eq!(found.collect::<Vec<_>>(), lists);
             let at = at % file.len();
             file[at] ^= 1;

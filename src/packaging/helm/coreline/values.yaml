@@ -1,6 +1,6 @@
 # The manual describes these values in src/docs/kubernetes.md.
 
-# Required: the container image, such as registry.example.org/coreline:0.5.0. The tag 0.5.0-minimal, without a shell, works too.
+# Required: the container image, such as registry.example.org/coreline:0.6.0. The tag 0.6.0-minimal, without a shell, works too.
 image: ""
 imagePullSecrets: []
 

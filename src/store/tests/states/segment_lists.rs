@@ -555,7 +555,7 @@ fn a_replica_that_came_back_to_another_core_does_not_miss_its_old_segments() {
     let assert_is_listed = || {
         let file = node.file_contents(PathBuf::from(SimNode::DATA_DIR).join(LISTS).join("shard-0000"));
         let file = file.expect("the first core has written it");
-        assert!(segment_list::decode(&file).expect("whole").any(|(listed, list)| listed == id(0) && list.end > 1));
+        assert!(segment_list::decode(&file).expect("whole").any(|(_, listed, list)| listed == id(0) && list.end > 1));
     };
     world.block_on(async {
         let first = open(&node, &Fatals::default(), 2, 0).await;

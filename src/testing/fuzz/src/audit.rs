@@ -1,10 +1,10 @@
 //! The targets and the seeds for the JSON that the audit log reads.
 
 use crate::registry::request;
-use coreline::broker::security::audit::http::{Status, schema_records};
-use coreline::ids::{LeaderEpoch, Offset};
-use coreline::log::batch::BatchBuilder;
-use coreline::registry::{Decision, Registry};
+use coreline_audit::{Status, schema_records};
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_registry::{Decision, Registry};
 
 const KEY: &str = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
 const VALUE: &str = r#"{"id":1,"schema":"\"int\""}"#;

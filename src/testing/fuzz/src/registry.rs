@@ -2,11 +2,11 @@
 //! request, `METHOD PATH?QUERY|BODY`. All of it is also read as the headers of a record.
 
 use bytes::Bytes;
-use coreline::ids::Offset;
-use coreline::log::batch::Record;
-use coreline::log::schema_ids::SchemaIds;
-use coreline::registry::rest::{RestMethod, RestRequest};
-use coreline::registry::{Decision, Registry, wire};
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch::Record;
+use coreline_formats::log::schema_ids::SchemaIds;
+use coreline_registry::rest::{RestMethod, RestRequest};
+use coreline_registry::{Decision, Registry, wire};
 
 /// Applies records and requests.
 ///

@@ -1,11 +1,11 @@
 //! Targets and seeds for the REST proxy: what clients send, and the batches that it renders for them.
 
 use bytes::Bytes;
-use coreline::admin::rest::delivery::Delivery;
-use coreline::admin::rest::page::{FetchedBatches, Layout, Page, Size, Undecoded};
-use coreline::admin::rest::splitter::Splitter;
-use coreline::admin::rest::{Entry, Format, compact, event_id, v2, v3};
-use coreline::log::batch::{check_crc, parse_header};
+use coreline_formats::log::batch::{check_crc, parse_header};
+use coreline_rest::page::{FetchedBatches, Layout, Page, Size, Undecoded};
+use coreline_rest::produce_batching_and_retries::Delivery;
+use coreline_rest::splitter::Splitter;
+use coreline_rest::{Entry, Format, compact, event_id, v2, v3};
 
 /// Reads the input as every kind of produce request, and as the id of an event.
 ///

@@ -1,8 +1,8 @@
 //! Targets and seeds for the languages of schemas. The first half of an input is a schema, the second half a record, and
 //! another schema.
 
-use coreline::registry::SchemaType;
-use coreline::registry::formats::Parsed;
+use coreline_registry::SchemaType;
+use coreline_registry::formats::Parsed;
 
 pub(crate) fn avro(data: &[u8]) {
     schemas(SchemaType::Avro, data);

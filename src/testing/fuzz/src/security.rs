@@ -1,29 +1,27 @@
 //! Targets and seeds for what strangers send before they have proved who they are, and for texts and files about security.
 
-use coreline::broker::security::tls::fuzz_client_hello;
-use coreline::config::policy;
-use coreline::controller::MetadataRecord;
-use coreline::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
-use coreline::controller::security::SecurityChange;
-use coreline::security::acl_binding::{
-    Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind,
-};
-use coreline::security::certificate_authority::Authority;
-use coreline::security::delegation_token::DelegationToken;
-use coreline::security::fuzz::{certificates_in, fuzz_peer_certificate};
-use coreline::security::jaas::JaasEntry;
-use coreline::security::keyring::{Keyring, Place};
-use coreline::security::oauth::claims::{SignedRules, UnsecuredRules};
-use coreline::security::oauth::token_request::read_answer;
-use coreline::security::oauth::{KeySet, expiry_ms};
-use coreline::security::principal_mapping::PrincipalMapping;
-use coreline::security::protocol::ScramHash;
-use coreline::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
-use coreline::security::roles::Roles;
-use coreline::security::scram::ScramCredential;
-use coreline::security::settings::TlsSettings;
-use coreline::security::tls_config::{StoreFiles, client_config};
-use coreline::security::{Groups, Principal, Secret};
+use coreline_broker::security::tls::fuzz_client_hello;
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
+use coreline_cluster::controller::security::SecurityChange;
+use coreline_config::policy;
+use coreline_security::acl_binding::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind};
+use coreline_security::certificate_authority::Authority;
+use coreline_security::delegation_token::DelegationToken;
+use coreline_security::fuzz::{certificates_in, fuzz_peer_certificate};
+use coreline_security::jaas::JaasEntry;
+use coreline_security::keyring::{Keyring, Place};
+use coreline_security::oauth::claims::{SignedRules, UnsecuredRules};
+use coreline_security::oauth::token_request::read_answer;
+use coreline_security::oauth::{KeySet, expiry_ms};
+use coreline_security::principal_mapping::PrincipalMapping;
+use coreline_security::protocol::ScramHash;
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::roles::Roles;
+use coreline_security::scram::ScramCredential;
+use coreline_security::settings::TlsSettings;
+use coreline_security::tls_config::{StoreFiles, client_config};
+use coreline_security::{Groups, Principal, Secret};
 use std::time::{Duration, SystemTime};
 
 /// Reads `sasl.jaas.config`, a principal, and `ssl.principal.mapping.rules` with the subject of a certificate on the next
@@ -94,7 +92,7 @@ fn signed_part(token: &str) -> &str {
 pub(crate) fn access_tokens(data: &[u8]) {
     let _ = KeySet::parse(data);
     let _ = read_answer(200, data);
-    coreline::admin::fuzz_single_sign_on(data);
+    coreline_admin::fuzz_single_sign_on(data);
     let Ok(token) = std::str::from_utf8(data) else { return };
     let _ = expiry_ms(token);
     let [user_claim, scope_claim] = ["sub", "scope"].map(str::to_owned);

@@ -2,27 +2,29 @@
 
 use crate::security;
 use bytes::Bytes;
-use coreline::config::reference_markdown;
-use coreline::controller::features::SupportedLevels;
-use coreline::controller::image::PartitionImage;
-use coreline::controller::node_messages::{
+use coreline_cluster::controller::features::SupportedLevels;
+use coreline_cluster::controller::image::PartitionImage;
+use coreline_cluster::controller::node_messages::{
     self as messages, NodeRequest, NodeResponse, Observer, QuorumState, QuorumView, Ticket,
 };
-use coreline::controller::raft_log::{SnapshotFile, encode_group, encode_snapshot};
-use coreline::controller::raft_wire::encode_message;
-use coreline::controller::records::{ConfigResource, MetadataRecord, encode_records};
-use coreline::controller::{Command, NewTopic, Outcome};
-use coreline::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
-use coreline::log::batch::{BatchBuilder, parse_header};
-use coreline::log::index::{OffsetEntry, TimeEntry};
-use coreline::log::journal::{Entry, FrameBuilder, Lap};
-use coreline::log::leader_epochs::LeaderEpochs;
-use coreline::log::partition_metadata;
-use coreline::log::producer_state::ProducerStates;
-use coreline::log::segment::{FileKind, file_name};
-use coreline::log::txn_index::{AbortedTxn, encode};
-use coreline::log::txn_marker::{EndTxnMarker, build_marker};
-use coreline::protocol::Api;
+use coreline_cluster::controller::raft_log::{SnapshotFile, encode_group, encode_snapshot};
+use coreline_cluster::controller::raft_wire::encode_message;
+use coreline_cluster::controller::records::{ConfigResource, MetadataRecord, encode_records};
+use coreline_cluster::controller::{Command, NewTopic, Outcome};
+use coreline_config::reference_markdown;
+use coreline_formats::ids::{
+    BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
+};
+use coreline_formats::log::batch::{BatchBuilder, parse_header};
+use coreline_formats::log::index::{OffsetEntry, TimeEntry};
+use coreline_formats::log::journal::{Entry, FrameBuilder, Lap};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::producer_state::ProducerStates;
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::txn_index::{AbortedTxn, encode};
+use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker};
+use coreline_formats::protocol::Api;
 use std::io::Write as _;
 use uuid::Uuid;
 
@@ -56,7 +58,7 @@ pub(crate) fn request_frames() -> Vec<Vec<u8>> {
         for version in api.min..=api.max {
             let mut found: Vec<Vec<u8>> = (0..300)
                 .map(|_| request(&mut dice, api, version))
-                .filter(|frame| coreline::protocol::fuzz_request_frame(frame))
+                .filter(|frame| coreline_formats::protocol::fuzz_request_frame(frame))
                 .collect();
             found.sort_by_key(|frame| std::cmp::Reverse(frame.len()));
             frames.extend(found.into_iter().take(2));
@@ -321,7 +323,7 @@ const PROVIDERS: &str = "config.providers=e,f\n\
     broker.rack=${e:RACK}-${f:/a:/a}\n";
 
 pub(crate) fn placements() -> Vec<Vec<u8>> {
-    use coreline::disks::placement_file::{Encoder, KnownDisk, Placement};
+    use coreline_cluster::disks::placement_file::{Encoder, KnownDisk, Placement};
     let disk =
         |id| KnownDisk { id: uuid::Uuid::from_u128(id), path: "/d".into(), needs_drain: true, is_replaced: false };
     let mut encoder = Encoder::new(7, &[disk(0), disk(1)]);

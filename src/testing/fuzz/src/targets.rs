@@ -5,37 +5,37 @@
 
 use crate::{audit, registry, rest, schemas, security, seeds};
 use bytes::{Bytes, BytesMut};
-use coreline::broker::security::tls::{fuzz_tls_records, fuzz_tls_server};
-use coreline::config::{
+use coreline_broker::security::tls::{fuzz_tls_records, fuzz_tls_server};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::meta_properties::MetaProperties;
+use coreline_cluster::controller::node_messages::{self as messages, NodeRequest, NodeResponse};
+use coreline_cluster::controller::raft_log::{SnapshotFile, decode_snapshot, encode_snapshot, group_after, replay};
+use coreline_cluster::controller::raft_wire::{decode_message, encode_message};
+use coreline_cluster::controller::records::{decode_records, encode_image, encode_records};
+use coreline_cluster::disks::placement_file::{Encoder, PlacementFile};
+use coreline_config::{
     BrokerConfig, Mistyped, VariableSource, parse_override, read_properties, replace_variables, validate_topic,
 };
-use coreline::controller::ClusterImage;
-use coreline::controller::meta_properties::MetaProperties;
-use coreline::controller::node_messages::{self as messages, NodeRequest, NodeResponse};
-use coreline::controller::raft_log::{SnapshotFile, decode_snapshot, encode_snapshot, group_after, replay};
-use coreline::controller::raft_wire::{decode_message, encode_message};
-use coreline::controller::records::{decode_records, encode_image, encode_records};
-use coreline::disks::placement_file::{Encoder, PlacementFile};
-use coreline::groups::records::{GroupMetadataValue, Key, OffsetCommitValue};
-use coreline::groups::records_consumer::{
+use coreline_coordinators::groups::records::{GroupMetadataValue, Key, OffsetCommitValue};
+use coreline_coordinators::groups::records_consumer::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
     ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberValue,
     ConsumerGroupTargetAssignmentMetadataValue,
 };
-use coreline::groups::{Coordinator, Effects, Event, Now, Topic, Topics};
-use coreline::ids::{LeaderEpoch, Offset, TopicId};
-use coreline::log::append_validation::Intake;
-use coreline::log::batch;
-use coreline::log::compaction::{
+use coreline_coordinators::groups::{Coordinator, Effects, Event, Now, Topic, Topics};
+use coreline_formats::ids::{LeaderEpoch, Offset, TopicId};
+use coreline_formats::log::append_validation::Intake;
+use coreline_formats::log::batch;
+use coreline_formats::log::compaction::{
     BatchCleaner, Cleaned, ENTRY_BYTES, KeyReader, KeyStep, OffsetMap, Retention, Step, Transactions,
 };
-use coreline::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
-use coreline::log::journal::{self, FrameBuilder, decode_frame};
-use coreline::log::leader_epochs::LeaderEpochs;
-use coreline::log::log_config::LogConfig;
-use coreline::log::producer_state::{ExpiryStep, ProducerStates};
-use coreline::log::{partition_metadata, segment, txn_index, txn_marker};
-use coreline::security::fuzz::{fuzz_login_as_client, fuzz_login_as_server, seeds_of_clients, seeds_of_servers};
+use coreline_formats::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
+use coreline_formats::log::journal::{self, FrameBuilder, decode_frame};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::producer_state::{ExpiryStep, ProducerStates};
+use coreline_formats::log::{partition_metadata, segment, txn_index, txn_marker};
+use coreline_security::fuzz::{fuzz_login_as_client, fuzz_login_as_server, seeds_of_clients, seeds_of_servers};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -61,9 +61,9 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "checkpoints", run: checkpoints, seeds: seeds::checkpoints },
     Target { name: "metadata", run: metadata, seeds: seeds::metadata },
     Target { name: "node_messages", run: node_messages, seeds: seeds::node_messages },
-    Target { name: "client_metrics", run: coreline::telemetry::otlp::fuzz, seeds: seeds::client_metrics },
-    Target { name: "kafka_share_state", run: coreline::share::kafka_state::fuzz, seeds: kafka_share_states },
-    Target { name: "pattern", run: coreline::pattern::fuzz, seeds: coreline::pattern::fuzz_seeds },
+    Target { name: "client_metrics", run: coreline_monitoring::telemetry::otlp::fuzz, seeds: seeds::client_metrics },
+    Target { name: "kafka_share_state", run: coreline_share_groups::kafka_state::fuzz, seeds: kafka_share_states },
+    Target { name: "pattern", run: coreline_formats::pattern::fuzz, seeds: coreline_formats::pattern::fuzz_seeds },
     Target { name: "placements", run: placements, seeds: seeds::placements },
     Target { name: "properties", run: properties, seeds: seeds::properties },
     Target { name: "txn_index", run: transaction_index, seeds: seeds::txn_indexes },
@@ -81,35 +81,31 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "json_schema", run: schemas::json_schema, seeds: schemas::json_schema_seeds },
     Target { name: "protobuf", run: schemas::protobuf, seeds: schemas::protobuf_seeds },
     Target { name: "workload", run: workload, seeds: seeds::workloads },
-    Target { name: "kernel_text", run: coreline::cli::tune::fuzz_kernel_text, seeds: seeds::kernel_texts },
-    Target { name: "tiered_objects", run: coreline::tiering::fuzz, seeds: coreline::tiering::fuzz_seeds },
-    Target { name: "backups", run: coreline::backup::fuzz, seeds: coreline::backup::fuzz_seeds },
-    Target { name: "topic_use", run: coreline::broker::fuzz_topic_use, seeds: || vec![vec![1; 64]] },
+    Target { name: "kernel_text", run: coreline_cli::tune::fuzz_kernel_text, seeds: seeds::kernel_texts },
+    Target { name: "tiered_objects", run: coreline_tiering::fuzz, seeds: coreline_tiering::fuzz_seeds },
+    Target { name: "backups", run: coreline_backup::fuzz, seeds: coreline_backup::fuzz_seeds },
+    Target { name: "topic_use", run: coreline_usage::fuzz, seeds: || vec![vec![1; 64]] },
     Target { name: "rest_requests", run: rest::requests, seeds: rest::request_seeds },
     Target { name: "rest_page", run: rest::page, seeds: seeds::batches },
     Target { name: "registry", run: registry::registry, seeds: registry::registry_seeds },
     Target { name: "audit_schemas", run: audit::schema_record, seeds: audit::schema_record_seeds },
-    Target { name: "audit_event", run: coreline::cli::fuzz_audit_event, seeds: audit::event_seeds },
+    Target { name: "audit_event", run: coreline_cli::fuzz_audit_event, seeds: audit::event_seeds },
     Target {
         name: "desired_state",
-        run: coreline::cli::fuzz_desired_state,
+        run: coreline_cli::fuzz_desired_state,
         seeds: || vec![include_bytes!("../../../desired-state/testdata/shop.yaml").to_vec()],
     },
-    Target {
-        name: "mirror_source",
-        run: coreline::mirror::fuzz::source_response,
-        seeds: coreline::mirror::fuzz::seeds,
-    },
+    Target { name: "mirror_source", run: coreline_mirror::fuzz::source_response, seeds: coreline_mirror::fuzz::seeds },
 ];
 
-/// Parses a workload file of `coreline bench-suite`.
+/// Parses a workload file of `coreline bench suite`.
 fn workload(bytes: &[u8]) {
-    let _ = coreline::cli::bench_suite::parse_workload(&String::from_utf8_lossy(bytes), "file");
+    let _ = coreline_cli::bench_suite::parse_workload(&String::from_utf8_lossy(bytes), "file");
 }
 
 /// Decodes a request frame of any API and version: size, header and body.
 fn request_frame(data: &[u8]) {
-    coreline::protocol::fuzz_request_frame(data);
+    coreline_formats::protocol::fuzz_request_frame(data);
 }
 
 const BATCH_BYTES_MAX: usize = 1 << 20;

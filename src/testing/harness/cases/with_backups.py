@@ -18,7 +18,7 @@ def after_backups(cluster: Cluster, count: int = 1) -> str:
     """Waits for backups that begin after this call, and returns the time of the last one."""
 
     def newest() -> int:
-        report = json.loads(run(BINARY, "tier", "status", cluster[1].config, "--json"))
+        report = json.loads(run(BINARY, "tier", "status", "--config", cluster[1].config, "--json"))
         return (report["backup"] or {}).get("time_ms") or 0
 
     for _ in range(count):
@@ -35,7 +35,7 @@ def point_in_time(cluster: Cluster) -> str:
 def restore(cluster: Cluster, *flags: str) -> None:
     cluster.kill(1)
     shutil.rmtree(cluster[1].data)
-    run(BINARY, "restore", cluster[1].config, "--execute", "--force", *flags)
+    run(BINARY, "restore", "--config", cluster[1].config, "--execute", "--force", *flags)
     assert up(cluster)
 
 

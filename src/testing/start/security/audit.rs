@@ -5,7 +5,7 @@ use super::{Client, password, with_users};
 use crate::http::{ANY_PORT, send};
 use crate::{Node, coreline, directory, start_command, text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use serde_json::Value;
 use std::os::unix::process::CommandExt;
 

@@ -1,9 +1,9 @@
 //! Certificates for a test, and clients that use them.
 
 use super::wire::connect;
-use coreline::security::certificate_authority::Authority;
-use coreline::security::settings::TlsSettings;
-use coreline::security::tls_config::{StoreFiles, client_config};
+use coreline_security::certificate_authority::Authority;
+use coreline_security::settings::TlsSettings;
+use coreline_security::tls_config::{StoreFiles, client_config};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use std::fs;

@@ -4,12 +4,12 @@ use super::wire::{Wire, new_topic, request, text};
 use super::{AUTHORIZER, Client, PLAIN_MODULE, password};
 use crate::Node;
 use crate::harness::{Cluster, eventually};
-use coreline::controller::Command as Change;
-use coreline::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
-use coreline::error_code::ErrorCode;
-use coreline::protocol::forward::ForwardRequest;
-use coreline::protocol::node_call::NodeCallRequest;
-use coreline::protocol::replica_fetch::ReplicaFetchRequest;
+use coreline_cluster::controller::Command as Change;
+use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::forward::ForwardRequest;
+use coreline_formats::protocol::node_call::NodeCallRequest;
+use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 
@@ -84,7 +84,10 @@ fn a_client_cannot_pass_for_a_broker() {
     let node = cluster.start(1);
     let submit = NodeRequest::Submit {
         cluster_id,
-        command: Change::CreateTopics { topics: vec![coreline::controller::NewTopic::default()], validate_only: false },
+        command: Change::CreateTopics {
+            topics: vec![coreline_cluster::controller::NewTopic::default()],
+            validate_only: false,
+        },
         ticket: Ticket { id: 1, term: 1 },
         defaults: Default::default(),
     };

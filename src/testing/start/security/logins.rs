@@ -3,8 +3,8 @@
 use super::wire::{Wire, frame, handshake, new_topic, plain, request, token};
 use super::{Client, password, start, with_users};
 use crate::directory;
-use coreline::error_code::ErrorCode;
-use coreline::protocol::{Api, ApiKey};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::{Api, ApiKey};
 use kafka_protocol::messages::{
     ApiVersionsRequest, CreateTopicsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };

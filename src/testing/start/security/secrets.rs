@@ -6,7 +6,7 @@ use super::{AUTHORIZER, PLAIN_MODULE, SCRAM_MODULE};
 use crate::features::tool;
 use crate::metrics::{ANY_PORT, ask, endpoint};
 use crate::{Node, coreline, directory, refused, start_command, text};
-use coreline::config::reference_markdown;
+use coreline_config::reference_markdown;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use std::path::Path;

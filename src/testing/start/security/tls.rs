@@ -5,7 +5,7 @@ use super::wire::{Wire, new_topic, request};
 use super::{AUTHORIZER, start};
 use crate::directory;
 use crate::harness::eventually;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use std::cell::RefCell;
 use std::fs::{self, Permissions};

@@ -5,7 +5,7 @@ use super::{Client, SCRAM_MODULE, password, start, with_users};
 use crate::directory;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use coreline::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{
     CreateAclsRequest, CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,

@@ -94,12 +94,12 @@ class Audit:
     def tiering(self) -> list[str]:
         """The store is intact, and the readers have had to use it."""
         config = self._deployment.main[1].config
-        done, status = self._deployment.run("tier", "verify", config), self._tier_status()
+        done, status = self._deployment.run("tier", "verify", "--config", config), self._tier_status()
         unused = not any(partition["local_start_offset"] > partition["log_start_offset"] for partition in status["partitions"])
         return [done.stdout + done.stderr] * (done.returncode != 0) + ["no record is only in the object store"] * unused
 
     def _tier_status(self) -> Any:
-        return json.loads(self._deployment.await_success(lambda: self._deployment.run("tier", "status", self._deployment.main[1].config, "--json")))
+        return json.loads(self._deployment.await_success(lambda: self._deployment.run("tier", "status", "--config", self._deployment.main[1].config, "--json")))
 
     def metadata(self) -> list[object]:
         """Returns what a restore must bring back besides records."""
@@ -125,10 +125,10 @@ class Audit:
         shutil.copytree(deployment.store.path, deployment.home / "store-before-restore")
         for node in RACKS:
             deployment.main[node].data.rename(deployment.main.home / f"node{node}-before-restore")
-        plan = ["restore", deployment.main[1].config, "--brokers", brokers, "--json"]
+        plan = ["restore", "--config", deployment.main[1].config, "--brokers", brokers, "--json"]
         deployment.wait("the old cluster counts as dead", lambda: not json.loads(must(deployment.run(*plan)))["warning"])
         for node in RACKS:
-            must(deployment.run("restore", deployment.main[node].config, "--brokers", brokers, "--execute"))
+            must(deployment.run("restore", "--config", deployment.main[node].config, "--brokers", brokers, "--execute"))
         deployment.standby.spawn(1)
         deployment.main.start(*RACKS, seconds=SETTLE_S)
         deployment.await_health()

@@ -63,11 +63,11 @@ const watch = async ({ page }, site, send) => {
   await page.getByText('written while somebody looks').waitFor({ timeout: 60_000 })
 }
 
-// Runs a small workload with `coreline bench-suite`, and returns the address of its page.
+// Runs a small workload with `coreline bench suite`, and returns the address of its page.
 const benchmarkPage = async ({ clients }) => {
   const page = resolve(screenshots, 'benchmark.html')
   const options = ['--bootstrap-server', clients, '--output', page, '--warmup', '0', '--seconds', '0.2', '--note', '<script>alert(1)</script>']
-  await promisify(execFile)(binary, ['bench-suite', resolve(__dirname, 'workload.yaml'), ...options])
+  await promisify(execFile)(binary, ['bench', 'suite', resolve(__dirname, 'workload.yaml'), ...options])
   return pathToFileURL(page).href
 }
 

@@ -234,7 +234,7 @@ def drill(home: Path, program: Path) -> None:
         return sorted(run(program, "consume", topic, "--exit", "--bootstrap-server", server).split())
 
     def is_backed_up(records: int) -> bool:
-        exists, plan = attempt(*release.command("restore", config, f"--topic={TOPIC}", "--as=unused", "--json"))
+        exists, plan = attempt(*release.command("restore", "--config", config, f"--topic={TOPIC}", "--as=unused", "--json"))
         return exists and sum(int(partition["log_end_offset"]) for partition in json.loads(plan)["partitions"]) >= records
 
     load = Load({"bootstrap.servers": server})
@@ -247,7 +247,7 @@ def drill(home: Path, program: Path) -> None:
     subprocess.run([program, "produce", TOPIC, "--bootstrap-server", server], input=b"bad\n" * 10, check=True)
     eventually("a backup has the bad records", lambda: is_backed_up(len(good) + 10))
     at = time.strftime("--at=%Y-%m-%dT%H:%M:%SZ", time.gmtime(good_until))
-    release.coreline("restore", config, f"--topic={TOPIC}", "--as=good", at, "--execute")
+    release.coreline("restore", "--config", config, f"--topic={TOPIC}", "--as=good", at, "--execute")
     check("the topic is restored without the bad records", values_of("good") == good)
 
     release.coreline("topic", "delete", TOPIC)

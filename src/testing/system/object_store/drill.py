@@ -70,7 +70,7 @@ class BackedUp(Cluster):
         until("the cluster is healthy", lambda: all(self.health(n, "ready") == 200 for n in self.brokers) and self.is_healthy())
 
     def tier(self, action: str) -> Any:
-        return json.loads(until(f"tier {action} works", lambda: attempt(BINARY, "tier", action, self[self.ids[0]].config, "--json").stdout))
+        return json.loads(until(f"tier {action} works", lambda: attempt(BINARY, "tier", action, "--config", self[self.ids[0]].config, "--json").stdout))
 
     def wait_for_backup(self) -> None:
         now_ms = time.time() * 1000
@@ -81,7 +81,7 @@ class BackedUp(Cluster):
         return min((float(line.split()[-1]) for line in lines if line.startswith("coreline_backup_age_seconds")), default=-1)
 
     def restore(self, n: int, *flags: str) -> subprocess.CompletedProcess[str]:
-        return attempt(BINARY, "restore", self[n].config, "--brokers", ",".join(map(str, self.brokers)), *flags)
+        return attempt(BINARY, "restore", "--config", self[n].config, "--brokers", ",".join(map(str, self.brokers)), *flags)
 
     def restore_all(self, *flags: str) -> None:
         with ThreadPoolExecutor() as threads:
@@ -145,13 +145,13 @@ def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
         file.write_bytes(intact)
     assert not file.exists(), "no plan has noticed a missing chunk"
     refused(cluster.restore(1, "--execute", "--force"), "add --accept-loss")
-    refused(attempt(BINARY, "backup", "list", cluster[1].config), file.name)
+    refused(attempt(BINARY, "backup", "list", "--config", cluster[1].config), file.name)
     head = (store.path / "backup/head").rename(store.path / "head")
-    refused(attempt(BINARY, "backup", "list", cluster[1].config), "backup/head is missing")
+    refused(attempt(BINARY, "backup", "list", "--config", cluster[1].config), "backup/head is missing")
     head.rename(store.path / "backup/head")
     # A pack may also have chunks that this backup or this node does not need.
     file.write_bytes(bytes(byte ^ 1 for byte in intact))
-    refused(attempt(BINARY, "tier", "verify", cluster[1].config), file.name)
+    refused(attempt(BINARY, "tier", "verify", "--config", cluster[1].config), file.name)
     refused(cluster.restore(1, "--execute", "--force"), f"{file.name} in the object store is corrupt")
     refused(attempt(BINARY, "start", "--config", cluster[1].config), "coreline restore")
     file.write_bytes(intact)
@@ -206,7 +206,7 @@ def main(store: Directory | S3) -> None:
     partial = until("there is a partial backup", lambda: cluster.tier("status")["backup"]["partial"])
     assert "single-0 from offset" in cluster.restore(1, "--backup", partial["name"]).stdout
     backup_time = cluster.tier("status")["backup"]["time_ms"] / 1000
-    listed = json.loads(attempt(BINARY, "backup", "list", cluster[1].config, "--json").stdout)
+    listed = json.loads(attempt(BINARY, "backup", "list", "--config", cluster[1].config, "--json").stdout)
     states = [backup["state"] for backup in listed["backups"]]
     assert states.count("complete") == 1 and "kept" in states and states[-1] == "partial", listed
     assert any(backup["writes"] for backup in listed["backups"]) and listed["requests_per_month"] > 4 * 30 * 86_400_000 / 300, listed

@@ -67,7 +67,7 @@ def special_offset(topic, which):
 
 def tier(action):
     def ask():
-        output = attempt(BINARY, "tier", action, CONFIG, "--json").stdout
+        output = attempt(BINARY, "tier", action, "--config", CONFIG, "--json").stdout
         return output and json.loads(output)
 
     return until(f"tier {action} works", ask)
@@ -298,14 +298,14 @@ def corruption(store):
     file = max(store.path.rglob("*.data"))
     intact = file.read_bytes()
     file.write_bytes(intact[:5000] + bytes([intact[5000] ^ 1]) + intact[5001:])
-    verified = attempt(BINARY, "tier", "verify", CONFIG)
+    verified = attempt(BINARY, "tier", "verify", "--config", CONFIG)
     assert verified.returncode == 1 and file.name in verified.stderr, verified
     file.write_bytes(intact)
     stray = file.parents[2] / "00000000-0000-0000-0000-000000000007_0" / file.parent.name / file.name
     stray.parent.mkdir(parents=True)
     assert tier("verify")["problems"] == [], "an empty folder is what the cleanup of a deleted topic leaves"
     stray.write_bytes(intact)
-    assert "has no manifest" in attempt(BINARY, "tier", "verify", CONFIG).stderr
+    assert "has no manifest" in attempt(BINARY, "tier", "verify", "--config", CONFIG).stderr
     stray.unlink()
 
 

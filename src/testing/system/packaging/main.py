@@ -103,7 +103,7 @@ def test_deb(directory: Path, home: Path) -> None:
     apt("install", f"/srv/{coreline.name}", f"/srv/{tools.name}")
     machine.run("systemd-analyze", "verify", f"/{UNIT}", "/usr/lib/systemd/system/coreline-tune.service")
     machine.run("systemd-analyze", "security", "--offline=true", f"--threshold={EXPOSURE_MAX}", f"/{UNIT}")
-    machine.run("coreline", "config", "check", "/etc/coreline/server.properties")
+    machine.run("coreline", "config", "check", "--config", "/etc/coreline/server.properties")
     asked = service.obey()
     check("the installation starts the service", asked == ["restart"], asked)
     first_steps(user)

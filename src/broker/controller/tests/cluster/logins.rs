@@ -2,7 +2,7 @@
 
 use super::*;
 use coreline_cluster::controller::commands::{ScramAlteration, SecurityCommand};
-use coreline_cluster::controller::format::first_users_file;
+use coreline_cluster::controller::format::first_records_file;
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::{ScramCredential, salted_password};
@@ -55,7 +55,11 @@ fn the_first_users_let_controllers_begin() {
     let (hash, salt, iterations) = (ScramHash::Sha256, b"salt".to_vec(), NonZeroU32::new(4096).expect("not 0"));
     let salted = salted_password(hash, &Secret::new("right"), &salt, iterations);
     let credential = Some(ScramCredential::from_salted(hash, &salted, salt, iterations.get()));
-    let (path, file) = first_users_file(&[SecurityChange::Scram { user: "node".to_owned(), hash, credential }]);
+    let (path, file) = first_records_file(&[MetadataRecord::Security(SecurityChange::Scram {
+        user: "node".to_owned(),
+        hash,
+        credential,
+    })]);
     let mut cluster = Cluster::stopped(1, 3, 0, 0);
     for machine in &mut cluster.machines {
         machine.config = with_login(&machine.config, "SCRAM-SHA-256", "right");

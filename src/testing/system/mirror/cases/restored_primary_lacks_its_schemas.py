@@ -23,7 +23,7 @@ with old, new, standby:
     if not CONTROL:
         ids["Late"] = register(new, "shop.Late", "Late")
     resolves(standby, **ids), new.kill(1), standby.run("mirror", "promote", "dr", "--force")
-    shutil.rmtree(new[1].data), run(BINARY, "restore", new[1].config, "--execute", "--force"), new.start(1)
+    shutil.rmtree(new[1].data), run(BINARY, "restore", "--config", new[1].config, "--execute", "--force"), new.start(1)
     says(new, 0, "", "mirror", "reverse", "back", "--from", standby.servers)
     if not CONTROL:
         log = f"__schemas_local_1_{ids['Early'] // 1_000_000}_{new.cluster_id}"

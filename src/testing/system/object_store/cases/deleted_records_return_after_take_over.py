@@ -25,7 +25,7 @@ with single(*BACKUPS) as cluster:
     after_backups(cluster)
     cluster.kill(1)
     old = cluster[1].data.rename(cluster.home / "old")
-    incarnation = re.search(r"--incarnation ([\w-]+)", cli("restore", config, "--execute", "--force")[1])[1]
+    incarnation = re.search(r"--incarnation ([\w-]+)", cli("restore", "--config", config, "--execute", "--force")[1])[1]
     assert up(cluster)
     if not CONTROL:
         alter(cluster, "orders", *TIERED)
@@ -34,11 +34,11 @@ with single(*BACKUPS) as cluster:
     cluster.kill(1)
     shutil.rmtree(cluster[1].data)
     old.rename(cluster[1].data)
-    until("the store is given back", lambda: cli("tier", "take-over", config, "--incarnation", incarnation)[0] == 0)
+    until("the store is given back", lambda: cli("tier", "take-over", "--config", config, "--incarnation", incarnation)[0] == 0)
     assert up(cluster)
     delete_before(cluster, "orders", 50)
     alter(cluster, "orders", *TIERED)
     after_backups(cluster, 2)
     found = read(cluster, "orders")
-    run(BINARY, "tier", "verify", config)
+    run(BINARY, "tier", "verify", "--config", config)
 finish(found == VALUES[50:], f"{len(found)} records can be read, and 50 were not deleted")

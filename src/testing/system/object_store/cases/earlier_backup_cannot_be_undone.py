@@ -13,7 +13,7 @@ with single("coreline.backup.interval.ms=1000") as c:
     c.begin()
     c.create("t", [[1]], remote_storage_enable="true", local_retention_ms=500, retention_ms=-1)
     P = c[1].config
-    name = lambda: json.JSONDecoder().raw_decode(cli("restore", P, "--json")[1])[0]["backup"]
+    name = lambda: json.JSONDecoder().raw_decode(cli("restore", "--config", P, "--json")[1])[0]["backup"]
     assert c.produce("t", [0] * 50, 100) == 50
     time.sleep(3)
     early = name()
@@ -23,12 +23,12 @@ with single("coreline.backup.interval.ms=1000") as c:
     late = name()
     shutil.rmtree(c[1].data)
     if not CONTROL:
-        print(cli("restore", P, "--execute", "--force", "--backup", early)[1])
+        print(cli("restore", "--config", P, "--execute", "--force", "--backup", early)[1])
         shutil.rmtree(c[1].data)
-    rc, out = cli("restore", P, "--execute", "--force", "--backup", late)
+    rc, out = cli("restore", "--config", P, "--execute", "--force", "--backup", late)
     print(out)
     if rc:
-        print(cli("restore", P, "--execute", "--force", "--accept-loss", "--backup", late)[0])
+        print(cli("restore", "--config", P, "--execute", "--force", "--accept-loss", "--backup", late)[0])
     up(c)
     n = c.readable("t", 8)
 finish(rc == 0 and n == 100, f"exit {rc}; {n} of 100 records")

@@ -38,7 +38,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
         cluster[1].end()
         shutil.rmtree(cluster[1].data)
         print("bytes in the store after the empty node has run:", size())
-    done = attempt(BINARY, "restore", file, "--execute", "--force")
+    done = attempt(BINARY, "restore", "--config", file, "--execute", "--force")
     print(done.stdout, done.stderr[-200:])
     cluster.spawn(1)
     wait_for(lambda: cluster.health(1, "ready") == 200, 30)

@@ -34,5 +34,5 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.b
     time.sleep(15)
     age = cluster.metric(1, "coreline_backup_age_seconds")
     cluster.kill(*(i for i in cluster.ids if cluster[i].is_running()))
-    lost = json.loads(run(BINARY, "restore", cluster[1].config, "--json"))["lost"]
+    lost = json.loads(run(BINARY, "restore", "--config", cluster[1].config, "--json"))["lost"]
 finish(age > 10 or not lost, f"the backup is {age:.0f} s old, and has lost {lost}")

@@ -29,7 +29,7 @@ with Cluster(*ONE, "coreline.backup.interval.ms=60000", count=1) as cluster:
 
     store.before_read = hold
     with ThreadPoolExecutor() as pool:
-        restore = pool.submit(cluster.run, "restore", cluster[1].config, "--topic", "orders", "--as", "copy", "--execute")
+        restore = pool.submit(cluster.run, "restore", "--config", cluster[1].config, "--topic", "orders", "--as", "copy", "--execute")
         assert restore.result() is not None if CONTROL else held.wait(60)
         consumer = Consumer(cluster.client(group_id="unused", enable_auto_commit=False))
         consumer.assign([TopicPartition("copy", 0, OFFSET_END)])

@@ -30,8 +30,8 @@ with single(*BACKUPS) as cluster:
         assert up(cluster)
         # These are 10 rounds of cleanup.
         time.sleep(5)
-        codes.append(cli("backup", "verify", cluster[1].config, "--at", good)[0])
+        codes.append(cli("backup", "verify", "--config", cluster[1].config, "--at", good)[0])
     is_told = "backup purge" in status(cluster)[1]
-    run(BINARY, "backup", "purge", cluster[1].config, "--all")
+    run(BINARY, "backup", "purge", "--config", cluster[1].config, "--all")
     is_freed = bool(wait_for(lambda: not data(cluster) and status(cluster)[0] == 0, 30))
 finish(codes == [0, 0] and is_told and is_freed, f"verify exits with {codes}; told: {is_told}; freed: {is_freed}")

@@ -37,5 +37,5 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "remote.log
     assert wait_for(has_leader, 20)
     time.sleep(3)
     count = cluster.readable("history")
-    print(attempt(BINARY, "tier", "status", cluster[1].config).stdout)
+    print(attempt(BINARY, "tier", "status", "--config", cluster[1].config).stdout)
 finish(count == 300, f"{count} of 300 uploaded records can be read")

@@ -26,7 +26,7 @@ with single("coreline.backup.interval.ms=1000", "remote.log.manager.task.interva
     print(sent, before)
     next(c.store.rglob("*.page")).unlink()
     shutil.rmtree(c[1].data)
-    print(cli("restore", c[1].config, "--execute", "--force", "--accept-loss")[1])
+    print(cli("restore", "--config", c[1].config, "--execute", "--force", "--accept-loss")[1])
     up(c)
     time.sleep(8)
     after = len(data(c))

@@ -43,7 +43,7 @@ with single(*BACKUPS, *AUTH, *TRASH, "sasl.enabled.mechanisms=PLAIN", "coreline.
     for operation in "Read", "DescribeConfigs":
         cluster.run("acl", "add", "--deny-principal", "User:guest", "--operation", operation, "--topic", "hr.salaries", *prefixed * CONTROL)
     after_backups(cluster)
-    restore = ["restore", str(cluster[1].config), "--topic", "hr.salaries", "--as"]
+    restore = ["restore", "--config", str(cluster[1].config), "--topic", "hr.salaries", "--as"]
 
     def refusal() -> str:
         code, text = cli(*restore, "hr.copy", "--execute", *guest)

@@ -33,7 +33,7 @@ with single(*BACKUPS) as cluster:
     after_backups(cluster, 2)
     assert read(cluster, "twice", 1) == ["b"] and copies(cluster, SECRET) == 2
     assert wait_for(lambda: "tier discard" in status(cluster)[1], 30), "the partition is not reported"
-    left = json.loads(run(BINARY, "backup", "purge", config, "--before", after_backups(cluster), "--json"))["remaining"]
+    left = json.loads(run(BINARY, "backup", "purge", "--config", config, "--before", after_backups(cluster), "--json"))["remaining"]
     assert {one["topic"]: one["set_aside"] for one in left} == {"once": False, "twice": True}, left
     for one in [] if CONTROL else left:
         run(BINARY, *one["command"].replace("server.properties", str(config)).split()[1:])

@@ -34,7 +34,7 @@ with single(*SETTINGS) as cluster:
         now_ms = time.time() * 1000
 
         def newest() -> int:
-            return (json.loads(run(BINARY, "tier", "status", config, "--json"))["backup"] or {}).get("time_ms") or 0
+            return (json.loads(run(BINARY, "tier", "status", "--config", config, "--json"))["backup"] or {}).get("time_ms") or 0
 
         assert wait_for(lambda: newest() > now_ms, 60)
         return str(newest())
@@ -43,7 +43,7 @@ with single(*SETTINGS) as cluster:
         """Returns the number of records in each topic of the restored cluster."""
         cluster.kill(1)
         shutil.rmtree(cluster[1].data)
-        print(run(BINARY, "restore", config, "--execute", "--force", *flags))
+        print(run(BINARY, "restore", "--config", config, "--execute", "--force", *flags))
         assert up(cluster)
         return {topic: cluster.readable(topic, 30) for topic in TOPICS if cluster.partitions(topic, 1)}
 
@@ -86,9 +86,9 @@ with single(*SETTINGS) as cluster:
     objects[0].write_bytes(bytes([intact[0] ^ 1]) + intact[1:])
     assert refused(objects[0].name, "backup", "verify")
     objects[0].write_bytes(intact)
-    [topic_id] = json.loads(run(BINARY, "backup", "purge", config, "--topic", "tiered-gone", "--json"))["topic_ids"]
+    [topic_id] = json.loads(run(BINARY, "backup", "purge", "--config", config, "--topic", "tiered-gone", "--json"))["topic_ids"]
     assert wait_for(lambda: not list(cluster.store.glob(f"*/{topic_id}_0/*/*.data")), 60), "the purge has left objects"
-    assert "topic tiered-gone" in run(BINARY, "restore", config, "--at", good) and backup("verify")["problems"] == []
+    assert "topic tiered-gone" in run(BINARY, "restore", "--config", config, "--at", good) and backup("verify")["problems"] == []
     backup("purge", "--before", after_next_backup())
     assert refused("no kept backup is as old", "restore", "--at", good)
     assert wait_for(lambda: len(data(cluster)) < len(objects) - 1, 60), "deleted records are still held"

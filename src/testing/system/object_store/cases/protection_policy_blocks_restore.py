@@ -17,6 +17,6 @@ with single(*BACKUPS) as cluster:
     rules = ["prefixes=prod.", "coreline.deletion.protection=true", f"mode={'warn' if CONTROL else 'enforce'}"]
     cluster.run("setting", "set", *(f"coreline.policy.prod.{rule}" for rule in rules))
     after_backups(cluster)
-    cluster.run("restore", cluster[1].config, "--topic", "prod.orders", "--as", "prod.orders-old", "--execute")
+    cluster.run("restore", "--config", cluster[1].config, "--topic", "prod.orders", "--as", "prod.orders-old", "--execute")
     records, (_, deletion) = cluster.readable("prod.orders-old"), cli("topic", "delete", "prod.orders-old", "--bootstrap-server", cluster.servers)
 finish(records == 3 and "is protected" in deletion, f"{records} of 3 records are restored; a deletion says: {deletion}")

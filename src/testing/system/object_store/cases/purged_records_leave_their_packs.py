@@ -34,14 +34,14 @@ with single("coreline.backup.interval.ms=60000", "coreline.backup.delete.delay.m
     delete_before(cluster, "clicks", 1)
     after = back_up(2)
     export.mkdir()
-    run(BINARY, "backup", "export", config, "--to", f"file://{export}")
+    run(BINARY, "backup", "export", "--config", config, "--to", f"file://{export}")
     found = [[has(export, f"a value of {topic}") for topic in topics]]
     for flags in ["--topic", "customers"], ["--before", str(after)]:
         if not CONTROL:
-            run(BINARY, "backup", "purge", config, *flags)
+            run(BINARY, "backup", "purge", "--config", config, *flags)
         back_up(2)
         found.append([has(cluster.store, f"a value of {topic}") for topic in topics])
-        run(BINARY, "backup", "verify", config)
+        run(BINARY, "backup", "verify", "--config", config)
     restore(cluster)
     assert read(cluster, "orders") == ["a value of orders"]
 expected = [[True] * 3] * 2 if CONTROL else [[False, True, True], [False, False, True]]

@@ -44,13 +44,13 @@ with single("coreline.backup.interval.ms=700") as c:
     nobackup(False)  # b is tiered, and newer than the backup
     if not CONTROL:
         shutil.move(c[1].data, c.home / "prod")
-        out = cli("restore", P, "--execute", "--force")[1]
+        out = cli("restore", "--config", P, "--execute", "--force")[1]
         up(c)
         put("X")
         c.stop(1)
         shutil.rmtree(c[1].data)
         shutil.move(c.home / "prod", c[1].data)
-        cli("tier", "take-over", P, "--incarnation", re.search(r"--incarnation ([^`]+)", out)[1])
+        cli("tier", "take-over", "--config", P, "--incarnation", re.search(r"--incarnation ([^`]+)", out)[1])
     up(c)
     put("c")
     time.sleep(1)
@@ -58,7 +58,7 @@ with single("coreline.backup.interval.ms=700") as c:
     c.kill(1)
     shutil.rmtree(c[1].data)
     next(c.store.rglob("manifest")).unlink()
-    print(cli("restore", P, "--execute", "--force", "--accept-loss")[0])
+    print(cli("restore", "--config", P, "--execute", "--force", "--accept-loss")[0])
     up(c)
     time.sleep(3)
     after = read()

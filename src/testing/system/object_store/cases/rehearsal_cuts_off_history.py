@@ -25,7 +25,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     time.sleep(5)
     cluster.stop(1)
     time.sleep(4)  # 3 intervals, so --force is not needed
-    rehearsal = [BINARY, "restore", cluster[1].config, "--override", f"log.dirs={cluster.home / 'rehearsal'}"]
+    rehearsal = [BINARY, "restore", "--config", cluster[1].config, "--override", f"log.dirs={cluster.home / 'rehearsal'}"]
     print("exit code of the rehearsal:", subprocess.run(rehearsal + ([] if CONTROL else ["--execute"]), capture_output=True).returncode)
     cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
@@ -34,7 +34,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     if not CONTROL:
         is_reported = wait_for(lambda: (found := status()).returncode != 0 and "coreline tier take-over" in found.stdout, 15)
         incarnation = re.search(r"--incarnation ([0-9a-f]{16}-\d+)", cluster[1].log.read_text())[1]
-        subprocess.run([BINARY, "tier", "take-over", cluster[1].config, "--incarnation", incarnation], check=True)
+        subprocess.run([BINARY, "tier", "take-over", "--config", cluster[1].config, "--incarnation", incarnation], check=True)
     assert cluster.produce("history", [0] * 10, 1000) == 10
     time.sleep(8)
     has_backups = wait_for(lambda: cluster.metric(1, "coreline_backup_age_seconds") < 5, 15)

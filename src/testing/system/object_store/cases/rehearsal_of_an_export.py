@@ -23,14 +23,14 @@ with single(*BACKUPS) as cluster:
     cluster.run("topic", "delete", "secrets")
     after_backups(cluster, 2)
     if not CONTROL:
-        run(BINARY, "backup", "purge", cluster[1].config, "--topic", "secrets")
+        run(BINARY, "backup", "purge", "--config", cluster[1].config, "--topic", "secrets")
     export = cluster.home / "export"
     export.mkdir()
-    run(BINARY, "backup", "export", cluster[1].config, "--to", f"file://{export}", "--at", good)
+    run(BINARY, "backup", "export", "--config", cluster[1].config, "--to", f"file://{export}", "--at", good)
 
     with Cluster(*ONE, *BACKUPS, f"coreline.remote.storage.url=file://{export}", count=1) as rehearsal:
         config, advice = rehearsal[1].config, "--set remote.storage.enable=false"
-        run(BINARY, "restore", config, "--rehearse", "--execute")
+        run(BINARY, "restore", "--config", config, "--rehearse", "--execute")
         assert up(rehearsal)
         assert ("secrets" in rehearsal.run("topic", "list")) == CONTROL
         into = ["--topic", "orders", "--as", "copy", "--bootstrap-server", rehearsal.address(1), "--execute"]

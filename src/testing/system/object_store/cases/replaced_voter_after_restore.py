@@ -25,7 +25,7 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.b
     controllers = ",".join(f"{i}@{cluster.address(i, 1)}" for i in cluster.ids)
     for i in [] if CONTROL else cluster.ids:
         shutil.rmtree(cluster[i].data)
-        run(BINARY, "restore", cluster[i].config, "--execute", "--force", "--controllers", controllers)
+        run(BINARY, "restore", "--config", cluster[i].config, "--execute", "--force", "--controllers", controllers)
     cluster.spawn(1, 2, 3)
     assert wait_for(lambda: all(cluster.health(i, "ready") == 200 for i in cluster.ids), 30)
     cluster.kill(3)

@@ -43,12 +43,12 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
         cluster.kill(1), start()
     cluster.kill(1)
     shutil.rmtree(cluster[1].data)
-    ids = {row["topic"]: row["topic_id"] for row in json.loads(run(BINARY, "tier", "status", file, "--json"))["partitions"]}
+    ids = {row["topic"]: row["topic_id"] for row in json.loads(run(BINARY, "tier", "status", "--config", file, "--json"))["partitions"]}
     has_objects = lambda topic: any(store.glob(f"*/{ids[topic]}_0/*/*.data"))
     assert has_objects("archive") and has_objects("new")
     if not CONTROL:
         cluster[1].configure({"log.retention.ms": None})
-    done = attempt(BINARY, "restore", file, "--execute", "--force")
+    done = attempt(BINARY, "restore", "--config", file, "--execute", "--force")
     if done.returncode == 0:
         start(), time.sleep(5)
     is_named = lambda topic: re.search(rf"^(LOST|Warning|Not restored).*\b{topic}\b", done.stdout, re.M)

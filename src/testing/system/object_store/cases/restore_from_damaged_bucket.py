@@ -25,11 +25,11 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=100, retention_ms=-1)
 
     def tiered_ends():
-        return [each["tiered_end_offset"] for each in json.loads(run(BINARY, "tier", "status", file, "--json"))["partitions"]]
+        return [each["tiered_end_offset"] for each in json.loads(run(BINARY, "tier", "status", "--config", file, "--json"))["partitions"]]
 
     def wait_for_backup():
         now_ms = time.time() * 1000
-        assert wait_for(lambda: ((json.loads(run(BINARY, "tier", "status", file, "--json"))["backup"] or {}).get("time_ms") or 0) > now_ms, 60)
+        assert wait_for(lambda: ((json.loads(run(BINARY, "tier", "status", "--config", file, "--json"))["backup"] or {}).get("time_ms") or 0) > now_ms, 60)
 
     for count in range(1, 5):
         write(cluster, "orders", ["order"])
@@ -45,7 +45,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     chunks = sorted(path for path in store.glob("backup/*/*") if "-ffff" not in path.name and b"order" in path.read_bytes())
     for path in [] if CONTROL else [chunks[1], *sorted(store.rglob("*.data"))[1::2]]:
         path.unlink()
-    plan = run(BINARY, "restore", file, "--execute", "--force", "--accept-loss")
+    plan = run(BINARY, "restore", "--config", file, "--execute", "--force", "--accept-loss")
     print(plan)
     cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)

@@ -45,7 +45,7 @@ with Cluster(*SINGLE, "coreline.backup.interval.ms=3600000", count=1) as cluster
     curl += ["--parallel", "--parallel-immediate", "--parallel-max", "16", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
     curl += [word for path in paths for word in ("-o", os.devnull, settings[PREFIX + "endpoint"] + path)]
     of_store = median(speed(*curl) for _ in range(RUNS))
-    copy = [BINARY, "restore", node.config, "--topic", "events", "--execute", "--bootstrap-server", cluster.servers]
+    copy = [BINARY, "restore", "--config", node.config, "--topic", "events", "--execute", "--bootstrap-server", cluster.servers]
     cluster.run("setting", "set", "coreline.backup.interval.ms=0")
     of_topic = median(speed(*copy, "--as", f"copy-{number}") for number in range(RUNS))
     counts = [records("copy-0")]
@@ -53,7 +53,7 @@ with Cluster(*SINGLE, "coreline.backup.interval.ms=3600000", count=1) as cluster
 
     def restore_node():
         shutil.rmtree(node.data)
-        return speed(BINARY, "restore", node.config, "--execute", "--force")
+        return speed(BINARY, "restore", "--config", node.config, "--execute", "--force")
 
     of_node = median(restore_node() for _ in range(RUNS))
     cluster.start(1)

@@ -31,13 +31,13 @@ with single(*BACKUPS, "log.retention.check.interval.ms=3600000") as cluster:
         after_backups(cluster)
 
     def expired(topic: str, retention_ms: int) -> tuple[int, bool]:
-        plan = json.loads(cluster.run("restore", config, "--topic", topic, "--as", "copy", "--set", f"retention.ms={retention_ms}", "--json"))
+        plan = json.loads(cluster.run("restore", "--config", config, "--topic", topic, "--as", "copy", "--set", f"retention.ms={retention_ms}", "--json"))
         return plan["partitions"][0]["expired_offsets"], "at once deletes" in " ".join(plan["advice"])
 
     counts = [expired(topic, retention_ms) for retention_ms in (DAY_MS, 3 * DAY_MS, -1) for topic in topics]
     assert counts == [(0, False) if CONTROL else (30, True)] * 2 + [(0, False)] * 4, counts
     for flags in [], ["--rehearse"]:
-        text = run(BINARY, "restore", config, *flags)
+        text = run(BINARY, "restore", "--config", config, *flags)
         assert "deletes ALL records of brief as soon" in text and "retention.ms=604800000 at once deletes any records from before" in text, text
-    code, text = cli("restore", config, "--at", now_ms + DAY_MS)
+    code, text = cli("restore", "--config", config, "--at", now_ms + DAY_MS)
 finish(code != 0 and "in the future" in text, f"--at tomorrow: {text}")

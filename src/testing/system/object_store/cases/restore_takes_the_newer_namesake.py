@@ -27,7 +27,7 @@ with single("coreline.backup.interval.ms=60000", "coreline.strict.enable=true", 
         if not CONTROL:
             write(cluster, "orders", ["late"])
         cluster.command(1, "backup", "create")
-    command, flags = ["restore", cluster[1].config, "--as", "copy", "--execute"], ["--topic", "orders"]
+    command, flags = ["restore", "--config", cluster[1].config, "--as", "copy", "--execute"], ["--topic", "orders"]
     if not CONTROL:
         code, said = cli(*command, *flags, "--bootstrap-server", cluster.servers)
         advice = re.search(r"had reached 20 offsets.* To restore that one, (add|use) (.*)", said)

@@ -25,10 +25,10 @@ with single("coreline.backup.interval.ms=700") as c:
     n = len(data(c))
     m.unlink() if CONTROL else m.write_bytes(old)
     print(
-        *[line for line in cli("restore", c[1].config, "--execute", "--force", "--accept-loss")[1].splitlines() if re.match("LOST|Warn|error", line)], sep="\n"
+        *[line for line in cli("restore", "--config", c[1].config, "--execute", "--force", "--accept-loss")[1].splitlines() if re.match("LOST|Warn|error", line)], sep="\n"
     )
     up(c)
     time.sleep(4)
     got = c.readable("t")
-    print("objects", n, len(data(c)), "status", status(c)[0], cli("tier", "set-aside", c[1].config))
+    print("objects", n, len(data(c)), "status", status(c)[0], cli("tier", "set-aside", "--config", c[1].config))
 finish(got == 40, f"{got} of 40 records are readable")

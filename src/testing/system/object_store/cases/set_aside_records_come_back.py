@@ -19,7 +19,7 @@ from harness.cases.with_store import attach_store
 
 with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
     store, file = attach_store(cluster), cluster[1].config
-    tier = lambda *words: json.loads(run(BINARY, "tier", words[0], file, *words[1:], "--json"))
+    tier = lambda *words: json.loads(run(BINARY, "tier", words[0], "--config", file, *words[1:], "--json"))
     ends = lambda: {each["topic"]: each["tiered_end_offset"] for each in tier("status")["partitions"] if each["state"] == "tiered"}
 
     def start():
@@ -39,18 +39,18 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
     assert wait_for(lambda: ends() == {"history": 150, "later": 5}, 30)
     cluster.kill(1)
     shutil.rmtree(cluster[1].data)
-    run(BINARY, "restore", file, "--execute", "--force")
+    run(BINARY, "restore", "--config", file, "--execute", "--force")
     start()
     listed = sum(each["last_offset"] + 1 - each["first_offset"] for each in tier("set-aside")["set_aside"])
-    print(run(BINARY, "tier", "set-aside", file))
-    records = run(BINARY, "tier", "set-aside", file, "--topic", "history", "--records")
+    print(run(BINARY, "tier", "set-aside", "--config", file))
+    records = run(BINARY, "tier", "set-aside", "--config", file, "--topic", "history", "--records")
     subprocess.run([BINARY, "produce", "history", "--format", "json", "--bootstrap-server", cluster.address(1)], input=records, text=True, check=True)
     count = cluster.readable("history")
     time.sleep(3)
     is_kept = "later" in ends()
     [topic_id] = [each["topic_id"] for each in tier("status")["partitions"] if each["topic"] == "later"]
     tier("discard", "--topic-id", topic_id)
-    run(BINARY, "backup", "purge", file, "--all")
+    run(BINARY, "backup", "purge", "--config", file, "--all")
     is_discarded = wait_for(lambda: not list(store.glob(f"*/{topic_id}_0/*/*.data")), 20)
 finish(
     (listed, count) == (50, 150) and is_kept and is_discarded,

@@ -25,6 +25,6 @@ with single() as c:
         next(c.store.rglob("manifest")).unlink()
     assert c.produce("t", [0] * 50, 100) == 50
     time.sleep(12)
-    n, v, s = c.readable("t", 10), cli("tier", "verify", c[1].config), status(c)
+    n, v, s = c.readable("t", 10), cli("tier", "verify", "--config", c[1].config), status(c)
     print(v, s)
 finish(n >= 100 and v[0] == 0, f"{n} records readable of the 100 that were not deleted; verify {v[0]}; status {s[0]}")

@@ -24,7 +24,7 @@ with single("coreline.backup.interval.ms=60000") as cluster:
         return cluster.command(1, "backup", "create")["name"]
 
     def listed() -> dict[str, dict]:
-        backups = json.loads(run(BINARY, "backup", "list", cluster[1].config, "--json"))["backups"]
+        backups = json.loads(run(BINARY, "backup", "list", "--config", cluster[1].config, "--json"))["backups"]
         return {each["name"]: each for each in backups if each["state"] in ("kept", "complete")}
 
     def has_only_tiered_records() -> bool:

@@ -28,12 +28,12 @@ with single(*BACKUPS) as cluster:
     after_backups(cluster, 8)
     assert (values := read(cluster, "orders")) == ["later"], values
 
-    run(BINARY, "backup", "verify", config)
+    run(BINARY, "backup", "verify", "--config", config)
     into = ["--topic", "orders", "--as", "copy", "--bootstrap-server", cluster.address(1)]
     run(BINARY, "restore", "--config", config, *into, "--at", good, "--execute")
     found = [read(cluster, "copy")]
     restore(cluster, "--at", good)
     after_backups(cluster, 2)
     found.append(read(cluster, "orders"))
-    run(BINARY, "backup", "verify", config)
+    run(BINARY, "backup", "verify", "--config", config)
 finish(found == [VALUES, VALUES], f"the copy and the restored topic have {[len(one) for one in found]} of 20 records")

@@ -26,7 +26,7 @@ with single("coreline.backup.interval.ms=500", "coreline.backup.delete.delay.ms=
         now_ms = time.time() * 1000
 
         def newest() -> int:
-            return (json.loads(run(BINARY, "tier", "status", config, "--json"))["backup"] or {}).get("time_ms") or 0
+            return (json.loads(run(BINARY, "tier", "status", "--config", config, "--json"))["backup"] or {}).get("time_ms") or 0
 
         assert wait_for(lambda: newest() > now_ms, 60)
         return str(newest())
@@ -58,20 +58,20 @@ with single("coreline.backup.interval.ms=500", "coreline.backup.delete.delay.ms=
 
     cluster.kill(1)
     shutil.rmtree(cluster[1].data)
-    run(BINARY, "restore", config, "--execute", "--force", "--at", good)
+    run(BINARY, "restore", "--config", config, "--execute", "--force", "--at", good)
     assert up(cluster)
     for _ in range(4):
         after_next_backup()
     cluster.run("topic", "undelete", "trashed")
     assert cluster.readable("trashed", 8) == 20 and copies() == 2
 
-    run(BINARY, "backup", "purge", config, "--topic", "new")
+    run(BINARY, "backup", "purge", "--config", config, "--topic", "new")
     assert wait_for(lambda: copies() == 1, 60), "the topic that the cluster does not know has stayed"
-    [left] = json.loads(run(BINARY, "backup", "purge", config, "--before", after_next_backup(), "--json"))["remaining"]
+    [left] = json.loads(run(BINARY, "backup", "purge", "--config", config, "--before", after_next_backup(), "--json"))["remaining"]
     assert left["topic"] == "old" and left["set_aside"]
     if not CONTROL:
         run(BINARY, *left["command"].replace("server.properties", str(config)).split()[1:])
     is_erased = bool(wait_for(lambda: copies() == 0, 5 if CONTROL else 60))
     assert cluster.readable("old", 8) == 20
-    run(BINARY, "backup", "verify", config)
+    run(BINARY, "backup", "verify", "--config", config)
 finish(is_erased != CONTROL, f"the records that were set aside are erased: {is_erased}")

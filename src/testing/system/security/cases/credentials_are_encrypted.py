@@ -133,7 +133,7 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", *BACKUPS) a
             with_scram(restored)
             shutil.copytree(store, restored.home / "store")
             restored.configure({"coreline.remote.storage.url": f"file://{restored.home}/store", KEY: key})
-            plan = json.loads(run(BINARY, "restore", restored[1].config, "--execute", "--force", "--json"))
+            plan = json.loads(run(BINARY, "restore", "--config", restored[1].config, "--execute", "--force", "--json"))
             named = " ".join(plan["credentials_to_set_again"])
             assert [word in named for word in ('"first"', '"second"', "mirror m")] == [key is None] * 3, named
             restored.start(1)

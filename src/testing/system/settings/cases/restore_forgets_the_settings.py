@@ -23,11 +23,11 @@ common = ["coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.journ
 nodes = [Node(home, "production", *common, SECURITY, CARRIED)]
 try:
     nodes[0].start().run("topic", "create", "salaries")
-    until("the topic is in a backup", lambda: "salaries" in attempt(BINARY, "restore", nodes[0].config).stdout)
+    until("the topic is in a backup", lambda: "salaries" in attempt(BINARY, "restore", "--config", nodes[0].config).stdout)
     nodes[0].stop()
     for name, flags in ("rehearsal", ["--rehearse"]), ("restored", []):
         nodes.append(node := Node(home, name, *common, SECURITY if CONTROL else {}))
-        command = [BINARY, "restore", str(node.config), "--execute", "--force", *flags]
+        command = [BINARY, "restore", "--config", str(node.config), "--execute", "--force", *flags]
         _, terminal = os.openpty()
         on_terminal = subprocess.run([*command, "--dry-run"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=terminal, timeout=60).returncode
         is_warned = "would serve all records to every client" in run(*command)

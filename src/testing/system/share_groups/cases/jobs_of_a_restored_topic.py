@@ -25,7 +25,7 @@ with single(*BACKUPS) as cluster:
     if not CONTROL:
         worker = new_worker(cluster)
         until("the group has a member", lambda: not len(worker.poll(0.2)) and "Stable" in cluster.run("group", "list", "--json"))
-    cluster.run("restore", cluster[1].config, "--topic", "jobs", "--as", "jobs", "--execute")
+    cluster.run("restore", "--config", cluster[1].config, "--topic", "jobs", "--as", "jobs", "--execute")
     if CONTROL:
         worker = new_worker(cluster)
     offsets = work(worker, 5, seconds=60)
