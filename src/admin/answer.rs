@@ -7,7 +7,7 @@ use coreline_connection::Cause;
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
-use maud::Markup;
+use maud::Html;
 use serde::Serialize;
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -84,7 +84,7 @@ impl Answer {
     }
 
     /// Answers with a page.
-    pub fn html(status: StatusCode, page: Markup) -> Self {
+    pub fn html(status: StatusCode, page: Html) -> Self {
         Self::new(status, "text/html; charset=utf-8", page.into_string())
     }
 

@@ -69,6 +69,23 @@ fn api_of<Q: Request>() -> ApiKey {
     ApiKey::try_from(Q::KEY).unwrap_or(ApiKey::ApiVersions)
 }
 
+/// Returns the highest version that the client chooses by itself.
+fn highest_version<Q: Request>() -> i16 {
+    let highest = match ApiKey::try_from(Q::KEY) {
+        // The next versions name topics by id, and callers name them by name.
+        Ok(ApiKey::OffsetCommit | ApiKey::OffsetFetch) => 9,
+        Ok(ApiKey::TxnOffsetCommit) => 5,
+        // The next versions have fields or values that callers neither set nor read.
+        Ok(ApiKey::AddRaftVoter) => 0,
+        Ok(ApiKey::WriteTxnMarkers | ApiKey::ShareAcknowledge) => 1,
+        Ok(ApiKey::DeleteGroups) => 2,
+        Ok(ApiKey::ApiVersions | ApiKey::DescribeLogDirs) => 4,
+        Ok(ApiKey::ListOffsets) => 10,
+        _ => Q::VERSIONS.max,
+    };
+    highest.clamp(Q::VERSIONS.min, Q::VERSIONS.max)
+}
+
 impl Client {
     /// Connects to the first broker that answers, of a list such as `host1:9092,host2:9092`, and asks for the versions
     /// that it supports.
@@ -140,7 +157,7 @@ impl Client {
     /// `Version` if broker and client have no version in common.
     pub fn version_of<Q: Request>(&self) -> ClientResult<i16> {
         let theirs = self.versions.get(&Q::KEY).copied();
-        let ours = (Q::VERSIONS.min, Q::VERSIONS.max);
+        let ours = (Q::VERSIONS.min, highest_version::<Q>());
         let none = || ClientError::Version { address: self.address.clone(), api: api_of::<Q>(), theirs, ours };
         let (min, max) = theirs.ok_or_else(none)?;
         let version = max.min(ours.1);

@@ -556,8 +556,11 @@ fn only_the_start_of_a_node_needs_the_backends_of_a_real_machine() {
 #[test]
 fn pages_show_everything_as_text() {
     let sources = sources();
-    let unescaped = sources.iter().filter(|s| s.path.starts_with("src/admin/") && s.code().contains("PreEscaped"));
-    report(&unescaped.map(|s| format!("{}: PreEscaped would let a record add to a page", s.path)).collect::<Vec<_>>());
+    let unescaped =
+        sources.iter().filter(|s| s.path.starts_with("src/admin/") && s.code().contains("_already_escaped"));
+    report(
+        &unescaped.map(|s| format!("{}: unescaped HTML would let a record add to a page", s.path)).collect::<Vec<_>>(),
+    );
 }
 
 #[test]

@@ -14,7 +14,7 @@ use coreline_client::now_ms;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const SHOWN_MAX: usize = 200;
 const HOUR_MS: i64 = 3_600_000;
@@ -67,7 +67,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title: "Audit log".to_owned(), tab: Tab::Security, above: Some(Vec::new()), content, refresh: None })
 }
 
-fn results(found: &Found) -> Markup {
+fn results(found: &Found) -> Html {
     html! {
         @if let Some(at_ms) = found.stopped_at_ms {
             (notice(Mood::Doubtful, html! { "The search timed out at " (moment(at_ms)) ", so newer events are missing. Choose a shorter period, or use coreline audit." }))
@@ -80,7 +80,7 @@ fn results(found: &Found) -> Markup {
     }
 }
 
-fn cells(event: &Event) -> [Markup; 4] {
+fn cells(event: &Event) -> [Html; 4] {
     let mood = if event.is_failure { Mood::Bad } else { Mood::Doubtful };
     [
         html! { (moment(event.time_ms)) @if event.count > 1 { div.muted { (event.count) " times" } } },

@@ -10,7 +10,7 @@ use coreline_client::last_backup::{BackupState, LastBackup};
 use coreline_client::topic_use::active_brokers;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     })
 }
 
-fn describe(state: &BackupState, query: &Params) -> Markup {
+fn describe(state: &BackupState, query: &Params) -> Html {
     if !state.drives {
         return notice(Mood::Bad, "The state of the backups is unknown: the broker that takes them does not respond.");
     }

@@ -12,7 +12,7 @@ use coreline_client::in_words::counted;
 use coreline_formats::protocol::balance::{BrokerRow, DescribeBalanceResponse, Moves, Scope};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::{Duration, Instant};
 
 /// The modes of a broker in DescribeBalance.
@@ -59,7 +59,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title: "Balancing".to_owned(), tab: Tab::Balancing, above: None, content, refresh: Some(refresh) })
 }
 
-fn summary(state: &DescribeBalanceResponse) -> Markup {
+fn summary(state: &DescribeBalanceResponse) -> Html {
     html! {
         (notice(Mood::Plain, html! {
             @if state.is_running { "A balancing run is in progress. " }
@@ -74,11 +74,11 @@ fn summary(state: &DescribeBalanceResponse) -> Markup {
 }
 
 /// Says why replicas that have to move cannot.
-pub(super) fn obstacles(state: &DescribeBalanceResponse) -> Markup {
+pub(super) fn obstacles(state: &DescribeBalanceResponse) -> Html {
     html! { @for obstacle in state.obstacles.iter().take(ROWS) { (notice(Mood::Doubtful, obstacle)) } }
 }
 
-pub(super) fn moves(moves: &Moves) -> Markup {
+pub(super) fn moves(moves: &Moves) -> Html {
     let rows = moves.listed.iter().take(ROWS).map(move_in_words);
     let others = moves.count - rows.len() as i64;
     html! {
@@ -87,7 +87,7 @@ pub(super) fn moves(moves: &Moves) -> Markup {
     }
 }
 
-fn broker(row: &BrokerRow, offer: Offer<'_>) -> Markup {
+fn broker(row: &BrokerRow, offer: Offer<'_>) -> Html {
     let id = row.id.to_string();
     let actions = match row.mode.as_deref() {
         Some(DECOMMISSIONING) => vec![&CANCEL_DECOMMISSION],

@@ -19,7 +19,7 @@ use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, Rates
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, decompressed, instance_name, otlp};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);
@@ -151,7 +151,7 @@ fn last_push(client: &PushingClient) -> String {
 }
 
 /// Returns one row for each broker.
-fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Markup; 5]>, String> {
+fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Html; 5]>, String> {
     let mut nodes = brokers(&work.access, &[])?;
     nodes.retain(|broker| !broker.is_fenced);
     let is_same = |id: &str, principal: &str, address: &str| {

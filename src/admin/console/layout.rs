@@ -2,7 +2,7 @@
 
 use super::assets::{SCRIPT, STYLE};
 use super::{PATH, Page, Tab};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 /// The icon of the browser's window: three bars.
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Cpath fill='%230f8b8d' \
@@ -66,7 +66,7 @@ pub(super) struct Viewer<'a> {
 }
 
 /// Returns a whole page.
-pub(super) fn whole(page: &Page, viewer: &Viewer<'_>) -> Markup {
+pub(super) fn whole(page: &Page, viewer: &Viewer<'_>) -> Html {
     let seconds = page.refresh.map(|refresh| refresh.as_secs_f64());
     html! {
         (DOCTYPE)
@@ -119,7 +119,7 @@ pub(super) fn whole(page: &Page, viewer: &Viewer<'_>) -> Markup {
 }
 
 /// Links to the pages above one, from the first page of its part on.
-fn trail(tab: Tab, above: &[(String, String)]) -> Markup {
+fn trail(tab: Tab, above: &[(String, String)]) -> Html {
     let (label, path) = tab.label_and_path();
     html! {
         p.trail {

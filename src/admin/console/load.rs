@@ -15,7 +15,7 @@ use coreline_client::each_node::brokers;
 use coreline_client::traffic::{Label, Order, Row, Traffic, View};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 /// The time between the two samples of a page, and between two pages.
@@ -68,7 +68,7 @@ fn chosen<T: Copy>(query: &Params, parameter: &str, choices: &[(&str, T)]) -> Re
     })
 }
 
-fn section(view: View, rows: &[Row], is_alone: bool, query: &Params) -> Markup {
+fn section(view: View, rows: &[Row], is_alone: bool, query: &Params) -> Html {
     let ((name, heading), shown) = (view.name(), rows.len().min(if is_alone { ROWS } else { FEW }));
     html! {
         section {
@@ -99,7 +99,7 @@ fn section(view: View, rows: &[Row], is_alone: bool, query: &Params) -> Markup {
     }
 }
 
-fn linked(key: &str, label: &Label, query: &Params) -> Markup {
+fn linked(key: &str, label: &Label, query: &Params) -> Html {
     let text = label.to_string();
     match key {
         "topic" => html! { a href=(address(&["console", "topics", &text], &[])) { (text) } },

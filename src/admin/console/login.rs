@@ -9,7 +9,7 @@ use crate::request::{Asked, Head, Params};
 use coreline_security::Secret;
 use hyper::header::SET_COOKIE;
 use hyper::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The parameter of the login page after the end of a session that began at the identity provider.
 const LOGGED_OUT: &str = "out";
@@ -94,11 +94,11 @@ async fn log_out_at_provider(app: &App, head: &Head) -> Answer {
     }
 }
 
-fn failure(refusal: &Refusal) -> Markup {
+fn failure(refusal: &Refusal) -> Html {
     notice(Mood::Bad, format!("Login failed: {}.", refusal.why))
 }
 
-fn page(app: &App, user: &str, next: &str, status: StatusCode, note: Markup) -> Answer {
+fn page(app: &App, user: &str, next: &str, status: StatusCode, note: Html) -> Answer {
     let query = Params::default().with("next", next).to_query();
     let provider = app.logins.single_sign_on_page().map(|page| format!("{page}/start{query}"));
     let has_provider = provider.is_some();

@@ -11,7 +11,7 @@ use coreline_connection::Client;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title: "Mirrors".to_owned(), tab: Tab::Topics, above, content, refresh: Some(REFRESH) })
 }
 
-fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Markup {
+fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Html {
     mirror.topics.sort_by_cached_key(|topic| Reverse((topic.note.is_some(), topic.lag())));
     let throttle =
         if mirror.throttle > 0 { format!("{}/s", bytes(mirror.throttle.unsigned_abs())) } else { "none".to_owned() };
@@ -54,7 +54,7 @@ fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Markup {
     }
 }
 
-fn cells(topic: &TopicRow) -> [Markup; 5] {
+fn cells(topic: &TopicRow) -> [Html; 5] {
     let (records, ms) = topic.lag();
     let mood = match topic.state.as_str() {
         _ if topic.note.is_some() => Mood::Bad,

@@ -49,7 +49,7 @@ use super::app::App;
 use super::request::Asked;
 use hyper::{Method, StatusCode};
 use layout::Viewer;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ pub struct Page {
     /// The pages between the first one of this part and this one: their names and addresses. `None` for the first one itself.
     pub above: Option<Vec<(String, String)>>,
     /// Everything below the heading.
-    pub content: Markup,
+    pub content: Html,
     /// After which time the content may be another one; `None` for a page that stays as it is. Pages whose content is
     /// costly have a longer time.
     pub refresh: Option<Duration>,

@@ -21,7 +21,7 @@
 use crate::history::Timeline;
 use crate::request::Params;
 use jiff::Timestamp;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::ops::Range;
 use std::time::Duration;
@@ -60,17 +60,17 @@ impl Mood {
 }
 
 /// A word or two that stand out, such as a state.
-pub fn badge(mood: Mood, text: impl Render) -> Markup {
+pub fn badge(mood: Mood, text: impl ToHtml) -> Html {
     html! { span.badge.(mood.class()) { (text) } }
 }
 
 /// A sentence for the user, above everything else.
-pub fn notice(mood: Mood, text: impl Render) -> Markup {
+pub fn notice(mood: Mood, text: impl ToHtml) -> Html {
     html! { p.notice.(mood.class()) { (text) } }
 }
 
 /// Names with their values.
-pub fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
+pub fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
     html! {
         dl.facts {
             @for (name, value) in facts {
@@ -81,7 +81,7 @@ pub fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
 }
 
 /// A table whose columns are all aligned left.
-pub(super) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [impl Render; N]>) -> Markup {
+pub(super) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [impl ToHtml; N]>) -> Html {
     html! {
         div.scroll {
             table {
@@ -106,7 +106,7 @@ pub fn number(number: i64) -> String {
 }
 
 /// Shows a time that is given in milliseconds since the epoch.
-pub fn moment(ms: i64) -> Markup {
+pub fn moment(ms: i64) -> Html {
     match Timestamp::from_millisecond(ms) {
         Ok(moment) => {
             let text = moment.strftime("%Y-%m-%d %H:%M:%S%.3f UTC").to_string();
@@ -127,7 +127,7 @@ pub fn age(duration: Duration) -> String {
 }
 
 /// Shows a part of a whole, from 0 to 1, as a bar and in percent.
-pub fn meter(part: f64) -> Markup {
+pub fn meter(part: f64) -> Html {
     let percent = format!("{:.0} %", part * 100.0);
     html! {
         meter min="0" max="1" low="0.7" high="0.9" optimum="0" value=(format!("{part:.3}")) {}
@@ -151,13 +151,13 @@ pub fn period<K: Ord>(timeline: &Timeline<K>) -> String {
 }
 
 /// Draws values over time, the oldest on the left. `label` says what they are, for those who cannot see them.
-pub fn chart(values: &[Option<f64>], label: &str) -> Markup {
+pub fn chart(values: &[Option<f64>], label: &str) -> Html {
     let most = values.iter().flatten().fold(f64::MIN_POSITIVE, |most, value| most.max(*value));
     chart_up_to(most, values, label)
 }
 
 /// Draws values like [`chart`], with `most` at the top.
-pub fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Markup {
+pub fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Html {
     // A single value is a line, too.
     let twice = [values.first().copied().flatten(); 2];
     let values = if values.len() == 1 { &twice[..] } else { values };
@@ -193,7 +193,7 @@ pub fn address(path: &[&str], parameters: &[(&str, &str)]) -> String {
 }
 
 /// A box of the class `cards`: what it is about, the answer, and more about that.
-pub fn card(about: &str, answer: impl Render, more: impl Render) -> Markup {
+pub fn card(about: &str, answer: impl ToHtml, more: impl ToHtml) -> Html {
     html! {
         div.card {
             h2 { (about) }
@@ -205,7 +205,7 @@ pub fn card(about: &str, answer: impl Render, more: impl Render) -> Markup {
 
 /// The heading of a column by which a list can be sorted: a link that sets the parameter `sort`. The first column in the list's
 /// own order has the name "".
-pub fn sorts(query: &Params, column: &str, heading: &str) -> Markup {
+pub fn sorts(query: &Params, column: &str, heading: &str) -> Html {
     let is_chosen = query.get("sort").unwrap_or_default() == column;
     html! {
         @if is_chosen { (heading) " ↓" } @else {
@@ -222,7 +222,7 @@ pub fn listed(query: &Params) -> String {
 }
 
 /// A field that filters the list below it by the parameter `q`. The other parameters stay, but for the page.
-pub fn filter(query: &Params, hint: &str) -> Markup {
+pub fn filter(query: &Params, hint: &str) -> Html {
     html! {
         form.filter method="get" {
             @for (name, value) in query.pairs().iter().filter(|(name, _)| !["q", "page"].contains(&name.as_str())) {
@@ -241,7 +241,7 @@ pub fn rows_of_page(query: &Params, total: usize) -> Range<usize> {
 }
 
 /// Says which rows are shown, with links to those before and after them.
-pub fn pager(query: &Params, shown: &Range<usize>, total: usize) -> Markup {
+pub fn pager(query: &Params, shown: &Range<usize>, total: usize) -> Html {
     let page = shown.start / ROWS + 1;
     let link = |page: usize, text: &str| html! { a href=(query.with("page", page).to_query()) { (text) } };
     html! {

@@ -9,7 +9,7 @@ use crate::request::Asked;
 use coreline_client::production::{Checklist, Finding, NOT_CHECKED, Point};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::sync::Arc;
 
 pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal> {
@@ -27,7 +27,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
     Ok(Page { title: "Production checklist".to_owned(), tab: Tab::Overview, above: Some(Vec::new()), content, refresh })
 }
 
-fn describe(checklist: &Checklist) -> Markup {
+fn describe(checklist: &Checklist) -> Html {
     let (passed, failed): (Vec<&Point>, Vec<&Point>) =
         checklist.points.iter().partition(|point| point.findings.is_empty());
     let mood = if failed.is_empty() { Mood::Good } else { Mood::Doubtful };

@@ -13,7 +13,7 @@ use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const OF_TOPIC: i8 = 1;
 /// The source of values that nobody has set.
@@ -86,7 +86,7 @@ const fn source(number: i8) -> &'static str {
 }
 
 /// Lists the settings that are set, and folds up the others. `edit` returns the link that changes one.
-pub(super) fn by_source(settings: &[Setting], edit: &dyn Fn(&Setting) -> Markup) -> Markup {
+pub(super) fn by_source(settings: &[Setting], edit: &dyn Fn(&Setting) -> Html) -> Html {
     let (defaults, set): (Vec<_>, Vec<_>) = settings.iter().partition(|setting| setting.source == DEFAULT);
     html! {
         @if set.is_empty() { p.muted { "All settings have their default values." } } @else { (table(&set, edit)) }
@@ -94,7 +94,7 @@ pub(super) fn by_source(settings: &[Setting], edit: &dyn Fn(&Setting) -> Markup)
     }
 }
 
-fn table(settings: &[&Setting], edit: &dyn Fn(&Setting) -> Markup) -> Markup {
+fn table(settings: &[&Setting], edit: &dyn Fn(&Setting) -> Html) -> Html {
     html! {
         div.scroll {
             table {

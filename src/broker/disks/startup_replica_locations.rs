@@ -38,7 +38,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const REFUSED: &str = "journal/refused";
 
 /// For each partition of the node, the disks that have a directory with its name.
-type Listing = IdMap<SmallVec<[u16; 4]>>;
+type Listing = IdMap<SmallVec<u16, 4>>;
 
 struct Locator<'a, R> {
     rt: &'a R,

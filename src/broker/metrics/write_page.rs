@@ -129,7 +129,7 @@ fn put_cluster(page: &mut Page, node: &NodeReport) {
 fn put_shard(page: &mut Page, report: &mut ShardReport) {
     let shard = report.shard.to_string();
     for sample in std::mem::take(&mut report.samples).into_inner() {
-        let mut labels: SmallVec<[(&str, &str); 3]> = SmallVec::new();
+        let mut labels: SmallVec<(&str, &str), 3> = SmallVec::new();
         labels.push(("shard", &shard));
         labels.extend(sample.labels.iter().map(|(name, value)| (*name, *value)));
         page.put(sample.family, &labels, &sample.value);

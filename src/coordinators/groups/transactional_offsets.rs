@@ -249,7 +249,7 @@ pub(super) fn commit(
 
 fn validate(groups: &Groups, request: &codec::TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     let (member, instance) = (&request.member_id, request.group_instance_id.as_deref());
-    let generation = request.generation_id;
+    let generation = request.generation_id_or_member_epoch;
     match groups.get(request.group_id.as_str()).map(|slot| &slot.group) {
         Some(Group::Classic(group)) => group.validate_offset_commit(member, instance, generation, true),
         Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),

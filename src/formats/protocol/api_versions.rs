@@ -458,51 +458,16 @@ mod tests {
     #[test]
     fn names_and_headers_match_those_of_the_codec() {
         assert!(APIS.is_sorted_by_key(|api| api.key as i16));
-        let mut unknown = Vec::new();
         for api in APIS.iter().filter(|api| api.key.is_kafkas()) {
-            let Ok(codec) = CodecKey::try_from(api.key as i16) else {
-                unknown.push(api.key);
-                continue;
-            };
+            let codec = CodecKey::try_from(api.key as i16).expect("the codec has all APIs of Kafka");
             assert_eq!(format!("{codec:?}"), api.key.name());
             assert_eq!(codec.valid_versions().min, api.min, "{}", api.key.name());
+            assert!(codec.valid_versions().max >= api.max, "{}", api.key.name());
             for version in api.min..=api.max {
                 assert_eq!(codec.request_header_version(version), if api.flexible(version) { 2 } else { 1 });
                 let flexible = i16::from(api.flexible_response_header(version));
                 assert_eq!(codec.response_header_version(version), flexible, "{} {version}", api.key.name());
             }
         }
-        assert_eq!(
-            unknown,
-            [
-                ApiKey::StreamsGroupHeartbeat,
-                ApiKey::StreamsGroupDescribe,
-                ApiKey::StreamsGroupTopologyDescriptionUpdate,
-                ApiKey::UnregisterController
-            ]
-        );
-    }
-
-    /// The codec crate lacks the newest versions of these APIs: see `codec::layout`, `newest_versions` and `share`.
-    #[test]
-    fn versions_beyond_the_codec_are_known() {
-        let kafkas = APIS.iter().filter(|api| api.key.is_kafkas());
-        let beyond = kafkas
-            .filter(|api| CodecKey::try_from(api.key as i16).is_ok_and(|codec| codec.valid_versions().max < api.max));
-        let expected = [
-            ApiKey::ListOffsets,
-            ApiKey::ApiVersions,
-            ApiKey::WriteTxnMarkers,
-            ApiKey::TxnOffsetCommit,
-            ApiKey::DescribeLogDirs,
-            ApiKey::DeleteGroups,
-            ApiKey::ShareFetch,
-            ApiKey::ShareAcknowledge,
-            ApiKey::AddRaftVoter,
-            ApiKey::WriteShareGroupState,
-            ApiKey::ReadShareGroupStateSummary,
-            ApiKey::DescribeShareGroupOffsets,
-        ];
-        assert_eq!(beyond.map(|api| api.key).collect::<Vec<_>>(), expected);
     }
 }

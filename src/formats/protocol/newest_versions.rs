@@ -74,7 +74,7 @@ pub fn parse_txn_offset_commit(
         .with_group_id(GroupId(text(r.string(true, "group_id")?)))
         .with_producer_id(r.i64("producer_id")?.into())
         .with_producer_epoch(r.i16("producer_epoch")?)
-        .with_generation_id(r.i32("generation_id")?)
+        .with_generation_id_or_member_epoch(r.i32("generation_id")?)
         .with_member_id(text(r.string(true, "member_id")?))
         .with_group_instance_id(r.nullable_string(true, "group_instance_id")?.map(text));
     let topics = r.structs("topics", |r| {
@@ -220,7 +220,7 @@ mod tests {
                 TxnOffsetCommitRequestPartition::default().with_partition_index(*index).with_committed_offset(*offset)
             };
             let topic = TxnOffsetCommitRequestTopic::default().with_partitions(offsets.iter().map(partition).collect());
-            let asked = TxnOffsetCommitRequest::default().with_member_id(text(&member)).with_producer_epoch(3).with_generation_id(4);
+            let asked = TxnOffsetCommitRequest::default().with_member_id(text(&member)).with_producer_epoch(3).with_generation_id_or_member_epoch(4);
             let mut named = asked.clone().with_topics(vec![topic.clone()]);
             named.topics[0].name = text("FIFTEEN-LETTERS").into();
             let mut body = BytesMut::new();

@@ -123,7 +123,7 @@ pub struct Sample {
     /// The family that the sample belongs to.
     pub family: Family,
     /// Names and values of labels, without that of the shard.
-    pub labels: SmallVec<[(&'static str, &'static str); 2]>,
+    pub labels: SmallVec<(&'static str, &'static str), 2>,
     /// The value.
     pub value: Value,
 }
@@ -135,7 +135,7 @@ pub struct Samples(Vec<Sample>);
 impl Samples {
     /// Adds a sample.
     pub fn put(&mut self, family: Family, labels: &[(&'static str, &'static str)], value: Value) {
-        self.0.push(Sample { family, labels: SmallVec::from_slice(labels), value });
+        self.0.push(Sample { family, labels: SmallVec::from(labels), value });
     }
 
     /// Adds an integer without labels.

@@ -21,7 +21,7 @@ pub(crate) fn is_due(done: usize, left: usize) -> bool {
 /// Prefetches the first of these partitions. Each pass follows the pointers that the one before has asked for.
 #[inline(never)]
 pub(crate) fn first_of<'a>(partitions: impl Iterator<Item = &'a Partition>) {
-    let partitions: SmallVec<[&Partition; AT_ONCE]> = partitions.take(AT_ONCE).collect();
+    let partitions: SmallVec<&Partition, AT_ONCE> = partitions.take(AT_ONCE).collect();
     partitions.iter().for_each(|partition| prefetch::<Partition>(*partition));
     let passes: [fn(&mut Log); 3] = [|log| prefetch::<Log>(log), |log| log.prefetch_parts(), |log| log.prefetch_ends()];
     for pass in passes {

@@ -9,7 +9,7 @@ use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::counted;
 use coreline_formats::protocol::balance::{Action as Task, BrokerRow, DescribeBalanceResponse, Scope};
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 /// How long rates are measured for a plan, as the balancer itself does.
@@ -113,7 +113,7 @@ async fn dry_run_on_broker(
     }
 }
 
-fn plan(input: &Input, task: Task, broker: i32, effect: Markup, command: Command) -> Plan {
+fn plan(input: &Input, task: Task, broker: i32, effect: Html, command: Command) -> Plan {
     let apply = input.work(move |work| Balancer::connect(&work.access)?.alter(task, broker, false));
     Plan::leading_to(address(&["console", "balancing"], &[]), effect, command, apply)
 }

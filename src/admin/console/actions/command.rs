@@ -1,6 +1,6 @@
 //! The command that is equivalent to an action, quoted for bash. No I/O.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::fmt::{self, Display, Write as _};
 
 /// See the [module](self). Its [`Display`] leaves out the standard input, which may hold a record: that is for the log.
@@ -50,7 +50,7 @@ impl Command {
     }
 
     /// Returns the section of a preview that shows the command.
-    pub(in crate::console) fn section(&self) -> Markup {
+    pub(in crate::console) fn section(&self) -> Html {
         html! {
             h2 { "Equivalent command" }
             pre #command .wrap { (self.with_input()) }

@@ -4,7 +4,7 @@ use super::{Action, Plan, SCOPE, setting_fields};
 use crate::console::page_elements::{Mood, notice};
 use crate::console::settings::Setting;
 use crate::request::Params;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// How a value is entered.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub(super) fn has_inputs(action: &Action) -> bool {
 }
 
 /// `current` has the settings of the topic that the action changes.
-pub(super) fn fields(action: &Action, values: &Params, current: &[Setting]) -> Markup {
+pub(super) fn fields(action: &Action, values: &Params, current: &[Setting]) -> Html {
     html! {
         form.stacked method="post" action=(action.address(&[])) {
             @for Field(name, label, control) in action.fields {
@@ -57,7 +57,7 @@ pub(super) fn fields(action: &Action, values: &Params, current: &[Setting]) -> M
 }
 
 /// Shows what an action will do. Its button sends exactly the values of this preview.
-pub(super) fn preview(action: &Action, values: &Params, plan: &Plan) -> Markup {
+pub(super) fn preview(action: &Action, values: &Params, plan: &Plan) -> Html {
     html! {
         h2 { "What will happen" }
         (plan.effect)

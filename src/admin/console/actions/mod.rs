@@ -48,7 +48,7 @@ use coreline_security::Resource;
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -245,7 +245,7 @@ pub(super) enum Outcome {
 
 /// An action that is ready to be applied.
 pub(super) struct Plan {
-    effect: Markup,
+    effect: Html,
     command: Command,
     loss: Option<Loss>,
     /// What the action applies to, if that can change between the preview and the confirmation.
@@ -256,7 +256,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Creates a plan. `apply` is dropped without having been polled unless the user confirms it.
     pub(super) fn new(
-        effect: Markup,
+        effect: Html,
         command: Command,
         apply: impl Future<Output = Result<Outcome, Refusal>> + 'static,
     ) -> Self {
@@ -266,7 +266,7 @@ impl Plan {
     /// Creates a plan that leads to the page at `then`.
     pub(super) fn leading_to<T>(
         then: String,
-        effect: Markup,
+        effect: Html,
         command: Command,
         apply: impl Future<Output = Result<T, Refusal>> + 'static,
     ) -> Self {
@@ -302,12 +302,12 @@ impl<'a> Offer<'a> {
     }
 
     /// Returns a link to an action; nothing if the user could not perform it.
-    pub(super) fn link(self, action: &Action, parameters: &[(&str, &str)]) -> Markup {
+    pub(super) fn link(self, action: &Action, parameters: &[(&str, &str)]) -> Html {
         self.link_as(action.title, action, parameters)
     }
 
     /// Does the same with another text.
-    pub(super) fn link_as(self, text: &str, action: &Action, parameters: &[(&str, &str)]) -> Markup {
+    pub(super) fn link_as(self, text: &str, action: &Action, parameters: &[(&str, &str)]) -> Html {
         let values = parameters.iter().fold(Params::default(), |all, (name, value)| all.with(name, value));
         let is_offered = self.0.is_some_and(|user| action.needs.missing(user, &values).is_none());
         let is_destructive = DESTRUCTIVE.iter().any(|known| known.name == action.name);
@@ -369,7 +369,7 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
     if let Some((operation, resource)) = action.needs.missing(&asked.user, &values) {
         asked.user.check(operation, resource)?;
     }
-    let show = |refusal: Option<&Refusal>, content: Markup| {
+    let show = |refusal: Option<&Refusal>, content: Html| {
         let content = html! { @if let Some(refusal) = refusal { (notice(Mood::Bad, &refusal.why)) } (content) };
         let page =
             Page { title: action.title.to_owned(), tab: action.tab, above: Some(Vec::new()), content, refresh: None };

@@ -11,7 +11,7 @@ use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse
 use coreline_client::in_words::{counted, parse_date_time};
 use coreline_formats::protocol::share::redrive::Position;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ async fn redrive(input: Input) -> Result<Plan, Refusal> {
         .bound_to(scope))
 }
 
-fn effect(found: &Redrive, group: &str) -> Markup {
+fn effect(found: &Redrive, group: &str) -> Html {
     let (ready, earlier) =
         (found.count(|status| *status == Status::Ready), found.count(|status| *status == Status::Earlier));
     let is_skipped = |status: &Status| matches!(status, Status::Gone(_) | Status::Left(_));
@@ -141,7 +141,7 @@ fn effect(found: &Redrive, group: &str) -> Markup {
     }
 }
 
-fn letters(found: &Redrive, heading: &str, select: impl Fn(&Status) -> bool) -> Markup {
+fn letters(found: &Redrive, heading: &str, select: impl Fn(&Status) -> bool) -> Html {
     let row = |(source, letter, status): (&Source, &DeadLetter, &Status)| {
         let why = match status {
             Status::Gone(why) => why,

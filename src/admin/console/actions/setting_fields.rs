@@ -11,7 +11,7 @@ use crate::answer::Refusal;
 use crate::console::settings::Setting;
 use crate::request::Params;
 use coreline_config::{Definition, Kind, Rule, TOPIC_KEYS};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 type Units = &'static [(&'static str, i64)];
 
@@ -81,7 +81,7 @@ pub(super) fn entered(form: &Params) -> impl Iterator<Item = &(String, String)> 
 }
 
 /// Shows the fields. `current` is empty for a new topic.
-pub(super) fn fields(form: &Params, current: &[Setting]) -> Markup {
+pub(super) fn fields(form: &Params, current: &[Setting]) -> Html {
     let now = |key: &Definition| current.iter().find(|setting| setting.name == key.name);
     let is_shown = |key: &&Definition| {
         let is_usual = COMMON.contains(&key.name) || now(key).is_some_and(Setting::is_of_topic);
@@ -96,7 +96,7 @@ pub(super) fn fields(form: &Params, current: &[Setting]) -> Markup {
     }
 }
 
-fn field(key: &Definition, form: &Params, now: Option<&Setting>) -> Markup {
+fn field(key: &Definition, form: &Params, now: Option<&Setting>) -> Html {
     let (name, unit_name, units) = (format!("set.{}", key.name), format!("unit.{}", key.name), units_of(key.name));
     let (value, before) = (form.get(&name).unwrap_or_default(), now.and_then(|now| now.value.as_deref()));
     let usual =

@@ -15,7 +15,7 @@ use coreline_client::lateness::{Lag, known_age, of_all_groups, total, trend_in_w
 use coreline_client::topic_use::active_brokers;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -73,7 +73,7 @@ fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Trouble> {
     Ok(Found { groups, rows, total, failures })
 }
 
-fn list(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str) -> bool) -> Markup {
+fn list(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str) -> bool) -> Html {
     html! {
         @for why in &found.failures { (notice(Mood::Doubtful, format!("Lags may be missing: {why}"))) }
         (filter(query, "Filter by name"))

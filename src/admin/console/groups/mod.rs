@@ -21,7 +21,7 @@ use coreline_client::groups::Listed;
 use coreline_client::lateness::{Lag, in_words, total};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ fn or_dash(value: Option<i64>) -> String {
 }
 
 /// Says how late a group is in all its topics.
-fn lateness(lags: &[Lag]) -> Markup {
+fn lateness(lags: &[Lag]) -> Html {
     html! { @if lags.is_empty() { (or_dash(None)) } @else { (in_words(&total(lags))) } }
 }
 

@@ -16,7 +16,7 @@ use coreline_client::groups::{self, Description, Groups, Member, TopicPartition,
 use coreline_client::lateness::{Lag, in_words, known_age, retention_warnings};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -96,7 +96,7 @@ fn ask(work: &Work, name: &str) -> Result<Option<(Found, Shared)>, Trouble> {
     Ok(Some((Found { group, lines, lags }, Shared::new())))
 }
 
-fn describe(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str) -> bool) -> Markup {
+fn describe(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str) -> bool) -> Html {
     let Description { group, kind, state, assignor, members, coordinator, .. } = &found.group;
     let mut lines: Vec<&Line> = found.lines.iter().collect();
     if query.get("sort") == Some("lag") {
@@ -138,7 +138,7 @@ fn topics_by_lag(
     group: &str,
     history: &History,
     is_seen: impl Fn(&str) -> bool,
-) -> Markup {
+) -> Html {
     let mut sorted: Vec<(&str, i64)> = topics.iter().map(|(topic, lag)| (*topic, *lag)).collect();
     sorted.sort_by_key(|(_, lag)| Reverse(*lag));
     html! {
@@ -160,7 +160,7 @@ fn topics_by_lag(
     }
 }
 
-fn partitions(lines: &[&Line], query: &Params) -> Markup {
+fn partitions(lines: &[&Line], query: &Params) -> Html {
     let shown = rows_of_page(query, lines.len());
     let page = lines.get(shown.clone()).unwrap_or_default();
     html! {
@@ -192,7 +192,7 @@ fn partitions(lines: &[&Line], query: &Params) -> Markup {
     }
 }
 
-fn idle_members(members: &[Member]) -> Markup {
+fn idle_members(members: &[Member]) -> Html {
     let idle: Vec<&Member> = members.iter().filter(|m| m.assignment.values().all(Vec::is_empty)).collect();
     html! {
         @if !idle.is_empty() {

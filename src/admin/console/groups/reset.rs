@@ -16,7 +16,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 
 /// Partitions that are reset at a time.
@@ -109,7 +109,7 @@ fn topic_ids(image: &ClusterImage, user: &User, offsets: &Offsets) -> String {
     names.into_iter().map(id).collect::<Vec<_>>().join(",")
 }
 
-fn show(found: &Preview, group: &str, ids: &str, query: &Params) -> Markup {
+fn show(found: &Preview, group: &str, ids: &str, query: &Params) -> Html {
     html! {
         @if !found.members.is_empty() { (members_to_stop(&found.members)) }
         (form(group, query))
@@ -133,7 +133,7 @@ fn command(group: &str, offsets: &Offsets) -> Command {
     Command::new("coreline group reset").argument(group).flag("from-file", "/dev/stdin").switch("execute").input(lines)
 }
 
-fn members_to_stop(members: &[Member]) -> Markup {
+fn members_to_stop(members: &[Member]) -> Html {
     html! {
         (notice(Mood::Doubtful, "The group has active members. Stop them first, or they will overwrite the new offsets."))
         ul {
@@ -143,7 +143,7 @@ fn members_to_stop(members: &[Member]) -> Markup {
     }
 }
 
-fn form(group: &str, query: &Params) -> Markup {
+fn form(group: &str, query: &Params) -> Html {
     let value = |name: &str| query.get(name).unwrap_or_default().to_owned();
     html! {
         form method="get" {
@@ -168,7 +168,7 @@ fn form(group: &str, query: &Params) -> Markup {
     }
 }
 
-fn changes(plan: &Plan, committed: &Offsets, query: &Params) -> Markup {
+fn changes(plan: &Plan, committed: &Offsets, query: &Params) -> Html {
     let all: Vec<_> = plan.offsets.iter().map(|(partition, new)| (partition, committed.get(partition), *new)).collect();
     let shown = rows_of_page(query, all.len());
     let page = all.get(shown.clone()).unwrap_or_default();

@@ -6,7 +6,7 @@ use crate::request::Params;
 use coreline_client::groups::share::{Progress, age_in_words, total_lag};
 use coreline_client::groups::{Description, TopicPartition};
 use coreline_client::lateness::Lag;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 /// The members that are named.
@@ -17,7 +17,7 @@ pub(super) fn describe(
     partitions: &BTreeMap<TopicPartition, Progress>,
     lags: &[Lag],
     query: &Params,
-) -> Markup {
+) -> Html {
     let Description { state, members, coordinator, .. } = group;
     let shown = rows_of_page(query, partitions.len());
     let readers = |(topic, index): &TopicPartition| {

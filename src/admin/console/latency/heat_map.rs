@@ -5,7 +5,7 @@ use crate::console::page_elements::{pager, rows_of_page, time};
 use crate::history::Timeline;
 use crate::request::Params;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 pub(super) const MINUTE_MS: i64 = 60_000;
@@ -63,7 +63,7 @@ pub(super) fn clock(ms: i64) -> String {
 }
 
 /// Draws the cores of a broker, or of all of them.
-pub(super) fn draw(timeline: &Timeline<(i32, i32)>, broker: Option<i32>, query: &Params) -> Markup {
+pub(super) fn draw(timeline: &Timeline<(i32, i32)>, broker: Option<i32>, query: &Params) -> Html {
     let (first_ms, rows) = rows(timeline, broker);
     let (shown, columns) = (rows_of_page(query, rows.len()), rows.values().next().map_or(0, Vec::len));
     let step = columns.div_ceil(LABELLED).clamp(1, LABELLED);
@@ -92,7 +92,7 @@ pub(super) fn draw(timeline: &Timeline<(i32, i32)>, broker: Option<i32>, query: 
 
 /// Shows the minutes of a core. The cells are no stops of the keyboard, because they are thousands: the list below the map leads
 /// to the same requests.
-fn row(place: Place, values: &Minutes, minute: impl Fn(usize) -> i64) -> Markup {
+fn row(place: Place, values: &Minutes, minute: impl Fn(usize) -> i64) -> Html {
     let Place { broker, core } = place;
     let core_in_query = core.map_or_else(String::new, |core| format!("&core={core}"));
     html! {
@@ -112,7 +112,7 @@ fn row(place: Place, values: &Minutes, minute: impl Fn(usize) -> i64) -> Markup 
 }
 
 /// Says from which time on requests have each colour.
-fn legend() -> Markup {
+fn legend() -> Html {
     html! {
         ul.legend {
             li { span {} "no data" }

@@ -23,7 +23,7 @@ use coreline_formats::protocol::describe_latency::LatencyRow;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cmp::Reverse;
 
 /// The slowest requests of the hour that the page lists.
@@ -69,7 +69,7 @@ fn stage(query: &Params) -> Result<Option<Stage>, Refusal> {
     found.map(Some).ok_or_else(|| Refusal::wrong(expected()))
 }
 
-fn over_time(latencies: &Latencies, node: Option<i32>, stage: Option<Stage>, query: &Params) -> Markup {
+fn over_time(latencies: &Latencies, node: Option<i32>, stage: Option<Stage>, query: &Params) -> Html {
     let by_p99 = query.get("show") == Some("p99");
     let (whole, other) = if by_p99 { (&latencies.p99, "") } else { (&latencies.longest, "p99") };
     let timeline = stage.and_then(|stage| latencies.stages.get(&stage)).unwrap_or(whole);
@@ -98,7 +98,7 @@ fn over_time(latencies: &Latencies, node: Option<i32>, stage: Option<Stage>, que
     }
 }
 
-fn slowest(slow: &[&SlowRequest]) -> Markup {
+fn slowest(slow: &[&SlowRequest]) -> Html {
     html! {
         div.scroll {
             table {
@@ -124,7 +124,7 @@ fn slowest(slow: &[&SlowRequest]) -> Markup {
     }
 }
 
-fn table(rows: &[LatencyRow], node: Option<i32>, query: &Params) -> Markup {
+fn table(rows: &[LatencyRow], node: Option<i32>, query: &Params) -> Html {
     html! {
         p.muted {
             "Requests to " @if let Some(node) = node { "broker " (node) } @else { "this node" }

@@ -4,11 +4,11 @@ use crate::console::page_elements::{Mood, notice, number, time};
 use coreline_client::in_words::bytes;
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_pacing::fair_share::objective::State;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 /// Renders a section for the brokers that have an objective: all of them, or only `node`.
-pub(super) fn section(brokers: &BTreeMap<i32, DescribeObjectiveResponse>, node: Option<i32>) -> Markup {
+pub(super) fn section(brokers: &BTreeMap<i32, DescribeObjectiveResponse>, node: Option<i32>) -> Html {
     let shown = brokers.iter().filter(|(id, found)| found.objective_nanos > 0 && node.is_none_or(|node| node == **id));
     let shown: Vec<_> = shown.collect();
     html! {
@@ -25,7 +25,7 @@ fn per_second(count: i64) -> String {
     format!("{}/s", bytes(count.unsigned_abs()))
 }
 
-fn verdict(broker: i32, found: &DescribeObjectiveResponse) -> Markup {
+fn verdict(broker: i32, found: &DescribeObjectiveResponse) -> Html {
     let objective = format!("its objective of {} for the p99 of light producers", time(found.objective_nanos));
     let (mood, mut text) = if found.state == State::Unreachable.number() as i8 {
         let advice = "Throttling does not help, so it is off. The stages below show what is slow";
@@ -45,7 +45,7 @@ fn verdict(broker: i32, found: &DescribeObjectiveResponse) -> Markup {
     notice(mood, &text)
 }
 
-fn throttled(found: &DescribeObjectiveResponse) -> Markup {
+fn throttled(found: &DescribeObjectiveResponse) -> Html {
     html! {
         @if !found.throttled.is_empty() {
             div.scroll {

@@ -5,7 +5,7 @@ use crate::console::page_elements::{Mood, facts, moment, notice, time};
 use crate::history::latencies::{Latencies, SlowRequest};
 use coreline_client::slow_requests::{Bar, busy, reasons, stage_name, title, total, waterfall};
 use coreline_monitoring::latency::Stage;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cmp::Reverse;
 
 /// A measurement is about the seconds before it, so what ended shortly before a minute may be in its cell.
@@ -19,7 +19,7 @@ const SHOWN_MAX: usize = 50;
 
 /// Shows the slow requests of the minute that `at_ms` is in; only those of a broker, or of one of its cores, if these are
 /// given.
-pub(super) fn of_minute(latencies: &Latencies, (broker, core): (Option<i32>, Option<i32>), at_ms: i64) -> Markup {
+pub(super) fn of_minute(latencies: &Latencies, (broker, core): (Option<i32>, Option<i32>), at_ms: i64) -> Html {
     let from = at_ms - at_ms.rem_euclid(MINUTE_MS);
     let is_there = |slow: &&SlowRequest| {
         broker.is_none_or(|broker| broker == slow.broker)
@@ -44,7 +44,7 @@ pub(super) fn of_minute(latencies: &Latencies, (broker, core): (Option<i32>, Opt
     }
 }
 
-fn one(slow: &SlowRequest) -> Markup {
+fn one(slow: &SlowRequest) -> Html {
     let SlowRequest { broker, ended_ms, request } = slow;
     html! {
         section {
@@ -74,7 +74,7 @@ fn one(slow: &SlowRequest) -> Markup {
 }
 
 /// Explains the stages.
-pub(super) fn meanings() -> Markup {
+pub(super) fn meanings() -> Html {
     html! {
         details #stages {
             summary { "What the stages mean" }

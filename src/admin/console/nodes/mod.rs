@@ -15,7 +15,7 @@ use coreline_cluster::controller::{ClusterImage, Registration};
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl<'a> Nodes<'a> {
 }
 
 impl Node<'_> {
-    fn roles(&self) -> Markup {
+    fn roles(&self) -> Html {
         let votes = self.quorum.is_some_and(|quorum| quorum.voters.iter().any(|voter| voter.id == self.id));
         let leads = self.quorum.and_then(Quorum::leading).is_some_and(|leader| leader.id == self.id);
         let controller = if leads { "active controller" } else { "controller" };
@@ -100,7 +100,7 @@ impl Node<'_> {
         html! { (roles.into_iter().flatten().collect::<Vec<_>>().join(", ")) }
     }
 
-    fn state(&self) -> Markup {
+    fn state(&self) -> Html {
         let problem = self.told.and_then(|told| told.problem.as_deref());
         html! {
             @match (self.registered, problem) {
@@ -113,7 +113,7 @@ impl Node<'_> {
     }
 
     /// Says how far the node has followed the metadata.
-    fn metadata(&self) -> Markup {
+    fn metadata(&self) -> Html {
         let found = self.quorum.and_then(|quorum| {
             let replica = quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == self.id)?;
             let mood = if quorum.is_silent(replica) { Mood::Bad } else { Mood::Plain };
@@ -128,7 +128,7 @@ impl Node<'_> {
         }
     }
 
-    fn free_disk(&self) -> Markup {
+    fn free_disk(&self) -> Html {
         let free = self.told.iter().flat_map(|told| &told.directories).filter_map(|directory| directory.bytes);
         html! {
             @match free.min_by_key(|(free, _)| *free) {
@@ -141,7 +141,7 @@ impl Node<'_> {
         }
     }
 
-    fn version(&self) -> Markup {
+    fn version(&self) -> Html {
         html! {
             @match self.told.and_then(|told| told.version.as_ref()) {
                 Some(version) => (version),
@@ -150,16 +150,16 @@ impl Node<'_> {
         }
     }
 
-    fn age(&self) -> Markup {
+    fn age(&self) -> Html {
         html! { @match self.uptime { Some(uptime) => (age(uptime)), None => (nothing()), } }
     }
 }
 
-fn nothing() -> Markup {
+fn nothing() -> Html {
     html! { span.muted { "–" } }
 }
 
-fn list(nodes: &Nodes<'_>, asked: &Asked) -> Markup {
+fn list(nodes: &Nodes<'_>, asked: &Asked) -> Html {
     let ids: Vec<i32> = nodes.ids().into_iter().collect();
     let shown = rows_of_page(asked.query(), ids.len());
     html! {
@@ -182,7 +182,7 @@ fn list(nodes: &Nodes<'_>, asked: &Asked) -> Markup {
     }
 }
 
-fn row(node: &Node<'_>) -> Markup {
+fn row(node: &Node<'_>) -> Html {
     let sum = |of: fn(&CoreRates) -> i64| node.cores.iter().map(of).sum::<i64>();
     let rack = node.registered.and_then(|broker| broker.rack.as_deref());
     html! {
@@ -205,7 +205,7 @@ fn row(node: &Node<'_>) -> Markup {
 }
 
 /// Shows the load of each core as a coloured cell.
-fn strip(cores: &[CoreRates]) -> Markup {
+fn strip(cores: &[CoreRates]) -> Html {
     let width = 10 * cores.len();
     html! {
         svg.strip width=(width) height="16" viewBox={ "0 0 " (width) " 16" } role="img" aria-label="core utilization" {

@@ -12,10 +12,10 @@ use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::sync::Arc;
 
-pub(super) fn content(nodes: &Nodes<'_>, asked: &Asked, rest: &[&str]) -> Result<Markup, Refusal> {
+pub(super) fn content(nodes: &Nodes<'_>, asked: &Asked, rest: &[&str]) -> Result<Html, Refusal> {
     let [id] = rest else { return Err(Refusal::not_found(rest.join("/"))) };
     let known = id.parse().ok().filter(|id| nodes.ids().contains(id));
     let node = nodes.node(known.ok_or_else(|| Refusal::not_found(format!("node {id}")))?);
@@ -38,7 +38,7 @@ pub(super) fn content(nodes: &Nodes<'_>, asked: &Asked, rest: &[&str]) -> Result
     })
 }
 
-fn about(node: &Node<'_>) -> Markup {
+fn about(node: &Node<'_>) -> Html {
     let mut known = vec![("State", node.state()), ("Roles", node.roles()), ("Metadata", node.metadata())];
     if let Some(broker) = node.registered {
         known.push(("Address", html! { span.mono { (broker.host) ":" (broker.port) } }));
@@ -61,7 +61,7 @@ fn about(node: &Node<'_>) -> Markup {
     }
 }
 
-fn cores(node: &Node<'_>, history: &History, query: &Params) -> Markup {
+fn cores(node: &Node<'_>, history: &History, query: &Params) -> Html {
     let rate = |bytes_in_a_second: f64| bytes(bytes_in_a_second as u64);
     html! {
         @if node.cores.is_empty() { p.muted { "No data yet: utilization is available a few seconds after startup." } } @else {
@@ -92,7 +92,7 @@ fn cores(node: &Node<'_>, history: &History, query: &Params) -> Markup {
     }
 }
 
-fn load(core: &CoreRates, last_hour: &[Option<f64>]) -> Markup {
+fn load(core: &CoreRates, last_hour: &[Option<f64>]) -> Html {
     html! {
         @if let Some(busy) = core.busy {
             td { (meter(busy)) }
@@ -131,7 +131,7 @@ fn replicas<'a>(image: &'a ClusterImage, broker: BrokerId, core: Option<u16>, wa
     found
 }
 
-fn partitions(image: &ClusterImage, node: i32, core: Option<u16>, asked: &Asked) -> Markup {
+fn partitions(image: &ClusterImage, node: i32, core: Option<u16>, asked: &Asked) -> Html {
     let (broker, query) = (BrokerId(node), asked.query());
     let mut found = replicas(image, broker, core, query.get("q").unwrap_or_default());
     found.retain(|replica| asked.user.may(Operation::Describe, Resource::Topic(&replica.topic.name)));

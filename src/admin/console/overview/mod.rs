@@ -19,7 +19,7 @@ use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use findings::{Finding, findings, remarks};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -79,7 +79,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
 }
 
 /// Says whether everything works, and otherwise what is wrong. `history` is there for who may see the nodes.
-fn health(answered: Option<&Answered>, history: Option<&History>) -> Markup {
+fn health(answered: Option<&Answered>, history: Option<&History>) -> Html {
     let status = match answered {
         None => return notice(Mood::Plain, "Querying the brokers …"),
         Some(Err(refusal)) => return notice(Mood::Bad, format!("The state of the cluster is unknown: {refusal}")),
@@ -111,7 +111,7 @@ fn overworked_cores(history: &History) -> impl Iterator<Item = Finding> {
 }
 
 /// Counts what the metadata tell, which are always there.
-fn availability(image: &ClusterImage, asked: &Asked) -> Markup {
+fn availability(image: &ClusterImage, asked: &Asked) -> Html {
     let seen = image.visible_topics().filter(|topic| asked.user.may(Operation::Describe, Resource::Topic(&topic.name)));
     let (mut topics, mut partitions, mut troubles) = (0, 0, Troubles::default());
     for topic in seen {
@@ -131,7 +131,7 @@ fn availability(image: &ClusterImage, asked: &Asked) -> Markup {
     }
 }
 
-fn fullest_disk(status: &Status) -> Markup {
+fn fullest_disk(status: &Status) -> Html {
     let disks = status.brokers.iter().flat_map(|broker| {
         broker.directories.iter().filter_map(|directory| {
             let (free, total) = directory.bytes?;
@@ -147,7 +147,7 @@ fn fullest_disk(status: &Status) -> Markup {
 }
 
 /// Shows the throughput and the latency of the whole cluster.
-fn traffic(history: &History) -> Markup {
+fn traffic(history: &History) -> Html {
     let per_second =
         |rate: f64| if history.cores.is_empty() { "–".to_owned() } else { format!("{}/s", bytes(rate as u64)) };
     let (records, produced) =
@@ -176,7 +176,7 @@ fn lagging<'a>(behind: &'a [LaggingGroup], history: &History) -> Vec<&'a Lagging
     behind.iter().filter(is_lagging).collect()
 }
 
-fn busiest_cores(history: &History) -> Markup {
+fn busiest_cores(history: &History) -> Html {
     let all = history.cores.iter().flat_map(|(broker, cores)| cores.iter().map(move |core| (*broker, core)));
     let mut cores: Vec<(i32, &CoreRates)> = all.collect();
     let work = |core: &CoreRates| core.busy.unwrap_or(0.0);
@@ -197,7 +197,7 @@ fn busiest_cores(history: &History) -> Markup {
     }
 }
 
-fn core_row(history: &History, broker: i32, core: &CoreRates) -> Markup {
+fn core_row(history: &History, broker: i32, core: &CoreRates) -> Html {
     let (node, number_of_core) = (broker.to_string(), core.totals.core);
     html! {
         tr {
@@ -209,7 +209,7 @@ fn core_row(history: &History, broker: i32, core: &CoreRates) -> Markup {
     }
 }
 
-fn busiest_topics(history: &History, image: &ClusterImage, asked: &Asked) -> Markup {
+fn busiest_topics(history: &History, image: &ClusterImage, asked: &Asked) -> Html {
     let is_internal = |name: &str| is_registry_topic(name) || image.topic(name).is_some_and(|topic| topic.internal);
     let seen = |topic: &str| !is_internal(topic) && asked.user.may(Operation::Describe, Resource::Topic(topic));
     let mut busiest: Vec<_> = history.intake.latest().filter(|(topic, rate)| *rate > 0.0 && seen(topic)).collect();
@@ -236,7 +236,7 @@ fn busiest_topics(history: &History, image: &ClusterImage, asked: &Asked) -> Mar
     }
 }
 
-fn lagging_groups(lagging: &[&LaggingGroup]) -> Markup {
+fn lagging_groups(lagging: &[&LaggingGroup]) -> Html {
     html! {
         @if !lagging.is_empty() {
             section {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coreline_registry::rest::RestMethod;
 use coreline_registry::schema::SchemaType;
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -52,7 +52,7 @@ fn body(kind: &str, text: &str, references: &str) -> Result<Bytes, Refusal> {
     Ok(Bytes::from(format!(r#"{{"references":{references},"schema":{text},"schemaType":{kind}}}"#)))
 }
 
-fn result(answer: Result<Value, Refusal>) -> Markup {
+fn result(answer: Result<Value, Refusal>) -> Html {
     let answer = match answer {
         Ok(answer) => answer,
         Err(refusal) => return notice(Mood::Bad, &refusal.why),
@@ -71,7 +71,7 @@ fn result(answer: Result<Value, Refusal>) -> Markup {
 }
 
 /// A form for the next version of a subject.
-pub(super) fn form(subject: &str, kind: &str, text: &str, references: &str) -> Markup {
+pub(super) fn form(subject: &str, kind: &str, text: &str, references: &str) -> Html {
     html! {
         h2 { "Check compatibility" }
         form method="post" action="/console/schemas/check" {

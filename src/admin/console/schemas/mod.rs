@@ -22,7 +22,7 @@ use bytes::Bytes;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::schema::SchemaType;
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ async fn list(app: &App, asked: &Asked) -> Page {
     Page { title: "Schemas".to_owned(), tab: Tab::Schemas, above: None, content, refresh: Some(REFRESH) }
 }
 
-async fn subjects_of_page(app: &App, asked: &Asked, subjects: &Value) -> Markup {
+async fn subjects_of_page(app: &App, asked: &Asked, subjects: &Value) -> Html {
     let wanted = asked.query().get("q").unwrap_or_default();
     let names = subjects.as_array().into_iter().flatten().filter_map(Value::as_str);
     let names: Vec<&str> = names.filter(|name| name.contains(wanted)).collect();

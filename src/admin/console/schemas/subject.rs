@@ -14,7 +14,7 @@ use coreline_client::in_words::counted;
 use coreline_registry::formats::text_of_descriptor;
 use coreline_registry::schema::SchemaType;
 use coreline_registry::wire::topic_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 /// Longer texts are cut.
@@ -72,7 +72,7 @@ fn link_to(subject: &str, version: &str) -> String {
     address(&["console", "schemas", "subject"], &[("subject", subject), ("version", version)])
 }
 
-fn about(subject: &str, versions: &[i64], shown: &Value, level: &str) -> Markup {
+fn about(subject: &str, versions: &[i64], shown: &Value, level: &str) -> Html {
     let references = shown["references"].as_array().map_or(&[][..], Vec::as_slice);
     let links = html! {
         @for version in versions.iter().rev().take(LINKS_MAX) {
@@ -107,7 +107,7 @@ fn about(subject: &str, versions: &[i64], shown: &Value, level: &str) -> Markup 
     }
 }
 
-fn text(shown: &Value) -> Markup {
+fn text(shown: &Value) -> Html {
     let text = text_of(shown);
     html! {
         h2 { "Version " (number_in(shown, "version")) }
@@ -121,7 +121,7 @@ fn text(shown: &Value) -> Markup {
     }
 }
 
-fn changes(before: &Value, shown: &Value) -> Markup {
+fn changes(before: &Value, shown: &Value) -> Html {
     let (old, new) = (text_of(before), text_of(shown));
     let lines = near_differences(&lines(&old, &new));
     html! {

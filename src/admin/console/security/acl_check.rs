@@ -10,9 +10,9 @@ use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
 use coreline_security::acl_matching::{Client, Verdict, address};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::{Acls, Groups};
-use maud::{Markup, html};
+use maud::{Html, html};
 
-pub(super) fn content(acls: &Acls, rules: Option<&AuthorizerRules>, query: &Params) -> Markup {
+pub(super) fn content(acls: &Acls, rules: Option<&AuthorizerRules>, query: &Params) -> Html {
     let Some(rules) = rules else { return notice(Mood::Plain, NO_AUTHORIZER) };
     let value = |name: &str| query.get(name).unwrap_or_default();
     let choice = |name: &str, all: Vec<&str>| html! { select name=(name) { @for one in all { option selected[one == value(name)] { (one) } } } };
@@ -37,7 +37,7 @@ pub(super) fn content(acls: &Acls, rules: Option<&AuthorizerRules>, query: &Para
     }
 }
 
-fn verdict(acls: &Acls, rules: &AuthorizerRules, query: &Params) -> Result<Markup, Refusal> {
+fn verdict(acls: &Acls, rules: &AuthorizerRules, query: &Params) -> Result<Html, Refusal> {
     let (principal, operation, kind, name) = read_access(query)?;
     let parse =
         |host: &str| address(host.trim()).ok_or_else(|| Refusal::wrong(format!("host={host}: expected an IP address")));

@@ -5,7 +5,7 @@ use crate::console::actions::acls::{ADD, PARAMETERS, REMOVE};
 use crate::console::page_elements::{Mood, filter, notice, pager, rows_of_page};
 use crate::request::Params;
 use coreline_security::{Acl, Acls};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(in crate::console) const HEADINGS: [&str; 7] =
     ["Principal", "Permission", "Operation", "Resource type", "Pattern type", "Resource name", "Host"];
@@ -18,7 +18,7 @@ pub(in crate::console) fn cells(acl: &Acl) -> [String; 7] {
     [acl.principal.to_string(), permission, operation, resource, pattern, acl.name.clone(), acl.host.clone()]
 }
 
-pub(super) fn list(acls: &Acls, has_authorizer: bool, query: &Params, offer: Offer<'_>) -> Markup {
+pub(super) fn list(acls: &Acls, has_authorizer: bool, query: &Params, offer: Offer<'_>) -> Html {
     if !has_authorizer {
         return notice(Mood::Plain, NO_AUTHORIZER);
     }

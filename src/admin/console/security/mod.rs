@@ -21,7 +21,7 @@ use crate::request::{Asked, Params};
 use coreline_cluster::controller::security::SecurityImage;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Mechanism, Resource};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page
     Ok(Page { title: (*title).to_owned(), tab: Tab::Security, above: None, content, refresh })
 }
 
-fn role_list(security: &SecurityImage, query: &Params) -> Markup {
+fn role_list(security: &SecurityImage, query: &Params) -> Html {
     let (roles, wanted) = (security.acls.roles(), query.get("q").unwrap_or_default());
     let mut found: Vec<_> =
         roles.memberships().filter(|(role, user)| role.contains(wanted) || user.contains(wanted)).collect();
@@ -82,7 +82,7 @@ fn role_list(security: &SecurityImage, query: &Params) -> Markup {
     }
 }
 
-fn user_list(security: &SecurityImage, query: &Params, offer: Offer<'_>) -> Markup {
+fn user_list(security: &SecurityImage, query: &Params, offer: Offer<'_>) -> Html {
     let mut found = BTreeMap::<&str, Vec<&str>>::new();
     for (user, hash) in security.scram.keys().filter(|(user, _)| user.contains(query.get("q").unwrap_or_default())) {
         found.entry(user).or_default().push(Mechanism::Scram(*hash).name());

@@ -5,7 +5,7 @@ use crate::console::actions::quotas::{DELETE, PARTS, SET};
 use crate::console::page_elements::{bytes, filter, pager, rows_of_page, table};
 use crate::request::Params;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, Quotas};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Stands for each user, client id or address that has no quota of its own, as in Kafka.
 pub(in crate::console) const DEFAULT: &str = "<default>";
@@ -26,7 +26,7 @@ fn names(entity: &QuotaEntity) -> [&str; 3] {
     })
 }
 
-pub(super) fn list(quotas: &Quotas, query: &Params, offer: Offer<'_>) -> Markup {
+pub(super) fn list(quotas: &Quotas, query: &Params, offer: Offer<'_>) -> Html {
     let all =
         quotas.iter().flat_map(|(entity, limits)| limits.iter().map(|(key, limit)| (names(entity), *key, limit.get())));
     let found: Vec<_> =

@@ -18,7 +18,7 @@ use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -129,7 +129,7 @@ pub(super) async fn page(app: &App, asked: &Asked, image: Arc<ClusterImage>) -> 
     Ok(Page { title: "Topics".to_owned(), tab: Tab::Topics, above: None, content, refresh })
 }
 
-fn list(work: &Work, config: &BrokerConfig, image: &ClusterImage, asked: &Asked, mut figures: Figures) -> Markup {
+fn list(work: &Work, config: &BrokerConfig, image: &ClusterImage, asked: &Asked, mut figures: Figures) -> Html {
     let (query, user, order) = (asked.query(), &asked.user, asked.query().get("sort").unwrap_or_default());
     let mut found = select(image, query, |topic| user.may(Operation::Describe, Resource::Topic(topic)));
     let (shown, is_by_volume) = (rows_of_page(query, found.len()), ["size", "records"].contains(&order));
@@ -169,7 +169,7 @@ fn select<'a>(image: &'a ClusterImage, query: &Params, is_seen: impl Fn(&str) ->
         .collect()
 }
 
-fn row(image: &ClusterImage, topic: &TopicImage, figures: &Figures) -> Markup {
+fn row(image: &ClusterImage, topic: &TopicImage, figures: &Figures) -> Html {
     let troubles = Troubles::of(image, topic);
     let text = |column| match (column, figures.of(topic, column)) {
         (_, None) => "–".to_owned(),
@@ -187,7 +187,7 @@ fn row(image: &ClusterImage, topic: &TopicImage, figures: &Figures) -> Markup {
 }
 
 /// Says what is wrong with the partitions of a topic; nothing if they are well.
-pub(super) fn state(troubles: Troubles) -> Markup {
+pub(super) fn state(troubles: Troubles) -> Html {
     html! {
         @if troubles.offline > 0 { (badge(Mood::Bad, format!("{} offline", troubles.offline))) " " }
         @if troubles.under_replicated > 0 {

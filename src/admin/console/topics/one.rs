@@ -21,7 +21,7 @@ use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -102,7 +102,7 @@ fn local_title(topic: &TopicImage) -> &'static str {
     if is_enabled(&topic.configs) { "Local size" } else { "Size" }
 }
 
-fn overview(image: &ClusterImage, topic: &TopicImage, history: &History, used: &Use) -> Markup {
+fn overview(image: &ClusterImage, topic: &TopicImage, history: &History, used: &Use) -> Html {
     let (intake, troubles) = (history.intake.line(&*topic.name), Troubles::of(image, topic));
     let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
     let now = intake.last().copied().flatten().map(|rate| bytes(rate as u64));
@@ -119,7 +119,7 @@ fn overview(image: &ClusterImage, topic: &TopicImage, history: &History, used: &
     facts(known)
 }
 
-fn partitions(image: &ClusterImage, topic: &TopicImage, shown: &Range<usize>, details: &Details) -> Markup {
+fn partitions(image: &ClusterImage, topic: &TopicImage, shown: &Range<usize>, details: &Details) -> Html {
     html! {
         div.scroll {
             table {
@@ -141,7 +141,7 @@ fn row(
     topic: &TopicImage,
     (index, partition): (usize, &PartitionImage),
     details: &Details,
-) -> Markup {
+) -> Html {
     let index = i32::try_from(index).unwrap_or(i32::MAX);
     let records = address(&["console", "topics", &topic.name, "records"], &[("partition", &index.to_string())]);
     html! {
@@ -174,7 +174,7 @@ fn row(
 }
 
 /// Names a broker with a replica, and the core that owns it there.
-fn place(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId) -> Markup {
+fn place(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId) -> Html {
     let page = address(&["console", "nodes", &broker.to_string()], &[]);
     html! { a href=(page) { "broker " (broker.0) } ", core " (partition.core_on(broker, image.shards_of(broker))) }
 }

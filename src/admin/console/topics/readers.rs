@@ -8,12 +8,12 @@ use crate::request::Asked;
 use coreline_client::lateness::{Lag, in_words, of_all_groups};
 use coreline_client::topic_use::{Use, active_brokers, role};
 use coreline_cluster::controller::TopicImage;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The groups that the page of a topic names. The others have a page of their own.
 const GROUPS_MAX: usize = 10;
 
-fn groups(lags: &[Lag]) -> Markup {
+fn groups(lags: &[Lag]) -> Html {
     let row = |lag: &Lag| {
         let link = html! { a href=(address(&["console", "groups", "one"], &[("group", &lag.group)])) { (lag.group) } };
         [link, html! { (number(lag.records)) }, html! { (in_words(lag)) }]
@@ -22,7 +22,7 @@ fn groups(lags: &[Lag]) -> Markup {
 }
 
 /// Returns the sections about the groups and the clients of a topic.
-pub(super) fn sections(used: &Use) -> Markup {
+pub(super) fn sections(used: &Use) -> Html {
     html! {
         h2 { "Groups" }
         @if used.groups.is_empty() { p.muted { "No group that you may describe reads it." } } @else {

@@ -12,7 +12,7 @@ use coreline_cluster::controller::TopicImage;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Headers on one page.
 const HEADERS_MAX: usize = 1000;
@@ -105,7 +105,7 @@ pub(super) async fn page(
     Ok(Page { title, tab: Tab::Topics, above: Some(above), content, refresh: None })
 }
 
-fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Markup {
+fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Html {
     let (partition, from) = (partition.to_string(), format!("offset:{offset}"));
     let after = address(&["console", "topics", topic, "records"], &[("partition", &partition), ("from", &from)]);
     let size = |content: &Content| bytes(content.size as u64);

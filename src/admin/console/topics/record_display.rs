@@ -14,7 +14,7 @@ use super::super::page_elements::{Mood, badge, bytes as in_bytes};
 use crate::registry::Decoded;
 use coreline_formats::log::batch::Record;
 use coreline_registry::wire::{ambiguous_integer, id_headers, identify, with_prefix};
-use maud::{Markup, html};
+use maud::{Html, html};
 use regex::Regex;
 use serde::de::IgnoredAny;
 use std::fmt::Write as _;
@@ -156,7 +156,7 @@ impl Content {
     }
 
     /// Shows it.
-    pub(super) fn to_markup(&self, is_short: bool) -> Markup {
+    pub(super) fn to_markup(&self, is_short: bool) -> Html {
         let is_long =
             self.text.lines().nth(SHORT_LINES).is_some() || self.form == Form::Text && self.text.len() > SHORT_BYTES;
         html! {
@@ -177,7 +177,7 @@ impl Content {
 }
 
 /// Shows JSON with a colour for each kind of token.
-fn coloured(json: &str) -> Markup {
+fn coloured(json: &str) -> Html {
     let class = |token: &str| match token.as_bytes() {
         [b'"', .., b':'] => "json-name",
         [b'"', ..] => "json-string",
@@ -193,7 +193,7 @@ fn coloured(json: &str) -> Markup {
 }
 
 /// Shows a text with the code point of each [invisible](INVISIBLE) character in its place.
-fn visible(text: &str) -> Markup {
+fn visible(text: &str) -> Html {
     let invisible = INVISIBLE.find_iter(text).filter_map(|found| found.as_str().chars().next());
     html! {
         @for (part, after) in INVISIBLE.split(text).zip(invisible.map(Some).chain([None])) {

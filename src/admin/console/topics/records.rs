@@ -17,7 +17,7 @@ use coreline_connection::OffsetSpec;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -182,7 +182,7 @@ fn chosen(topic: &TopicImage, query: &Params) -> Result<Vec<i32>, Refusal> {
     }
 }
 
-fn form(query: &Params) -> Markup {
+fn form(query: &Params) -> Html {
     let (kind, value) = start_of(query);
     let starts = [("latest", "newest"), ("earliest", "oldest"), ("offset", "offset"), ("time", "time (UTC)")];
     let field = |name: &str| query.get(name).unwrap_or_default().to_owned();
@@ -205,7 +205,7 @@ fn form(query: &Params) -> Markup {
     }
 }
 
-fn table(topic: &str, records: &[Found<Row>]) -> Markup {
+fn table(topic: &str, records: &[Found<Row>]) -> Html {
     let page = |found: &Found<Row>| {
         let (partition, offset) = (found.partition.to_string(), found.offset.to_string());
         address(&["console", "topics", topic, "records", &partition, &offset], &[])
@@ -234,7 +234,7 @@ fn table(topic: &str, records: &[Found<Row>]) -> Markup {
 }
 
 /// Shows the timestamp of a record. Very old clients send none.
-pub(super) fn timestamp(ms: i64) -> Markup {
+pub(super) fn timestamp(ms: i64) -> Html {
     if ms < 0 {
         html! { span.muted { "none" } }
     } else {
@@ -243,7 +243,7 @@ pub(super) fn timestamp(ms: i64) -> Markup {
 }
 
 /// Says how far the search has come, and leads to the next page.
-fn end(query: &Params, found: &Listed, wanted: &Wanted) -> Markup {
+fn end(query: &Params, found: &Listed, wanted: &Wanted) -> Html {
     let more = match wanted.start.order() {
         Order::NewestFirst => "older records",
         Order::OldestFirst => "newer records",

@@ -14,7 +14,7 @@ use coreline_client::transactions::{Abort, Description, Transactions};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// What to end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ fn connect(work: &Work) -> Result<Transactions, String> {
     Transactions::connect(&work.access.servers, &work.access.options)
 }
 
-fn of_id(found: &Description) -> Markup {
+fn of_id(found: &Description) -> Html {
     html! {
         (facts([
             ("Transactional id", html! { (found.id) }),
@@ -86,7 +86,7 @@ fn of_id(found: &Description) -> Markup {
     }
 }
 
-fn in_partition(found: &Abort, held: Option<i64>, offset: i64) -> Markup {
+fn in_partition(found: &Abort, held: Option<i64>, offset: i64) -> Html {
     let (topic, index) = &found.partition;
     html! {
         (facts([
@@ -121,7 +121,7 @@ fn command(which: &Which) -> Command {
     }
 }
 
-fn button(fields: &[(&str, &str)]) -> Markup {
+fn button(fields: &[(&str, &str)]) -> Html {
     html! {
         form.stacked method="post" action="/console/transactions/end" {
             @for (name, value) in fields { input type="hidden" name=(name) value=(value); }

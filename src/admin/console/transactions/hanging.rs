@@ -16,7 +16,7 @@ use coreline_client::{Trouble, now_ms};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 /// Partitions that are asked before the search looks whether it may go on.
@@ -90,7 +90,7 @@ fn search(work: &Work, topics: Vec<Vec<TopicPartition>>, minutes: i64) -> Result
     Ok(found)
 }
 
-fn form(query: &Params, minutes: i64) -> Markup {
+fn form(query: &Params, minutes: i64) -> Html {
     html! {
         p {
             "A transaction is hanging if it is open in a partition but unknown to its coordinator. It will never \
@@ -109,7 +109,7 @@ fn form(query: &Params, minutes: i64) -> Markup {
     }
 }
 
-fn show(found: &Found, query: &Params, may_abort: bool) -> Markup {
+fn show(found: &Found, query: &Params, may_abort: bool) -> Html {
     html! {
         @if found.open.is_empty() {
             (notice(if found.next.is_none() { Mood::Good } else { Mood::Plain }, "No hanging transactions found."))

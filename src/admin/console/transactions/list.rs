@@ -8,7 +8,7 @@ use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::transactions::{Description, Filter, Listed, Transactions};
 use coreline_client::{Trouble, now_ms};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Open transactions whose age is looked up, to sort them by it. Of more, the others follow without an age.
 const DESCRIBED_MAX: usize = 2000;
@@ -42,7 +42,7 @@ fn ask(work: &Work, wanted: &str) -> Result<Vec<Shown>, Trouble> {
     Ok(found)
 }
 
-fn list(found: &[Shown], query: &Params, now_ms: i64) -> Markup {
+fn list(found: &[Shown], query: &Params, now_ms: i64) -> Html {
     let shown = rows_of_page(query, found.len());
     let page = found.get(shown.clone()).unwrap_or_default();
     html! {
@@ -58,7 +58,7 @@ fn list(found: &[Shown], query: &Params, now_ms: i64) -> Markup {
     }
 }
 
-fn row(one: &Listed, described: Option<&Description>, now_ms: i64) -> Markup {
+fn row(one: &Listed, described: Option<&Description>, now_ms: i64) -> Html {
     let started = described.filter(|described| is_open(&described.state));
     let started = started.and_then(|described| Some((described.started_ms?, described.timeout_ms)));
     let age_ms = started.map(|(started_ms, _)| now_ms.saturating_sub(started_ms));

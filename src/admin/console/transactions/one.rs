@@ -12,7 +12,7 @@ use coreline_client::transactions::{Description, Transactions};
 use coreline_client::{Trouble, now_ms};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 type Found = (Description, BTreeMap<TopicPartition, i64>);
@@ -41,7 +41,7 @@ fn describe(
     query: &Params,
     now_ms: i64,
     may_abort: bool,
-) -> Markup {
+) -> Html {
     let started_ms = found.started_ms.filter(|_| is_open(&found.state));
     let age_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
     let mood = age_ms.map_or(Mood::Plain, |age_ms| mood_of(age_ms, found.timeout_ms));
@@ -64,7 +64,7 @@ fn describe(
     }
 }
 
-fn partitions(found: &Description, held: &BTreeMap<TopicPartition, i64>, query: &Params) -> Markup {
+fn partitions(found: &Description, held: &BTreeMap<TopicPartition, i64>, query: &Params) -> Html {
     let shown = rows_of_page(query, found.partitions.len());
     html! {
         h2 { "Partitions" }

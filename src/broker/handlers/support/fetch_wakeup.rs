@@ -54,7 +54,7 @@ pub(in crate::handlers) struct Watches {
     here: ShardId,
     next_id: Cell<u64>,
     /// Holds exactly the partitions of the watches in `watched`. Most have one watch, which then takes no allocation.
-    by_partition: RefCell<IdMap<SmallVec<[Watching; 1]>>>,
+    by_partition: RefCell<IdMap<SmallVec<Watching, 1>>>,
     watched: RefCell<BTreeMap<Key, Vec<PartitionId>>>,
     /// Ordered, so that a stop ends the waits in the same order each time: simulations must be reproducible.
     waiting: RefCell<BTreeMap<u64, Rc<Waiter>>>,
@@ -246,7 +246,7 @@ impl Watches {
     }
 
     fn moved(&self, id: PartitionId, ends: &EndOffsets) {
-        let mut due = SmallVec::<[Key; 1]>::new();
+        let mut due = SmallVec::<Key, 1>::new();
         if let Some(watches) = self.by_partition.borrow_mut().get_mut(&id) {
             // All at once: thousands of fetches may wait here, and `remove` looks at each watch that is left.
             watches.retain(|(seen, isolation, key)| {

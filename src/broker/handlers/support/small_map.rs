@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 /// The entries are sorted by their keys. The methods are those of `BTreeMap`.
-pub(in crate::handlers) struct SmallMap<K, V>(SmallVec<[(K, V); 1]>);
+pub(in crate::handlers) struct SmallMap<K, V>(SmallVec<(K, V), 1>);
 
 impl<K, V> Default for SmallMap<K, V> {
     fn default() -> Self {
@@ -43,7 +43,7 @@ impl<K: Ord, V: Default> SmallMap<K, V> {
 
 impl<K, V> IntoIterator for SmallMap<K, V> {
     type Item = (K, V);
-    type IntoIter = smallvec::IntoIter<[(K, V); 1]>;
+    type IntoIter = smallvec::IntoIter<(K, V), 1>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.0.into_iter()

@@ -154,7 +154,7 @@ impl Producer {
             .with_group_id(GroupId(text(group)))
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
         let version = if self.kind == Kind::New { 5 } else { 3 };
         self.client.ask(version, &request).await.topics[0].partitions[0].error_code

@@ -37,7 +37,7 @@ fn a_commit_in_a_transaction_that_is_too_large_changes_nothing() {
             .with_partitions(partitions.collect());
         let request = TxnOffsetCommitRequest::default()
             .with_group_id(group_id(GROUP))
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
         let topic_ids = vec![SomeTopics.id_of("t").expect("a topic")];
         world.batch_bytes_max = 400;
@@ -63,7 +63,7 @@ fn the_records_of_a_commit_that_is_far_too_large_are_not_made() {
         .with_partitions(vec![TxnOffsetCommitRequestPartition::default(); 1000]);
     let request = TxnOffsetCommitRequest::default()
         .with_group_id(group_id(GROUP))
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
     let topic_ids = vec![SomeTopics.id_of("t").expect("a topic")];
     let response = world.other(5, Request::TxnOffsetCommit { request, topic_ids, guard: None });

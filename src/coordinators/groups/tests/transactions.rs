@@ -193,7 +193,7 @@ impl TestBed {
             .with_group_id(group_id(group))
             .with_producer_id(codec::ProducerId(producer as i64))
             .with_producer_epoch(self.epochs[producer])
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic.with_partitions(vec![partition])]);
         self.ask(Request::TxnOffsetCommit { request, topic_ids: vec![id], guard: None });
     }
