@@ -171,7 +171,8 @@ mod tests {
             let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
             let topic = TxnOffsetCommitRequestTopic::default().with_name(text("t").into());
             let request = TxnOffsetCommitRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
-            let request = request.with_transactional_id(text("x").into()).with_generation_id_or_member_epoch(generation);
+            let request =
+                request.with_transactional_id(text("x").into()).with_generation_id_or_member_epoch(generation);
             let reset = filter.reset_in_transaction(|| Duration::ZERO, (sender, &Principal::user("app")), &request);
             reset.map(|reset| reset.offsets)
         };

@@ -156,8 +156,11 @@ impl Client {
     /// # Errors
     /// `Version` if broker and client have no version in common.
     pub fn version_of<Q: Request>(&self) -> ClientResult<i16> {
+        self.version_within::<Q>((Q::VERSIONS.min, highest_version::<Q>()))
+    }
+
+    fn version_within<Q: Request>(&self, ours: (i16, i16)) -> ClientResult<i16> {
         let theirs = self.versions.get(&Q::KEY).copied();
-        let ours = (Q::VERSIONS.min, highest_version::<Q>());
         let none = || ClientError::Version { address: self.address.clone(), api: api_of::<Q>(), theirs, ours };
         let (min, max) = theirs.ok_or_else(none)?;
         let version = max.min(ours.1);
@@ -170,6 +173,15 @@ impl Client {
     /// See [`ClientError`]. The caller reads error codes inside the response.
     pub fn call<Q: Request>(&mut self, request: &Q) -> ClientResult<Q::Response> {
         let version = self.version_of::<Q>()?;
+        self.call_version(request, version)
+    }
+
+    /// Sends a request that needs this version, and waits for the response.
+    ///
+    /// # Errors
+    /// `Version` if the broker does not list the version; otherwise as [`Client::call`].
+    pub fn call_requiring<Q: Request>(&mut self, request: &Q, version: i16) -> ClientResult<Q::Response> {
+        let version = self.version_within::<Q>((version, version))?;
         self.call_version(request, version)
     }
 

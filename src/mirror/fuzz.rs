@@ -10,7 +10,6 @@ use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::client_frame::decode_answer;
 use coreline_formats::protocol::mirror::{Appended, DescribeMirrorRequest, DescribeMirrorResponse, Origin};
 use coreline_formats::protocol::source_versions::{SourceVersions, check_response, usable_versions};
-use coreline_formats::protocol::streams_group as streams;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
@@ -39,7 +38,7 @@ pub(super) fn uses(input: &[u8]) -> bool {
         decode::<m::DescribeProducersRequest>(input).map(drop),
         decode::<m::ListTransactionsRequest>(input).map(drop),
         decode::<m::DescribeTransactionsRequest>(input).map(drop),
-        decode::<streams::DescribeRequest>(input).map(drop),
+        decode::<m::StreamsGroupDescribeRequest>(input).map(drop),
         decode::<m::ListOffsetsRequest>(input).map(drop),
         decode::<m::ListGroupsRequest>(input).map(drop),
         decode::<m::OffsetFetchRequest>(input).map(drop),
@@ -87,14 +86,34 @@ fn seed<Q: Request>(response: &Q::Response) -> Vec<Vec<u8>> {
     usable_versions(Q::KEY).expect("it is sent to sources").map(in_version).collect()
 }
 
+fn one<T: Default>(fill: impl FnOnce(T) -> T) -> Vec<T> {
+    vec![fill(T::default())]
+}
+
+fn plain<T: Default>() -> Vec<T> {
+    vec![T::default()]
+}
+
+fn streams_groups() -> Vec<m::streams_group_describe_response::DescribedGroup> {
+    use m::streams_group_describe_response::{Assignment, DescribedGroup, Member, Subtopology, TopicInfo, Topology};
+    let topics = || one(|t: TopicInfo| t.with_topic_configs(plain()));
+    let subtopologies = one(|s: Subtopology| {
+        let s = s.with_source_topics(plain()).with_repartition_sink_topics(plain());
+        s.with_state_changelog_topics(topics()).with_repartition_source_topics(topics())
+    });
+    let tasks =
+        || Assignment::default().with_active_tasks(plain()).with_standby_tasks(plain()).with_warmup_tasks(plain());
+    let members = one(|member: Member| {
+        let member = member.with_user_endpoint(Some(Default::default())).with_client_tags(plain());
+        let member = member.with_task_offsets(plain()).with_task_end_offsets(plain());
+        member.with_assignment(tasks()).with_target_assignment(tasks())
+    });
+    let topology = Topology::default().with_subtopologies(Some(subtopologies));
+    vec![DescribedGroup::default().with_topology(Some(topology)).with_members(members)]
+}
+
 /// Returns a valid input for each version of each API, with one element in each array.
 pub fn seeds() -> Vec<Vec<u8>> {
-    fn one<T: Default>(fill: impl FnOnce(T) -> T) -> Vec<T> {
-        vec![fill(T::default())]
-    }
-    fn plain<T: Default>() -> Vec<T> {
-        vec![T::default()]
-    }
     use m::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
     use m::describe_acls_response::DescribeAclsResource;
     use m::describe_client_quotas_response::EntryData;
@@ -161,7 +180,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
             &m::DescribeTransactionsResponse::default()
                 .with_transaction_states(one(|state: TransactionState| state.with_topics(written))),
         ),
-        seed::<streams::DescribeRequest>(&streams::DescribeResponse { groups: plain() }),
+        seed::<m::StreamsGroupDescribeRequest>(
+            &m::StreamsGroupDescribeResponse::default().with_groups(streams_groups()),
+        ),
         seed::<m::FetchRequest>(
             &m::FetchResponse::default().with_responses(one(|t: FetchableTopicResponse| t.with_partitions(fetched))),
         ),

@@ -77,8 +77,8 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
             let (shares, audit) = (&self.shares, self.shard.audit.as_ref());
             match request.api.key {
                 ApiKey::DescribeShareGroupOffsets => {
-                    let groups = codec.parse(share::offsets::parse)?;
-                    Ok(codec.handled(describe_share_group_offsets::handle(shares, rights, request, groups).await))
+                    let asked = codec.decode().await?;
+                    codec.respond(describe_share_group_offsets::handle(shares, rights, request, asked).await)
                 }
                 ApiKey::AlterShareGroupOffsets => {
                     let handle = |asked| alter_share_group_offsets::handle(shares, rights, asked);

@@ -5,12 +5,15 @@ use super::support::quorum_voters::{NamedVoter, address, change_within, check_qu
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::new_voter::NewVoter;
 use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
-use kafka_protocol::messages::AddRaftVoterResponse;
+use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 
-pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, voter: NewVoter) -> AddRaftVoterResponse {
+/// Responds when the change is committed, also if the client does not ask to wait for that.
+pub(super) async fn handle<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    voter: AddRaftVoterRequest,
+) -> AddRaftVoterResponse {
     match add(node, &voter).await {
         // Clients that know Kafka only do not look at the message of a success.
         Ok(warning) => AddRaftVoterResponse::default().with_error_message(warning.as_deref().map(text)),
@@ -22,10 +25,13 @@ pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, voter: NewV
 }
 
 /// Adds the voter. Returns what the operator should know of the new quorum.
-async fn add<R: Runtime>(node: &MetadataAccess<'_, R>, voter: &NewVoter) -> Result<Option<String>, CommandError> {
+async fn add<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    voter: &AddRaftVoterRequest,
+) -> Result<Option<String>, CommandError> {
     node.rights.check_cluster(Operation::Alter)?;
-    let (cluster_id, directory_id) = (voter.cluster_id.as_deref(), voter.directory_id);
-    NamedVoter { cluster_id, id: voter.id, directory_id }.check(&node.image(), "Add")?;
+    let (cluster_id, directory_id) = (voter.cluster_id.as_deref(), voter.voter_directory_id);
+    NamedVoter { cluster_id, id: voter.voter_id, directory_id }.check(&node.image(), "Add")?;
     let listener = node.config.quorum.listener.as_ref().map(|listener| listener.name.as_str());
     let address = address(voter, listener)?;
     check_quorum(node)?;
@@ -34,7 +40,7 @@ async fn add<R: Runtime>(node: &MetadataAccess<'_, R>, voter: &NewVoter) -> Resu
     let change = QuorumCall::ChangeVoters { add: vec![new_voter(&state, voter, address)?], remove: Vec::new() };
     let state = node.controller.call_quorum_within(node.runtime, change, within).await?;
     let warning = warning(state.voters.len());
-    tracing::info!(node = voter.id, voters = state.voters.len(), "added a voter to the metadata quorum");
+    tracing::info!(node = voter.voter_id, voters = state.voters.len(), "added a voter to the metadata quorum");
     if let Some(warning) = &warning {
         tracing::warn!("{warning}");
     }

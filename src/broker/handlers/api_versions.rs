@@ -7,10 +7,9 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
-use coreline_formats::protocol::newest_versions::{ExpectedNode, parse_api_versions};
 use coreline_formats::protocol::{Api, ApiKey, ResponseFrame, codec};
-use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 /// The first version with features.
@@ -34,7 +33,7 @@ pub(crate) fn handle(
             .with_api_keys(vec![listed(request.api)]);
         return Ok(codec::encode(request, &response));
     }
-    let (asked, expected) = parse_api_versions(request, &body).map_err(Close::because)?;
+    let asked: ApiVersionsRequest = codec::decode(request, body).map_err(Close::because)?;
     if request.header.api_version >= 3 {
         let software = ClientSoftware {
             name: asked.client_software_name.to_string(),
@@ -46,7 +45,7 @@ pub(crate) fn handle(
         }
         context.session.borrow_mut().software = Some(software);
     }
-    if let Err(code) = check_expected(&expected, &image.cluster_id, is_this_node) {
+    if let Err(code) = check_expected(&asked, &image.cluster_id, is_this_node) {
         return Ok(codec::encode(request, &ApiVersionsResponse::default().with_error_code(code.code())));
     }
     let response = ApiVersionsResponse::default()
@@ -57,11 +56,11 @@ pub(crate) fn handle(
 /// Checks that the client has reached the node that it has looked for: addresses are reused (KIP-1242). `cluster_id` is empty
 /// while a controller has not joined its cluster.
 fn check_expected(
-    expected: &ExpectedNode,
+    asked: &ApiVersionsRequest,
     cluster_id: &str,
     is_this_node: impl Fn(BrokerId) -> bool,
 ) -> Result<(), ErrorCode> {
-    match (expected.cluster_id.as_deref(), expected.node_id) {
+    match (asked.cluster_id.as_deref(), Some(asked.node_id).filter(|id| *id != -1)) {
         (None, None) => Ok(()),
         (Some(cluster), Some(node))
             if (cluster == cluster_id || cluster_id.is_empty()) && is_this_node(BrokerId(node)) =>

@@ -10,8 +10,7 @@ use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::ResponseFrame;
-use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::newest_versions::encode_log_dirs;
+use coreline_formats::protocol::codec::{self, text};
 use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -28,13 +27,15 @@ pub(super) async fn handle<R: Runtime>(
     context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> ResponseFrame {
-    let response = describe_all(shard, context, request).await;
+    let mut response = describe_all(shard, context, request).await;
     let dirs = shard.store.several().into_iter().flat_map(|own| own.disks.configured());
     let cordoned: Vec<String> = dirs.filter(|(_, dir)| dir.is_cordoned()).map(|(_, dir)| dir.name.clone()).collect();
+    for dir in &mut response.results {
+        dir.is_cordoned = cordoned.iter().any(|name| *name == *dir.log_dir);
+    }
     let count = response.results.iter().flat_map(|dir| &dir.topics).map(|topic| topic.partitions.len()).sum();
     let request = context.request.clone();
-    let encode = move || encode_log_dirs(&request, response, |name| cordoned.iter().any(|known| known == name));
-    shard.off_core_if_many(count, encode).await
+    shard.off_core_if_many(count, move || codec::encode(&request, &response)).await
 }
 
 async fn describe_all<R: Runtime>(

@@ -122,7 +122,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::fetch_session::MovedSession;
-use coreline_formats::protocol::{Request, ResponseFrame, new_voter, newest_versions, txn_markers, unsupported_groups};
+use coreline_formats::protocol::{ResponseFrame, unsupported_groups};
 use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
@@ -304,7 +304,7 @@ impl<R: Runtime> Handlers<R> {
                 let response = context
                     .audited(audit, call.decode().await?, |asked| delete_groups::handle(&self.groups, context, asked))
                     .await;
-                Ok(call.handled(newest_versions::encode_deleted_groups(request, response)))
+                call.respond(response)
             }
             ApiKey::OffsetDelete => {
                 let image = shard.image();
@@ -331,8 +331,7 @@ impl<R: Runtime> Handlers<R> {
                 call.respond(end_txn::handle(ids, transactions, context, call.decode().await?).await)
             }
             ApiKey::TxnOffsetCommit => {
-                let asked = call.parse(newest_versions::parse_txn_offset_commit)?;
-                Ok(call.handled(txn_offset_commit::handle(&self.groups, transactions, context, asked).await))
+                call.respond(txn_offset_commit::handle(&self.groups, transactions, context, call.decode().await?).await)
             }
             ApiKey::DescribeTransactions => {
                 call.respond(describe_transactions::handle(transactions, context, call.decode().await?).await)
@@ -344,7 +343,7 @@ impl<R: Runtime> Handlers<R> {
                 call.respond(describe_producers::handle(shard, context, call.decode().await?).await)
             }
             ApiKey::WriteTxnMarkers => {
-                call.respond(write_txn_markers::handle(shard, context, call.parse(txn_markers::parse)?).await)
+                call.respond(write_txn_markers::handle(shard, context, call.decode().await?).await)
             }
             ApiKey::CreateTopics => call.respond(create_topics::handle(node, call.decode().await?).await),
             ApiKey::DeleteRecords => call.respond(
@@ -410,10 +409,10 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeQuorum => call.respond(describe_quorum::handle(node, version, call.decode().await?).await),
             ApiKey::UnregisterBroker => call.respond(unregister_broker::handle(node, call.decode().await?).await),
             ApiKey::StreamsGroupTopologyDescriptionUpdate => call.respond(streams_topology_description::handle()),
-            ApiKey::UnregisterController => call.respond(
-                unregister_controller::handle(node, call.parse(newest_versions::parse_unregister_controller)?).await,
-            ),
-            ApiKey::AddRaftVoter => call.respond(add_raft_voter::handle(node, call.parse(new_voter::parse)?).await),
+            ApiKey::UnregisterController => {
+                call.respond(unregister_controller::handle(node, call.decode().await?).await)
+            }
+            ApiKey::AddRaftVoter => call.respond(add_raft_voter::handle(node, call.decode().await?).await),
             ApiKey::RemoveRaftVoter => call.respond(remove_raft_voter::handle(node, call.decode().await?).await),
             ApiKey::ShareGroupHeartbeat => {
                 call.respond(share_group_heartbeat::handle(&self.groups, context, call.decode().await?).await)
@@ -425,7 +424,7 @@ impl<R: Runtime> Handlers<R> {
                 Ok(call.handled(streams_group_heartbeat::handle(shard, &self.groups, context, call.take_body()).await?))
             }
             ApiKey::StreamsGroupDescribe => {
-                Ok(call.handled(streams_group_describe::handle(&self.groups, context, call.take_body()).await?))
+                Ok(call.handled(streams_group_describe::handle(&self.groups, context, call.decode().await?).await))
             }
             ApiKey::InitializeShareGroupState
             | ApiKey::ReadShareGroupState
@@ -434,8 +433,7 @@ impl<R: Runtime> Handlers<R> {
             | ApiKey::ReadShareGroupStateSummary => {
                 let allowed = context.rights.check(Operation::ClusterAction, Resource::Cluster);
                 let code = allowed.err().unwrap_or(ErrorCode::CoordinatorNotAvailable);
-                let refuse = |request: &Request, body: &[u8]| unsupported_groups::refuse_with(code, request, body);
-                Ok(call.handled(call.parse(refuse)?))
+                Ok(call.handled(unsupported_groups::refuse(code, request, call.take_body()).map_err(Close::because)?))
             }
             ApiKey::ManageTrash => {
                 call.respond(manage_trash::handle(&MetadataAccess::of(shard, context), call.decode().await?).await)

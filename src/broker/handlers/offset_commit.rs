@@ -14,8 +14,8 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::OFFSETS_BY_TOPIC_ID;
 use coreline_formats::protocol::codec;
-use coreline_formats::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
 use coreline_io::Runtime;
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_security::Resource;
@@ -32,7 +32,7 @@ pub(super) async fn handle<R: Runtime>(
     body: BytesMut,
 ) -> Result<Handled, Close> {
     let shard = groups.shard();
-    let ByTopicId(request) = codec::decode(&context.request, body.freeze()).map_err(Close::because)?;
+    let request: OffsetCommitRequest = codec::decode(&context.request, body.freeze()).map_err(Close::because)?;
     context.timeline.mark_now(Stage::Parse, || shard.runtime.now().nanos);
     let image = shard.image();
     let mut commit = Box::pin(begin(groups, &context, &image, request)).await;
@@ -76,7 +76,7 @@ async fn begin<R: Runtime>(
     image: &ClusterImage,
     mut request: OffsetCommitRequest,
 ) -> PendingCommit<R> {
-    let by_id = context.request.header.api_version >= BY_TOPIC_ID;
+    let by_id = context.request.header.api_version >= OFFSETS_BY_TOPIC_ID;
     let group_allowed = context.rights.check(Operation::Read, Resource::Group(&request.group_id));
     let find = |topic: &mut OffsetCommitRequestTopic| {
         group_allowed?;

@@ -12,7 +12,7 @@ use crate::net::RequestContext;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
+use coreline_formats::protocol::OFFSETS_BY_TOPIC_ID;
 use coreline_io::{Runtime, Tasks};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -34,7 +34,7 @@ pub(super) async fn handle<R: Runtime>(
     groups: &Rc<Groups<R>>,
     context: &RequestContext,
     image: &ClusterImage,
-    ByTopicId(mut request): ByTopicId<OffsetFetchRequest>,
+    mut request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let version = context.request.header.api_version;
     let stable = request.require_stable;
@@ -107,7 +107,7 @@ async fn take_refused(
     image: &ClusterImage,
     group: &mut OffsetFetchRequestGroup,
 ) -> Vec<OffsetFetchResponseTopics> {
-    let by_id = context.request.header.api_version >= BY_TOPIC_ID;
+    let by_id = context.request.header.api_version >= OFFSETS_BY_TOPIC_ID;
     let check = |topic: &mut OffsetFetchRequestTopics| {
         if by_id {
             topic.name = name_of(image, topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;

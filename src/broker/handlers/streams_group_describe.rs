@@ -6,8 +6,7 @@ use super::support::group_client::{check, client};
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::{Groups, require_feature};
-use crate::net::{Close, RequestContext};
-use bytes::Bytes;
+use crate::net::RequestContext;
 use coreline_cluster::controller::features::STREAMS_VERSION;
 use coreline_coordinators::groups::Request;
 use coreline_coordinators::groups::streams::Description;
@@ -17,7 +16,9 @@ use coreline_formats::protocol::streams_group::{self, DescribeResponse, Describe
 use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
+use kafka_protocol::messages::StreamsGroupDescribeRequest;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The status of a topology's description (KIP-1331) that only a plugin could store.
 const NOT_STORED: i8 = 1;
@@ -25,12 +26,12 @@ const NOT_STORED: i8 = 1;
 pub(super) async fn handle<R: Runtime>(
     groups: &Rc<Groups<R>>,
     context: &RequestContext,
-    body: Bytes,
-) -> Result<ResponseFrame, Close> {
-    let mut request = streams_group::parse_describe(&context.request, &body).map_err(Close::because)?;
+    mut request: StreamsGroupDescribeRequest,
+) -> ResponseFrame {
     remove_repeated(&mut request.group_ids, Clone::clone);
     let client = client(context);
     let all = request.group_ids.iter().map(async |id| {
+        let id = &Arc::<str>::from(id.as_str());
         if let Err(error) = require_feature(groups, STREAMS_VERSION) {
             return DescribedGroup::failed(id, error.code, Some(&error.message)).into();
         }
@@ -60,7 +61,7 @@ pub(super) async fn handle<R: Runtime>(
         );
         response.groups.push(each.group);
     }
-    Ok(streams_group::respond(&context.request, |buf, version| response.put_with(buf, version, &members)))
+    streams_group::respond(&context.request, |buf, version| response.put_with(buf, version, &members))
 }
 
 fn may_see_topics(rights: &Rights, group: &DescribedGroup) -> bool {

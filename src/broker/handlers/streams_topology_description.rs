@@ -3,12 +3,11 @@
 
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use kafka_protocol::messages::UnregisterBrokerResponse;
+use kafka_protocol::messages::StreamsGroupTopologyDescriptionUpdateResponse;
 
-/// The response has the layout of UnregisterBroker's.
-pub(super) fn handle() -> UnregisterBrokerResponse {
+pub(super) fn handle() -> StreamsGroupTopologyDescriptionUpdateResponse {
     let message = text("The broker has no streams group topology description plugin configured.");
-    UnregisterBrokerResponse::default()
+    StreamsGroupTopologyDescriptionUpdateResponse::default()
         .with_error_code(ErrorCode::UnsupportedVersion.code())
         .with_error_message(Some(message))
 }

@@ -14,9 +14,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId, TopicId};
-use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::newest_versions::{TXN_OFFSETS_BY_TOPIC_ID, encode_txn_offset_commit};
 use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -36,21 +34,26 @@ const LOADING: i16 = 2;
 const ABORTABLE: i16 = 4;
 /// The first version whose clients do not add partitions to transactions themselves.
 const V2: i16 = 5;
+/// The first version that names topics by id (KIP-1319).
+const BY_TOPIC_ID: i16 = 6;
 
 pub(super) async fn handle<R: Runtime>(
     groups: &Rc<Groups<R>>,
     transactions: &Rc<Transactions<R>>,
     context: &RequestContext,
-    (mut request, ids): (TxnOffsetCommitRequest, Vec<Uuid>),
-) -> ResponseFrame {
+    mut request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
     let image = groups.shard().image();
     // From version 6 on, topics have ids instead of names. Those with an unknown id remain without a name.
-    for (topic, id) in request.topics.iter_mut().zip(&ids) {
-        topic.name =
-            image.visible_topic_by_id(TopicId(*id)).map(|known| TopicName(text(&known.name))).unwrap_or_default();
+    let by_id = context.request.header.api_version >= BY_TOPIC_ID;
+    if by_id {
+        for topic in &mut request.topics {
+            let known = image.visible_topic_by_id(TopicId(topic.topic_id));
+            topic.name = known.map(|known| TopicName(text(&known.name))).unwrap_or_default();
+        }
     }
     let check_topic = |name: &str| match name {
-        "" if !ids.is_empty() => Err(ErrorCode::UnknownTopicId),
+        "" if by_id => Err(ErrorCode::UnknownTopicId),
         name => context.rights.check(Operation::Read, Resource::Topic(name)),
     };
     let allowed = transaction_client::check(context, Operation::Write, &request.transactional_id)
@@ -60,6 +63,7 @@ pub(super) async fn handle<R: Runtime>(
         .iter()
         .map(|topic| Asked {
             name: topic.name.clone(),
+            id: topic.topic_id,
             partitions: topic.partitions.iter().map(|p| p.partition_index).collect(),
             allowed: allowed.and_then(|()| check_topic(&topic.name)),
         })
@@ -92,21 +96,22 @@ pub(super) async fn handle<R: Runtime>(
             }
         }
     }
-    let topics = order.into_iter().map(|Asked { name, partitions, allowed }| {
+    let topics = order.into_iter().map(|Asked { name, id, partitions, allowed }| {
         let refusal = allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
         let partitions = partitions.into_iter().map(|index| {
             let code = codes.get(&(name.clone(), index)).copied().unwrap_or(refusal.code());
             TxnOffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
         });
         let partitions = partitions.collect();
-        TxnOffsetCommitResponseTopic::default().with_name(name).with_partitions(partitions)
+        TxnOffsetCommitResponseTopic::default().with_name(name).with_topic_id(id).with_partitions(partitions)
     });
-    encode_txn_offset_commit(&context.request, TxnOffsetCommitResponse::default().with_topics(topics.collect()), &ids)
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }
 
 /// A topic of a request.
 struct Asked {
     name: TopicName,
+    id: Uuid,
     partitions: Vec<i32>,
     /// Whether the client may commit offsets of the topic.
     allowed: Result<(), ErrorCode>,
@@ -188,7 +193,7 @@ async fn verify<R: Runtime>(
 /// Before version 6, a missing group and a stale epoch are both `ILLEGAL_GENERATION` (KIP-1319).
 fn membership_error(code: i16, version: i16) -> i16 {
     match ErrorCode::from_code(code) {
-        Some(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch) if version < TXN_OFFSETS_BY_TOPIC_ID => {
+        Some(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch) if version < BY_TOPIC_ID => {
             ErrorCode::IllegalGeneration.code()
         }
         _ => code,

@@ -7,15 +7,17 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
-use kafka_protocol::messages::UnregisterBrokerResponse;
+use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 /// How long the node may take to learn of a voter that has just been removed.
 const CATCH_UP_MS: i32 = 10_000;
 
-/// The response has the layout of UnregisterBroker's.
-pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, id: i32) -> UnregisterBrokerResponse {
-    let response = UnregisterBrokerResponse::default();
-    match check_removed(node, BrokerId(id)).await {
+pub(super) async fn handle<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    request: UnregisterControllerRequest,
+) -> UnregisterControllerResponse {
+    let response = UnregisterControllerResponse::default();
+    match check_removed(node, BrokerId(request.controller_id)).await {
         Ok(()) => response.with_error_message(None),
         Err(error) => response.with_error_code(error.code.code()).with_error_message(Some(text(&error.message))),
     }

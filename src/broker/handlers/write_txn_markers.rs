@@ -10,36 +10,38 @@ use crate::security::audit;
 use coreline_audit::{Changes, record_markers};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
-use coreline_formats::protocol::txn_markers::{Marker, TRANSACTION_VERSION};
+use coreline_formats::protocol::MARKERS_WITH_TRANSACTION_VERSION;
 use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::TxnMarker;
+use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarkerTopic;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
-use kafka_protocol::messages::{TopicName, WriteTxnMarkersResponse};
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,
     context: &RequestContext,
-    request: Vec<Marker>,
+    request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
     let is_tool = context.rights.sees(Operation::Alter, Resource::Cluster);
     let allowed = if is_tool { Ok(()) } else { context.rights.check(Operation::ClusterAction, Resource::Cluster) };
     let (image, now_ms) = (shard.image(), shard.runtime.wall_ms());
     // For each partition of the request: an error, or the position in `markers`.
     let (mut places, mut markers) = (Vec::new(), Vec::new());
-    for asked in &request {
+    for asked in &request.markers {
         let marker = |partition| TxnMarker {
             partition,
-            producer_id: ProducerId(asked.producer_id),
+            producer_id: ProducerId(asked.producer_id.0),
             producer_epoch: ProducerEpoch(asked.producer_epoch),
             coordinator_epoch: asked.coordinator_epoch,
-            commit: asked.commit,
+            commit: asked.transaction_result,
             v2: asked.transaction_version >= 2,
         };
-        for (name, indexes) in &asked.topics {
+        for WritableTxnMarkerTopic { name, partition_indexes: indexes, .. } in &asked.topics {
+            let name = name.as_str();
             let topic = allowed.and_then(|()| image.topic_or_trashed(name).ok_or(ErrorCode::UnknownTopicOrPartition));
             for index in indexes {
                 places.push(topic.and_then(|topic| led_partition(shard, topic, *index)).map(|(resolved, _)| {
@@ -59,20 +61,20 @@ pub(super) async fn handle<R: Runtime>(
         Ok(at) => written[at].as_ref().map_or_else(|error| error.code, |_| ErrorCode::None),
         Err(code) => code,
     });
-    let markers = request.into_iter().map(|asked| {
-        let topics = asked.topics.into_iter().map(|(name, indexes)| {
-            let partitions = indexes.iter().map(|index| {
+    let markers = request.markers.into_iter().map(|asked| {
+        let topics = asked.topics.into_iter().map(|topic| {
+            let partitions = topic.partition_indexes.iter().map(|index| {
                 let code = codes.next().expect("an answer for each partition");
                 WritableTxnMarkerPartitionResult::default().with_partition_index(*index).with_error_code(code.code())
             });
             let partitions = partitions.collect();
-            WritableTxnMarkerTopicResult::default().with_name(TopicName(name.into())).with_partitions(partitions)
+            WritableTxnMarkerTopicResult::default().with_name(topic.name).with_partitions(partitions)
         });
-        WritableTxnMarkerResult::default().with_producer_id(asked.producer_id.into()).with_topics(topics.collect())
+        WritableTxnMarkerResult::default().with_producer_id(asked.producer_id).with_topics(topics.collect())
     });
     let response = WriteTxnMarkersResponse::default().with_markers(markers.collect());
     let header = &context.request.header;
-    let is_coordinator = header.api_version >= TRANSACTION_VERSION
+    let is_coordinator = header.api_version >= MARKERS_WITH_TRANSACTION_VERSION
         && header.client_id.as_deref().is_some_and(|id| id.starts_with("broker-"))
         && context.rights.sees(Operation::ClusterAction, Resource::Cluster);
     if !is_coordinator {

@@ -7,16 +7,14 @@ use clap::Parser;
 use coreline_client::topic_name;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::ApiKey;
-use coreline_formats::protocol::share::client::Body;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The time that asks for the first offset that is not in tiered storage yet (KIP-1023), and the request that it needs.
+/// The time that asks for the first offset that is not in tiered storage yet (KIP-1023), and the version of ListOffsets that has it.
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
-type Version11 = Body<{ ApiKey::ListOffsets as i16 }, 11, 2>;
+const PENDING_UPLOAD_VERSION: i16 = 11;
 
 /// Print the first or last offsets of partitions, or the offsets at a time.
 #[derive(Debug, Parser)]
@@ -163,9 +161,7 @@ fn list_offsets(
         .with_timeout_ms(super::TIMEOUT_MS)
         .with_topics(topics.iter().map(topic).collect());
     let response = match time {
-        EARLIEST_PENDING_UPLOAD => {
-            Version11::response_to::<ListOffsetsRequest>(client.call(&Version11::of(&request)?)?)?
-        }
+        EARLIEST_PENDING_UPLOAD => client.call_requiring(&request, PENDING_UPLOAD_VERSION)?,
         _ => client.call(&request)?,
     };
     for topic in &response.topics {

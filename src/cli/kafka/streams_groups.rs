@@ -14,7 +14,7 @@ use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::printable;
-use coreline_formats::protocol::streams_group::{DescribedGroup, DescribedSubtopology};
+use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
 use std::collections::{BTreeMap, BTreeSet};
 
 use std::path::PathBuf;
@@ -119,19 +119,19 @@ fn execute(args: &Args) -> ToolResult {
     }
 }
 
-fn subtopologies(group: &DescribedGroup) -> impl Iterator<Item = &DescribedSubtopology> {
+fn subtopologies(group: &DescribedGroup) -> impl Iterator<Item = &Subtopology> {
     group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten())
 }
 
 fn is_source(group: &DescribedGroup, topic: &str) -> bool {
-    subtopologies(group).any(|each| each.source_topics.iter().any(|name| **name == *topic))
+    subtopologies(group).any(|each| each.source_topics.iter().any(|name| name.as_str() == topic))
 }
 
 /// Returns the topics that belong to the application. The changelog of a table may be a source topic, which others write.
 fn internal_topics(group: &DescribedGroup) -> BTreeSet<String> {
     let all =
         subtopologies(group).flat_map(|each| each.state_changelog_topics.iter().chain(&each.repartition_source_topics));
-    let prefix = format!("{}-", group.group_id);
+    let prefix = format!("{}-", group.group_id.0);
     all.map(|topic| topic.name.to_string())
         .filter(|name| name.starts_with(&prefix) && !is_source(group, name))
         .collect()
@@ -208,7 +208,8 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_formats::protocol::streams_group::{DescribedTopology, TopicInfo};
+    use kafka_protocol::messages::streams_group_describe_response::{TopicInfo, Topology};
+    use kafka_protocol::messages::{GroupId, TopicName};
 
     #[test]
     fn one_action_and_its_arguments_are_required() {
@@ -231,17 +232,15 @@ mod tests {
 
     #[test]
     fn source_topics_and_those_of_others_are_not_internal() {
-        let topics = |names: &[&str]| {
-            names.iter().map(|name| TopicInfo { name: (*name).into(), ..TopicInfo::default() }).collect()
-        };
-        let subtopology = DescribedSubtopology {
-            source_topics: vec!["app-table".into()],
-            state_changelog_topics: topics(&["app-table", "app-a-changelog", "other-a-changelog"]),
-            repartition_source_topics: topics(&["app-b-repartition"]),
-            ..DescribedSubtopology::default()
-        };
-        let topology = Some(DescribedTopology { epoch: 0, subtopologies: Some(vec![subtopology]) });
-        let found = internal_topics(&DescribedGroup { group_id: "app".into(), topology, ..DescribedGroup::default() });
+        let name = |name: &str| TopicName(name.to_owned().into());
+        let topics = |names: &[&str]| names.iter().map(|each| TopicInfo::default().with_name(name(each))).collect();
+        let subtopology = Subtopology::default()
+            .with_source_topics(vec![name("app-table")])
+            .with_state_changelog_topics(topics(&["app-table", "app-a-changelog", "other-a-changelog"]))
+            .with_repartition_source_topics(topics(&["app-b-repartition"]));
+        let topology = Some(Topology::default().with_subtopologies(Some(vec![subtopology])));
+        let found =
+            internal_topics(&DescribedGroup::default().with_group_id(GroupId("app".into())).with_topology(topology));
         assert_eq!(Vec::from_iter(found), ["app-a-changelog", "app-b-repartition"]);
     }
 }

@@ -5,10 +5,10 @@ use super::committed::committed_offsets;
 use super::{Groups, Listed, TopicPartition, group_id};
 use crate::Trouble;
 use coreline_connection::OffsetSpec;
-use coreline_formats::protocol::streams_group::DescribeRequest;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,12 +105,8 @@ impl Groups {
             counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
         }
         for (address, groups) in self.by_coordinator(of_type("Streams"))? {
-            let group_ids = groups.iter().map(|group| group.as_str().into()).collect();
-            let response = self
-                .cluster
-                .connections
-                .client_at(&address)?
-                .call(&DescribeRequest { group_ids, ..Default::default() })?;
+            let request = StreamsGroupDescribeRequest::default().with_group_ids(groups);
+            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
             let known = response.groups.iter().filter(|group| group.error_code == 0);
             counts.extend(known.map(|group| (group.group_id.to_string(), group.members.len())));
         }

@@ -2,10 +2,12 @@
 
 use super::{Description, Groups, Member, group_id, the_group};
 use crate::topic_changes::{check, delete_topics};
-use crate::{Trouble, check_code, str_bytes};
+use crate::{Trouble, check_code};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::streams_group::{DescribeRequest, DescribeResponse, DescribedGroup, TaskIds};
-use kafka_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, TaskIds};
+use kafka_protocol::messages::{
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the partitions that tasks read: those with their numbers in each input topic of their subtopologies.
@@ -25,11 +27,12 @@ fn input_partitions(group: &DescribedGroup, tasks: &[TaskIds]) -> BTreeMap<Strin
 impl Groups {
     /// Describes a Streams group with its topology and its tasks.
     pub fn describe_tasks(&mut self, group: &str) -> Result<DescribedGroup, Trouble> {
-        let request = DescribeRequest { group_ids: vec![group.into()], ..DescribeRequest::default() };
-        let code = |response: &DescribeResponse| response.groups.first().map_or(0, |group| group.error_code);
+        let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
+        let code =
+            |response: &StreamsGroupDescribeResponse| response.groups.first().map_or(0, |group| group.error_code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
         let found = the_group(response.groups, "StreamsGroupDescribe")?;
-        check_code(found.error_code, found.error_message.as_deref().map(str_bytes).as_ref())?;
+        check_code(found.error_code, found.error_message.as_ref())?;
         Ok(found)
     }
 

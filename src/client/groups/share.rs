@@ -3,14 +3,16 @@
 use super::{Groups, TopicPartition, group_id, the_group};
 use crate::{Trouble, check_code, topic_name};
 use coreline_connection::Client;
-use coreline_formats::protocol::share::client::OffsetsRequest;
-use coreline_formats::protocol::share::offsets::GroupOffsets;
-use coreline_formats::protocol::wire::DecodeError;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::share::offsets::{WITH_LAG, age_ms, backlog_of, offsets_of};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse,
+};
 use std::collections::BTreeMap;
 
 /// The type of share groups in [`Listed::kind`](super::Listed::kind).
@@ -52,38 +54,40 @@ impl Groups {
 
     /// Returns the progress of a share group in all its partitions.
     pub fn share_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
-        self.share_progress(group, &OffsetsRequest::new(group))
+        self.share_progress(group, &offsets_of(group))
     }
 
     /// As [`Self::share_offsets`], with the ages of the oldest records. The lag follows the logs: it includes
     /// partitions from which the group has not fetched yet, and no deleted records. Kafka responds as to the other method.
     pub fn share_backlog(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
-        self.share_progress(group, &OffsetsRequest::with_backlog(group))
+        self.share_progress(group, &backlog_of(group))
     }
 
     fn share_progress(
         &mut self,
         group: &str,
-        request: &OffsetsRequest,
+        request: &DescribeShareGroupOffsetsRequest,
     ) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
-        let call = |client: &mut Client| Ok(OffsetsRequest::read(&client.call(request)?));
-        let code = |read: &Result<Vec<GroupOffsets>, DecodeError>| match read.as_deref() {
-            Ok([(_, Err(error)), ..]) => error.code.code(),
-            _ => 0,
-        };
-        let groups = self.cluster.call_coordinator(group, call, code)?;
-        let groups = groups.map_err(|error| format!("invalid DescribeShareGroupOffsets response: {error}"))?;
-        let (_, topics) = the_group(groups, "DescribeShareGroupOffsets")?;
+        let call = |client: &mut Client| client.call_requiring(request, WITH_LAG);
+        let code =
+            |response: &DescribeShareGroupOffsetsResponse| response.groups.first().map_or(0, |group| group.error_code);
+        let response = self.cluster.call_coordinator(group, call, code)?;
+        let described = the_group(response.groups, "DescribeShareGroupOffsets")?;
+        let error = ErrorCode::from(described.error_code);
+        if error != ErrorCode::None {
+            let message = described.error_message.as_deref().unwrap_or(error.text());
+            return Err(Trouble::with_reason(error.code(), Some(message)));
+        }
         let mut found = BTreeMap::new();
-        for topic in topics.map_err(|error| Trouble::with_reason(error.code.code(), Some(&error.message)))? {
+        for topic in described.topics {
             for each in topic.partitions {
                 let [start, lag] = [each.start_offset, each.lag].map(|number| (number >= 0).then_some(number));
                 found.insert(
-                    (topic.name.clone(), each.index),
+                    (topic.topic_name.to_string(), each.partition_index),
                     Progress {
                         start,
                         lag,
-                        age_ms: each.age_ms,
+                        age_ms: age_ms(&each),
                         leader_epoch: Some(each.leader_epoch).filter(|epoch| *epoch >= 0),
                     },
                 );

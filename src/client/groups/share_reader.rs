@@ -9,7 +9,7 @@ use crate::{Outage, Trouble, error_message};
 use coreline_connection::{FetchedBatches, Member, Membership, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId, mix};
-use coreline_formats::protocol::share::client::FetchRequest;
+use coreline_formats::protocol::share::FETCH_VERSION;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, FetchLimits, ShareRequest};
 use coreline_formats::protocol::share::{CLOSE, OPEN};
 use kafka_protocol::messages::share_fetch_response::PartitionData;
@@ -199,8 +199,7 @@ impl ShareReader {
             let each = offsets.into_iter().map(|(offset, kind)| Acknowledgement { first: offset, last: offset, kind });
             request.partitions.insert(id, Some(each.collect()));
         }
-        let response = self.leaders.call(node, |client| client.call(&FetchRequest::new(&request)))?;
-        let response = FetchRequest::read(response).map_err(|error| format!("invalid ShareFetch response: {error}"))?;
+        let response = self.leaders.call(node, |client| client.call_requiring(&request.to_fetch(), FETCH_VERSION))?;
         if response.error_code != 0 {
             self.leaders.close(node);
             let why = format!(

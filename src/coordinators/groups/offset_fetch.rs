@@ -6,7 +6,7 @@ use super::records::OffsetCommitValue;
 use super::{Client, Topics};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::offsets_by_topic_id::BY_TOPIC_ID;
+use coreline_formats::protocol::OFFSETS_BY_TOPIC_ID;
 use coreline_formats::protocol::topic_name::id_of_hidden;
 use kafka_protocol::messages as codec;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -44,7 +44,7 @@ pub(super) fn fetch(
         if unstable { fetched_unstable(index) } else { fetched(index, value) }
     };
     let current_id = |name: &str| topics.id_of(name).unwrap_or_default();
-    let by_id = client.api_version >= BY_TOPIC_ID;
+    let by_id = client.api_version >= OFFSETS_BY_TOPIC_ID;
     let topics = match &request.topics {
         Some(asked) => asked
             .iter()

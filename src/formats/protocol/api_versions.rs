@@ -6,6 +6,11 @@ use super::schema::{self, Schema};
 /// First key of Coreline's own APIs, far above those of Kafka.
 const OWN_KEYS_FROM: i16 = 32_001;
 
+/// The first version of OffsetCommit and OffsetFetch that names topics by id.
+pub const OFFSETS_BY_TOPIC_ID: i16 = 10;
+/// The first version of WriteTxnMarkers with the transaction version (KIP-1228). Brokers send each other this version.
+pub const MARKERS_WITH_TRANSACTION_VERSION: i16 = 2;
+
 /// Keys of the served APIs, with Kafka's names and numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]

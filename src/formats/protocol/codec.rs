@@ -19,23 +19,7 @@ pub fn decode<T: CodecRequest>(request: &Request, mut body: Bytes) -> Result<T, 
     let version = request.header.api_version;
     assert_eq!(T::KEY, request.api.key as i16, "a request is decoded as its own API's message");
     schema::check(request.api.schema, version, request.api.flexible(version), &body)?;
-    T::decode(&mut body, layout(request.api.key, version)).map_err(|error| DecodeError::Codec(error.to_string()))
-}
-
-/// Returns the version in which the codec crate reads and writes a message. The crate lacks the newest version of these
-/// APIs, whose layout is that of the version before. (The requests of WriteTxnMarkers and AddRaftVoter do differ, see
-/// [`super::txn_markers`] and [`super::new_voter`], and
-/// so do the messages in [`super::newest_versions`].)
-const fn layout(key: ApiKey, version: i16) -> i16 {
-    match (key, version) {
-        (ApiKey::ListOffsets, 11) => 10,
-        (ApiKey::WriteTxnMarkers, 2) => 1,
-        (ApiKey::AddRaftVoter, 1) => 0,
-        (ApiKey::ApiVersions | ApiKey::DescribeLogDirs, 5) => 4,
-        (ApiKey::TxnOffsetCommit, 6) => 5,
-        (ApiKey::DeleteGroups, 3) => 2,
-        _ => version,
-    }
+    T::decode(&mut body, version).map_err(|error| DecodeError::Codec(error.to_string()))
 }
 
 /// Returns the bytes that follow the last array of a response, without tagged fields.
@@ -62,14 +46,14 @@ pub fn encode<T: Encodable>(request: &Request, response: &T) -> ResponseFrame {
 /// # Panics
 /// As [`encode`].
 pub fn encode_as<T: Encodable>(api: &Api, version: i16, correlation_id: i32, response: &T) -> ResponseFrame {
-    let size = response.compute_size(layout(api.key, version)).unwrap_or(0);
+    let size = response.compute_size(version).unwrap_or(0);
     encode_sized(api, version, correlation_id, response, size)
 }
 
 /// Encodes a response as [`encode`] does, unless its body has `limit` bytes or more.
 pub fn encode_below<T: Encodable>(request: &Request, response: &T, limit: usize) -> Option<ResponseFrame> {
     let version = request.response_version();
-    let size = response.compute_size(layout(request.api.key, version)).unwrap_or(0);
+    let size = response.compute_size(version).unwrap_or(0);
     (size < limit).then(|| encode_sized(request.api, version, request.header.correlation_id, response, size))
 }
 
@@ -80,9 +64,9 @@ fn encode_sized<T: Encodable>(
     response: &T,
     size: usize,
 ) -> ResponseFrame {
-    let (name, layout) = (api.key.name(), layout(api.key, version));
+    let name = api.key.name();
     let mut buf = begin_response(api, version, correlation_id, size);
-    if let Err(error) = response.encode(&mut buf, layout) {
+    if let Err(error) = response.encode(&mut buf, version) {
         panic!("response to {name} version {version} does not encode: {error}");
     }
     finish_response(&mut buf, 0);
@@ -105,9 +89,9 @@ impl LastArray {
     /// # Panics
     /// As [`encode`].
     pub fn extend<T: Encodable>(&mut self, request: &Request, elements: &[T]) {
-        let layout = layout(request.api.key, request.response_version());
+        let version = request.response_version();
         for element in elements {
-            element.encode(&mut self.rest, layout).expect("the elements have only fields of their version");
+            element.encode(&mut self.rest, version).expect("the elements have only fields of their version");
         }
         self.count += elements.len();
         // A buffer that only grows is copied again and again.
@@ -159,11 +143,7 @@ mod tests {
     use crate::protocol::frame::RequestHeader;
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     use kafka_protocol::messages::list_groups_response::ListedGroup;
-    use kafka_protocol::messages::list_offsets_request::ListOffsetsTopic;
-    use kafka_protocol::messages::{
-        FetchRequest, GroupId, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
-        MetadataResponse,
-    };
+    use kafka_protocol::messages::{FetchRequest, GroupId, ListGroupsResponse, MetadataRequest, MetadataResponse};
 
     fn request(key: ApiKey, version: i16) -> Request {
         let header = RequestHeader { api_key: key as i16, api_version: version, correlation_id: 9, client_id: None };
@@ -200,18 +180,6 @@ mod tests {
         bad[tag + 2] = 15;
         let error = decode::<FetchRequest>(&request(ApiKey::Fetch, 17), bad.freeze());
         assert!(matches!(error, Err(DecodeError::Length { what: "replica_directory_id", .. })), "{error:?}");
-    }
-
-    #[test]
-    fn a_newer_version_with_the_same_layout_is_read_and_written() {
-        let topic = ListOffsetsTopic::default().with_name(text("t").into());
-        let sent = ListOffsetsRequest::default().with_topics(vec![topic]).with_timeout_ms(7);
-        let mut body = BytesMut::new();
-        sent.encode(&mut body, 10).unwrap();
-        assert_eq!(decode::<ListOffsetsRequest>(&request(ApiKey::ListOffsets, 11), body.freeze()), Ok(sent));
-        let response = ListOffsetsResponse::default().with_throttle_time_ms(7);
-        let [newest, older] = [11, 10].map(|version| encode(&request(ApiKey::ListOffsets, version), &response));
-        assert_eq!(newest.parts, older.parts);
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use super::api_versions::ApiKey;
 use super::frame::{Request, SIZE_LEN, frame_size};
-use super::offsets_by_topic_id::ByTopicId;
-use super::{codec, new_voter, newest_versions, produce, txn_markers, unsupported_groups};
+use super::{codec, produce, unsupported_groups};
+use crate::error_code::ErrorCode;
 use bytes::BytesMut;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::Request as CodecRequest;
@@ -37,8 +37,8 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::ListOffsets => by_codec::<m::ListOffsetsRequest>(request, body),
         ApiKey::Metadata => by_codec::<m::MetadataRequest>(request, body),
         ApiKey::FindCoordinator => by_codec::<m::FindCoordinatorRequest>(request, body),
-        ApiKey::OffsetCommit => by_codec::<ByTopicId<m::OffsetCommitRequest>>(request, body),
-        ApiKey::OffsetFetch => by_codec::<ByTopicId<m::OffsetFetchRequest>>(request, body),
+        ApiKey::OffsetCommit => by_codec::<m::OffsetCommitRequest>(request, body),
+        ApiKey::OffsetFetch => by_codec::<m::OffsetFetchRequest>(request, body),
         ApiKey::JoinGroup => by_codec::<m::JoinGroupRequest>(request, body),
         ApiKey::Heartbeat => by_codec::<m::HeartbeatRequest>(request, body),
         ApiKey::LeaveGroup => by_codec::<m::LeaveGroupRequest>(request, body),
@@ -47,13 +47,13 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::ListGroups => by_codec::<m::ListGroupsRequest>(request, body),
         ApiKey::DeleteGroups => by_codec::<m::DeleteGroupsRequest>(request, body),
         ApiKey::OffsetDelete => by_codec::<m::OffsetDeleteRequest>(request, body),
-        ApiKey::ApiVersions => newest_versions::parse_api_versions(request, &body).is_ok(),
+        ApiKey::ApiVersions => by_codec::<m::ApiVersionsRequest>(request, body),
         ApiKey::CreateTopics => by_codec::<m::CreateTopicsRequest>(request, body),
         ApiKey::DeleteTopics => by_codec::<m::DeleteTopicsRequest>(request, body),
         ApiKey::DeleteRecords => by_codec::<m::DeleteRecordsRequest>(request, body),
         ApiKey::InitProducerId => by_codec::<m::InitProducerIdRequest>(request, body),
         ApiKey::OffsetForLeaderEpoch => by_codec::<m::OffsetForLeaderEpochRequest>(request, body),
-        ApiKey::WriteTxnMarkers => txn_markers::parse(request, &body).is_ok(),
+        ApiKey::WriteTxnMarkers => by_codec::<m::WriteTxnMarkersRequest>(request, body),
         ApiKey::DescribeConfigs => by_codec::<m::DescribeConfigsRequest>(request, body),
         ApiKey::AlterConfigs => by_codec::<m::AlterConfigsRequest>(request, body),
         ApiKey::DescribeLogDirs => by_codec::<m::DescribeLogDirsRequest>(request, body),
@@ -64,7 +64,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::AddPartitionsToTxn => by_codec::<m::AddPartitionsToTxnRequest>(request, body),
         ApiKey::AddOffsetsToTxn => by_codec::<m::AddOffsetsToTxnRequest>(request, body),
         ApiKey::EndTxn => by_codec::<m::EndTxnRequest>(request, body),
-        ApiKey::TxnOffsetCommit => newest_versions::parse_txn_offset_commit(request, &body).is_ok(),
+        ApiKey::TxnOffsetCommit => by_codec::<m::TxnOffsetCommitRequest>(request, body),
         ApiKey::DescribeTransactions => by_codec::<m::DescribeTransactionsRequest>(request, body),
         ApiKey::ListTransactions => by_codec::<m::ListTransactionsRequest>(request, body),
         ApiKey::DescribeProducers => by_codec::<m::DescribeProducersRequest>(request, body),
@@ -92,19 +92,18 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::DescribeQuorum => by_codec::<m::DescribeQuorumRequest>(request, body),
         ApiKey::UnregisterBroker => by_codec::<m::UnregisterBrokerRequest>(request, body),
         ApiKey::StreamsGroupTopologyDescriptionUpdate => true,
-        ApiKey::UnregisterController => newest_versions::parse_unregister_controller(request, &body).is_ok(),
+        ApiKey::UnregisterController => by_codec::<m::UnregisterControllerRequest>(request, body),
         ApiKey::GetTelemetrySubscriptions => by_codec::<m::GetTelemetrySubscriptionsRequest>(request, body),
         ApiKey::PushTelemetry => by_codec::<m::PushTelemetryRequest>(request, body),
         ApiKey::DescribeClientMetrics => {
             by_codec::<super::describe_client_metrics::DescribeClientMetricsRequest>(request, body)
         }
-        ApiKey::AddRaftVoter => new_voter::parse(request, &body).is_ok(),
+        ApiKey::AddRaftVoter => by_codec::<m::AddRaftVoterRequest>(request, body),
         ApiKey::RemoveRaftVoter => by_codec::<m::RemoveRaftVoterRequest>(request, body),
         ApiKey::ShareGroupHeartbeat => by_codec::<m::ShareGroupHeartbeatRequest>(request, body),
         ApiKey::ShareGroupDescribe => by_codec::<m::ShareGroupDescribeRequest>(request, body),
-        ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => {
-            super::streams_group::decodes(request, body.freeze())
-        }
+        ApiKey::StreamsGroupHeartbeat => super::streams_group::parse_heartbeat(request, &body).is_ok(),
+        ApiKey::StreamsGroupDescribe => by_codec::<m::StreamsGroupDescribeRequest>(request, body),
         ApiKey::ShareFetch
         | ApiKey::ShareAcknowledge
         | ApiKey::DescribeShareGroupOffsets
@@ -114,7 +113,9 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         | ApiKey::ReadShareGroupState
         | ApiKey::WriteShareGroupState
         | ApiKey::DeleteShareGroupState
-        | ApiKey::ReadShareGroupStateSummary => unsupported_groups::refuse(request, &body).is_ok(),
+        | ApiKey::ReadShareGroupStateSummary => {
+            unsupported_groups::refuse(ErrorCode::CoordinatorNotAvailable, request, body.freeze()).is_ok()
+        }
         ApiKey::DescribeMirror => by_codec::<super::mirror::DescribeMirrorRequest>(request, body),
         ApiKey::AlterMirror => by_codec::<super::mirror::AlterMirrorRequest>(request, body),
         ApiKey::RestoreRecords => by_codec::<super::backup::RestoreRecordsRequest>(request, body),

@@ -1,8 +1,7 @@
 //! Kafka's wire protocol: frames, the served APIs and their versions, and the encoding of requests and responses.
 //!
 //! The crate `kafka_protocol` decodes and encodes most messages, see [`codec`]. Produce requests ([`produce`]) and
-//! Fetch responses ([`fetch`]) are handled here, so that their records are never copied, and so are messages and
-//! versions that the crate lacks.
+//! Fetch responses ([`fetch`]) are handled here, so that their records are never copied, and so are Coreline's own APIs.
 
 pub mod api_versions;
 pub mod backup;
@@ -31,10 +30,7 @@ mod fuzz;
 pub mod manage_trash;
 pub mod mirror;
 pub mod move_partition;
-pub mod new_voter;
-pub mod newest_versions;
 pub mod node_call;
-pub mod offsets_by_topic_id;
 mod own_api_codec;
 pub mod pace_moves;
 pub mod produce;
@@ -51,12 +47,11 @@ pub mod source_versions;
 pub mod streams_group;
 pub mod throttle_time;
 pub mod topic_name;
-pub mod txn_markers;
 pub mod unsupported_groups;
 #[doc(hidden)] // Only Coreline's own crates exchange these messages.
 pub mod usage;
 pub mod wire;
 
-pub use api_versions::{Api, ApiKey};
+pub use api_versions::{Api, ApiKey, MARKERS_WITH_TRANSACTION_VERSION, OFFSETS_BY_TOPIC_ID};
 pub use frame::{Request, RequestHeader, ResponseFrame};
 pub use fuzz::fuzz_request_frame;

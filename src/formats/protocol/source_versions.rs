@@ -15,7 +15,7 @@ pub const API_VERSIONS_VERSION: i16 = 0;
 
 /// Returns true if Coreline's own codec decodes the response, which checks counts itself.
 const fn has_own_codec(key: i16) -> bool {
-    key == ApiKey::DescribeMirror as i16 || key == ApiKey::StreamsGroupDescribe as i16
+    key == ApiKey::DescribeMirror as i16
 }
 
 /// Returns the versions of an API that a mirror can use; `None` if it never sends that request.

@@ -132,7 +132,6 @@ mod tests {
     use bytes::Bytes;
     use kafka_protocol::messages as m;
     use kafka_protocol::protocol::{Encodable, Message};
-    use std::collections::BTreeSet;
     use uuid::Uuid;
 
     const MS: i32 = 0x0102_0304;
@@ -140,7 +139,7 @@ mod tests {
     /// Checks that a response gets the same bytes as from the codec, in every version that the codec knows.
     fn check<T: Encodable + Message>(key: ApiKey, without: &T, with: &T) {
         let api = Api::of(key);
-        for version in api.min..=api.max.min(T::VERSIONS.max) {
+        for version in api.min..=api.max {
             let mut written = encode_as(api, version, 7, without);
             write(&mut written, api, version, MS);
             assert_eq!(written.parts, encode_as(api, version, 7, with).parts, "{} {version}", key.name());
@@ -242,15 +241,11 @@ mod tests {
             DescribeShareGroupOffsets: m::DescribeShareGroupOffsetsResponse::default();
             AlterShareGroupOffsets: m::AlterShareGroupOffsetsResponse::default();
             DeleteShareGroupOffsets: m::DeleteShareGroupOffsetsResponse::default();
+            StreamsGroupHeartbeat: m::StreamsGroupHeartbeatResponse::default();
+            StreamsGroupDescribe: m::StreamsGroupDescribeResponse::default();
+            StreamsGroupTopologyDescriptionUpdate: m::StreamsGroupTopologyDescriptionUpdateResponse::default();
+            UnregisterController: m::UnregisterControllerResponse::default();
         };
-        // The codec crate does not know these.
-        let unknown = [
-            ApiKey::StreamsGroupHeartbeat,
-            ApiKey::StreamsGroupDescribe,
-            ApiKey::StreamsGroupTopologyDescriptionUpdate,
-            ApiKey::UnregisterController,
-        ];
-        let with_field: BTreeSet<ApiKey> = with_field.into_iter().chain(unknown).collect();
         for api in Api::all() {
             let is_missing = place(api.key, api.max) == Place::Missing;
             assert_eq!(is_missing, !with_field.contains(&api.key), "{}", api.key.name());

@@ -1,106 +1,56 @@
 //! Responses to the requests that Kafka's brokers send to their share coordinator (APIs 83 to 87). Coreline has none: it keeps the
 //! state of share-partitions with their group. Each partition of a request gets `COORDINATOR_NOT_AVAILABLE`.
-//!
-//! The codec crate lacks the newest versions, so the messages are read and written here. All of them are flexible.
 
 use super::api_versions::ApiKey;
-use super::frame::{Request, ResponseFrame, begin_response, finish_response};
-use super::schema;
-use super::wire::{DecodeError, Reader, put_length, put_no_tags};
+use super::codec;
+use super::frame::{Request, ResponseFrame};
+use super::wire::DecodeError;
 use crate::error_code::ErrorCode;
-use bytes::{BufMut, BytesMut};
+use bytes::Bytes;
+use kafka_protocol::messages as m;
 
-/// A null string or array.
-const NULL: u8 = 0;
-/// An empty string or array.
-const EMPTY: u8 = 1;
-
-/// Returns the response that refuses `request`.
+/// Returns the response that refuses `request`, with `code` for each partition.
 ///
 /// # Errors
 /// A body that does not match the version's schema. As in Kafka, the connection is then closed.
-pub fn refuse(request: &Request, body: &[u8]) -> Result<ResponseFrame, DecodeError> {
-    refuse_with(ErrorCode::CoordinatorNotAvailable, request, body)
-}
-
-/// Returns the response that refuses `request`, with `code` for each partition of a request to a coordinator.
 ///
-/// # Errors
-/// As [`refuse`].
-pub fn refuse_with(code: ErrorCode, request: &Request, body: &[u8]) -> Result<ResponseFrame, DecodeError> {
-    let version = request.header.api_version;
-    schema::check(request.api.schema, version, true, body)?;
-    let mut response = begin_response(request.api, version, request.header.correlation_id, 128);
-    let (asked, buf) = (&mut Reader::new(body), &mut response);
-    refuse_partitions(code, request, asked, buf)?;
-    put_no_tags(buf, true);
-    finish_response(buf, 0);
-    Ok(ResponseFrame::single(response.freeze()))
-}
-
-/// Refuses each partition of a request to the coordinator of share groups.
-fn refuse_partitions(
-    code: ErrorCode,
-    request: &Request,
-    asked: &mut Reader<'_>,
-    buf: &mut BytesMut,
-) -> Result<(), DecodeError> {
-    let (key, version) = (request.api.key, request.header.api_version);
-    asked.string(true, "group_id")?;
-    let topics = asked.array(true, "topics")?;
-    put_length(buf, true, topics);
-    for _ in 0..topics {
-        buf.put_slice(asked.take(16, "topic_id")?);
-        let partitions = asked.array(true, "partitions")?;
-        put_length(buf, true, partitions);
-        for _ in 0..partitions {
-            buf.put_slice(asked.take(4, "partition")?);
-            skip_state(key, version, asked)?;
-            buf.put_i16(code.code());
-            buf.put_u8(NULL); // message
-            put_no_state(key, version, buf);
-            put_no_tags(buf, true);
-        }
-        asked.skip_tags(true)?;
-        put_no_tags(buf, true);
+/// # Panics
+/// If the request is not for the share coordinator.
+pub fn refuse(code: ErrorCode, request: &Request, body: Bytes) -> Result<ResponseFrame, DecodeError> {
+    macro_rules! refused {
+        ($request:ident => $module:ident::{$response:ident, $topic:ident}) => {{
+            let asked: m::$request = codec::decode(request, body)?;
+            let refused = m::$module::PartitionResult::default().with_error_code(code.code());
+            let topics = asked.topics.into_iter().map(|topic| {
+                let partitions = topic.partitions.iter().map(|each| refused.clone().with_partition(each.partition));
+                m::$module::$topic::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())
+            });
+            codec::encode(request, &m::$response::default().with_results(topics.collect()))
+        }};
     }
-    Ok(())
-}
-
-/// Skips what follows the index of a partition in a request.
-fn skip_state(key: ApiKey, version: i16, asked: &mut Reader<'_>) -> Result<(), DecodeError> {
-    let numbers = match key {
-        ApiKey::InitializeShareGroupState => 4 + 8,
-        ApiKey::ReadShareGroupState | ApiKey::ReadShareGroupStateSummary => 4,
-        ApiKey::WriteShareGroupState if version == 0 => 4 + 4 + 8,
-        ApiKey::WriteShareGroupState => 4 + 4 + 8 + 4,
-        _ => 0,
-    };
-    asked.take(numbers, "state")?;
-    if key == ApiKey::WriteShareGroupState {
-        for _ in 0..asked.array(true, "state_batches")? {
-            asked.take(8 + 8 + 1 + 2, "state_batches")?;
-            asked.skip_tags(true)?;
-        }
-    }
-    asked.skip_tags(true)
-}
-
-/// Writes what follows the error of a partition in a response.
-fn put_no_state(key: ApiKey, version: i16, buf: &mut BytesMut) {
-    match key {
-        ApiKey::ReadShareGroupState => {
-            buf.put_bytes(0, 4 + 8); // state epoch, start offset
-            buf.put_u8(EMPTY); // state batches
-        }
-        ApiKey::ReadShareGroupStateSummary => {
-            buf.put_bytes(0, 4 + 4 + 8); // state epoch, leader epoch, start offset
-            if version >= 1 {
-                buf.put_i32(-1); // number of completed deliveries
-            }
-        }
-        _ => {}
-    }
+    Ok(match request.api.key {
+        ApiKey::InitializeShareGroupState => refused!(
+            InitializeShareGroupStateRequest =>
+                initialize_share_group_state_response::{InitializeShareGroupStateResponse, InitializeStateResult}
+        ),
+        ApiKey::ReadShareGroupState => refused!(
+            ReadShareGroupStateRequest =>
+                read_share_group_state_response::{ReadShareGroupStateResponse, ReadStateResult}
+        ),
+        ApiKey::WriteShareGroupState => refused!(
+            WriteShareGroupStateRequest =>
+                write_share_group_state_response::{WriteShareGroupStateResponse, WriteStateResult}
+        ),
+        ApiKey::DeleteShareGroupState => refused!(
+            DeleteShareGroupStateRequest =>
+                delete_share_group_state_response::{DeleteShareGroupStateResponse, DeleteStateResult}
+        ),
+        ApiKey::ReadShareGroupStateSummary => refused!(
+            ReadShareGroupStateSummaryRequest =>
+                read_share_group_state_summary_response::{ReadShareGroupStateSummaryResponse, ReadStateSummaryResult}
+        ),
+        key => unreachable!("{key:?} is no API of the share coordinator"),
+    })
 }
 
 #[cfg(test)]
@@ -109,8 +59,7 @@ mod tests {
     use crate::protocol::Api;
     use crate::protocol::codec::text;
     use crate::protocol::frame::RequestHeader;
-    use bytes::{Buf, Bytes};
-    use kafka_protocol::messages as m;
+    use bytes::{Buf, BytesMut};
     use kafka_protocol::protocol::{Decodable, Request as CodecRequest, StrBytes};
     use proptest::prelude::*;
     use uuid::Uuid;
@@ -118,14 +67,16 @@ mod tests {
     /// Returns the body of the response.
     fn refused(key: ApiKey, version: i16, body: &[u8]) -> Bytes {
         let header = RequestHeader { api_key: key as i16, api_version: version, correlation_id: 9, client_id: None };
-        let frame = refuse(&Request { api: Api::of(key), header, fallback: false }, body).expect("a valid request");
+        let request = Request { api: Api::of(key), header, fallback: false };
+        let frame = refuse(ErrorCode::CoordinatorNotAvailable, &request, Bytes::copy_from_slice(body))
+            .expect("a valid request");
         let mut bytes = frame.parts[0].clone();
         assert_eq!((bytes.len() as i32 - 4, frame.parts.len()), (bytes.get_i32(), 1));
         assert_eq!((bytes.get_i32(), bytes.get_u8()), (9, 0), "the header");
         bytes
     }
 
-    /// Encodes a request and decodes the response with the codec crate, in a version that the crate knows.
+    /// Encodes a request and decodes the response with the codec crate.
     fn answer<T: CodecRequest>(version: i16, request: &T) -> T::Response {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).expect("it encodes");

@@ -24,7 +24,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::consumer_protocol::assigned_partitions;
 use coreline_formats::protocol::mirror::{AlterMirrorRequest, flag};
-use coreline_formats::protocol::streams_group;
 use coreline_io::Clock;
 use coreline_security::quota::EntityPart;
 use futures_util::stream::{self, StreamExt};
@@ -285,8 +284,7 @@ impl<H: MirrorHost> Source<H> {
         for found in self.call(broker, &m::ConsumerGroupDescribeRequest::default().with_group_ids(ids())).await?.groups
         {
             if found.error_code == ErrorCode::GroupIdNotFound.code() {
-                let request =
-                    streams_group::DescribeRequest { group_ids: vec![Arc::clone(&group.id)], ..Default::default() };
+                let request = m::StreamsGroupDescribeRequest::default().with_group_ids(ids());
                 for found in self.call(broker, &request).await?.groups {
                     check("to describe their members", found.error_code)?;
                     let parts = found.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());

@@ -9,12 +9,22 @@ use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
-use coreline_formats::protocol::share::offsets::{PartitionOffset, TopicOffsets, WantedGroup, encode};
-use coreline_formats::protocol::{Request, ResponseFrame};
+use coreline_formats::protocol::Request;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::share::offsets::{WITH_LAG, wants_backlog, with_age_ms};
 use coreline_io::{Clock, Tasks};
 use coreline_security::Resource;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup as WantedGroup, DescribeShareGroupOffsetsRequestTopic as WantedTopic,
+};
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as GroupOffsets,
+    DescribeShareGroupOffsetsResponsePartition as PartitionOffset,
+    DescribeShareGroupOffsetsResponseTopic as TopicOffsets,
+};
+use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -27,28 +37,38 @@ pub async fn handle<H: ShareHost>(
     shares: &Rc<Shares<H>>,
     rights: &Rights,
     request: &Request,
-    wanted: Vec<WantedGroup>,
-) -> ResponseFrame {
+    asked: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsResponse {
+    let (with_backlog, wanted) = (wants_backlog(&asked), asked.groups);
+    let mut groups = Vec::new();
     if wanted.len() > GROUPS_MAX {
         let message = format!("Expected at most {GROUPS_MAX} groups, got {}.", wanted.len());
-        let error = CommandError::new(ErrorCode::InvalidRequest, message);
-        let refused: Vec<_> = wanted.into_iter().map(|group| (group.id, Err(error.clone()))).collect();
-        return encode(request, &refused);
+        let refused = refused_group(&CommandError::new(ErrorCode::InvalidRequest, message));
+        groups.extend(wanted.into_iter().map(|group| refused.clone().with_group_id(group.group_id)));
+    } else {
+        for WantedGroup { group_id, topics, .. } in merged(wanted) {
+            let named = |topic: WantedTopic| (topic.topic_name.to_string(), topic.partitions);
+            let topics = topics.map(|topics| topics.into_iter().map(named).collect());
+            let group = match describe(shares, rights, request, group_id.as_str().into(), topics, with_backlog).await {
+                Ok(topics) => GroupOffsets::default().with_topics(topics),
+                Err(error) => refused_group(&error),
+            };
+            groups.push(group.with_group_id(group_id));
+            shares.host.runtime().yield_if_due().await;
+        }
     }
-    let mut groups = Vec::new();
-    for WantedGroup { id, topics, with_backlog } in merged(wanted) {
-        let described = describe(shares, rights, request, id.as_str().into(), topics, with_backlog).await;
-        groups.push((id, described));
-        shares.host.runtime().yield_if_due().await;
-    }
-    encode(request, &groups)
+    DescribeShareGroupOffsetsResponse::default().with_groups(groups)
+}
+
+fn refused_group(error: &CommandError) -> GroupOffsets {
+    GroupOffsets::default().with_error_code(error.code.code()).with_error_message(Some(text(&error.message)))
 }
 
 /// Leaves for each group at most one entry for all its topics, and one for named ones. Each reads the group's whole state.
 fn merged(wanted: Vec<WantedGroup>) -> Vec<WantedGroup> {
     let (mut groups, mut places) = (Vec::<WantedGroup>::new(), BTreeMap::new());
     for group in wanted {
-        let place = *places.entry((group.id.clone(), group.topics.is_some())).or_insert(groups.len());
+        let place = *places.entry((group.group_id.clone(), group.topics.is_some())).or_insert(groups.len());
         if place == groups.len() {
             groups.push(group);
         } else if let Some(topics) = &mut groups[place].topics {
@@ -97,7 +117,7 @@ async fn describe<H: ShareHost>(
         let snapshots = snapshots.map(|(id, stored)| (*id, stored.snapshot.clone())).collect();
         let found = shares.backlogs(&[SharePositions { group, topics, snapshots }]).await;
         backlogs.extend(found.into_iter().filter_map(|(_, id, backlog)| Some((id, backlog?))));
-    } else if request.header.api_version >= 1 {
+    } else if request.header.api_version >= WITH_LAG {
         ends = shares.high_watermarks(stored.keys().copied().filter(|id| ids.contains(&id.topic))).await;
     }
     let wall_ms = shares.host.runtime().wall_ms();
@@ -118,9 +138,18 @@ async fn describe<H: ShareHost>(
             let id = PartitionId { topic: id, index: PartitionIndex(index) };
             let (start_offset, leader_epoch, lag) = states.get(&id).copied().unwrap_or((-1, 0, -1));
             let (lag, age_ms) = backlogs.get(&id).map_or((lag, None), |backlog| (backlog.lag, backlog.age_ms(wall_ms)));
-            PartitionOffset { index, start_offset, leader_epoch, lag, age_ms, error: allowed.err().map(refusal) }
+            let error = allowed.err().map(refusal);
+            let offset = PartitionOffset::default()
+                .with_partition_index(index)
+                .with_start_offset(start_offset)
+                .with_leader_epoch(leader_epoch)
+                .with_lag(lag)
+                .with_error_code(error.as_ref().map_or(0, |error| error.code.code()))
+                .with_error_message(error.map(|error| text(&error.message)));
+            with_age_ms(offset, age_ms)
         };
-        TopicOffsets { name, id, partitions: indexes.into_iter().map(partition).collect() }
+        let partitions = indexes.into_iter().map(partition).collect();
+        TopicOffsets::default().with_topic_name(text(&name).into()).with_topic_id(id.0).with_partitions(partitions)
     };
     Ok(wanted.into_iter().map(topic).collect())
 }

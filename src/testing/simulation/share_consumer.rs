@@ -18,7 +18,7 @@ use crate::world::World;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch;
 use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
-use coreline_formats::protocol::share::client::{FetchRequest, OffsetsRequest};
+use coreline_formats::protocol::share::offsets::{age_ms, backlog_of};
 use coreline_formats::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::sim::SimRng;
 use coreline_io::{Clock, Monotonic};
@@ -224,8 +224,8 @@ async fn session(
             ledger.borrow_mut().endings.entry(*offset).or_default().push((member.clone(), asked));
         }
         ledger.borrow_mut().fetching.insert(consumer);
-        let answer = connection.call(2, &FetchRequest::new(&request), Duration::from_secs(8)).await;
-        let (answer, now) = (answer.map(|body| FetchRequest::read(body).expect("a response")), world.handle.now());
+        let answer = connection.call(2, &request.to_fetch(), Duration::from_secs(8)).await;
+        let now = world.handle.now();
         let found = answer.as_ref().ok().and_then(|answer| answer.responses.first()?.partitions.first());
         world.trace(|| {
             let found = found.map(|p| (p.acknowledge_error_code, p.error_code, &p.acquired_records));
@@ -340,10 +340,10 @@ pub(crate) async fn has_finished(world: &World, index: i32, end: i64) -> Result<
 
 /// Succeeds if the group's coordinator reports this lag for a partition, and knows the age of its oldest record.
 pub(crate) async fn has_backlog(world: &World, index: i32, lag: i64) -> Result<(), String> {
-    let response = coordinator(world).await?.call(1, &OffsetsRequest::with_backlog(GROUP), REQUEST_TIMEOUT).await;
-    let groups = OffsetsRequest::read(&response.map_err(lost)?).expect("a response");
-    let mut partitions = groups[0].1.iter().flatten().flat_map(|topic| &topic.partitions);
-    let is_right = partitions.any(|each| (each.index, each.lag) == (index, lag) && each.age_ms.is_some());
+    let response = coordinator(world).await?.call(1, &backlog_of(GROUP), REQUEST_TIMEOUT).await;
+    let groups = response.map_err(lost)?.groups;
+    let mut partitions = groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+    let is_right = partitions.any(|each| (each.partition_index, each.lag) == (index, lag) && age_ms(each).is_some());
     if is_right { Ok(()) } else { Err(format!("expected a lag of {lag}: {groups:?}")) }
 }
 

@@ -26,7 +26,6 @@ use coreline_formats::log::batch;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_formats::protocol::move_partition::MovePartitionRequest;
 use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Release};
-use coreline_formats::protocol::share::client::FetchRequest;
 use coreline_formats::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::objects::ObjectFaults;
 use coreline_io::sim::{SimRng, seeds};
@@ -189,10 +188,10 @@ impl Worker {
         };
         self.epoch += 1;
         let response: LocalBoxFuture<'static, _> =
-            Box::pin(self.connection.call(2, &FetchRequest::new(&request), Duration::from_secs(30)));
+            Box::pin(self.connection.call(2, &request.to_fetch(), Duration::from_secs(30)));
         let is_throttled = Rc::clone(&self.is_throttled);
         async move {
-            let response = FetchRequest::read(response.await?).expect("a response");
+            let response = response.await?;
             is_throttled.set(response.throttle_time_ms > 0);
             let ranges =
                 response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|each| &each.acquired_records);

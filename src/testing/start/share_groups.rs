@@ -9,7 +9,6 @@ use super::{Node, PATIENCE, coreline, directory, lines};
 use coreline_connection::Client;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
-use coreline_formats::protocol::share::client::FetchRequest;
 use coreline_formats::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use kafka_protocol::messages::{MetadataRequest, ShareFetchResponse};
 use serde_json::json;
@@ -46,9 +45,9 @@ impl Member {
         (self.request.fetch, self.request.renews) =
             (Some(if renews { FetchLimits::default() } else { limits }), renews);
         self.request.partitions = [(PartitionId { topic: self.topic, index: PartitionIndex(0) }, Some(acks))].into();
-        let response = self.client.call(&FetchRequest::new(&self.request)).expect("a response");
+        let response = self.client.call(&self.request.to_fetch()).expect("a response");
         self.request.epoch += 1;
-        FetchRequest::read(response).expect("decodes")
+        response
     }
 
     /// Returns the offsets that one fetch acquires.
@@ -285,9 +284,8 @@ fn the_number_of_sessions_is_limited_until_a_connection_is_closed() {
     let open = |member: &str| {
         let mut client = coreline_connection::Client::connect(&node.address, super::PATIENCE).expect("connects");
         let (group, member, fetch) = (Some("q".to_owned()), Some(member.to_owned()), Some(FetchLimits::default()));
-        let response =
-            client.call(&FetchRequest::new(&ShareRequest { group, member, fetch, ..ShareRequest::default() }));
-        (FetchRequest::read(response.expect("a response")).expect("decodes").error_code, client)
+        let response = client.call(&ShareRequest { group, member, fetch, ..ShareRequest::default() }.to_fetch());
+        (response.expect("a response").error_code, client)
     };
     let [a, b, full, again] = ["a", "b", "c", "a"].map(open);
     assert_eq!([a.0, b.0, full.0, again.0], [0, 0, 133, 0], "a member's new session replaces its old one");

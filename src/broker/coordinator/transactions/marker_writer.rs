@@ -16,9 +16,10 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::transactions::{Event, Order, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_formats::protocol::txn_markers::Marker;
+use coreline_formats::protocol::codec::text;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_store::TxnMarker;
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::{Rc, Weak};
@@ -291,7 +292,8 @@ async fn write_round<R: Runtime>(shard: &Shard<R>, broker: BrokerId, round: &[Pa
         return Some(write_here(shard, round).await);
     }
     let due = round.iter().filter(|part| !part.partitions.is_empty());
-    let markers: Vec<Marker> = due.map(|part| marker_elsewhere(&part.order.order, &part.partitions)).collect();
+    let markers: Vec<WritableTxnMarker> =
+        due.map(|part| marker_elsewhere(&part.order.order, &part.partitions)).collect();
     if markers.is_empty() {
         return Some(round.iter().map(|_| Vec::new()).collect());
     }
@@ -342,19 +344,21 @@ fn marker(order: &Order, partition: PartitionId) -> TxnMarker {
 }
 
 /// Returns the marker of an order for partitions of another broker.
-fn marker_elsewhere(order: &Order, partitions: &[TopicPartition]) -> Marker {
+fn marker_elsewhere(order: &Order, partitions: &[TopicPartition]) -> WritableTxnMarker {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, index) in partitions {
         topics.entry(topic).or_default().push(*index);
     }
-    Marker {
-        producer_id: order.producer.id.0,
-        producer_epoch: order.producer.epoch.0,
-        commit: order.commit,
-        topics: topics.into_iter().map(|(name, indexes)| (name.to_owned(), indexes)).collect(),
-        coordinator_epoch: order.coordinator_epoch,
-        transaction_version: if order.v2 { 2 } else { 0 },
-    }
+    let topic = |(name, indexes)| {
+        WritableTxnMarkerTopic::default().with_name(text(name).into()).with_partition_indexes(indexes)
+    };
+    WritableTxnMarker::default()
+        .with_producer_id(order.producer.id.0.into())
+        .with_producer_epoch(order.producer.epoch.0)
+        .with_transaction_result(order.commit)
+        .with_topics(topics.into_iter().map(topic).collect())
+        .with_coordinator_epoch(order.coordinator_epoch)
+        .with_transaction_version(if order.v2 { 2 } else { 0 })
 }
 
 fn must_retry(image: &ClusterImage, order: &Order, (topic, index): &TopicPartition, code: ErrorCode) -> bool {

@@ -7,11 +7,14 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::transactions::{Producer, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::MARKERS_WITH_TRANSACTION_VERSION;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::txn_markers::{Marker, TRANSACTION_VERSION, WriteMarkersRequest, WriteMarkersResponse};
 use coreline_io::Runtime;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId};
+use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId, WriteTxnMarkersRequest,
+};
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::time::Duration;
@@ -31,7 +34,7 @@ pub(super) type MarkerCodes = HashMap<(i64, String, i32), ErrorCode>;
 pub(super) async fn write_markers<R: Runtime>(
     shard: &Shard<R>,
     broker: BrokerId,
-    markers: Vec<Marker>,
+    markers: Vec<WritableTxnMarker>,
     is_replaced: impl Fn(&ClusterImage) -> bool,
 ) -> Option<MarkerCodes> {
     let Some(address) = shard.address_of(broker) else {
@@ -41,10 +44,10 @@ pub(super) async fn write_markers<R: Runtime>(
     if shard.controller.look(&is_replaced) {
         return None;
     }
-    let request = WriteMarkersRequest { markers };
-    let mut call = pin!(shard.peers.call(&address, TRANSACTION_VERSION, &request, WRITTEN_WITHIN));
+    let request = WriteTxnMarkersRequest::default().with_markers(markers);
+    let mut call = pin!(shard.peers.call(&address, MARKERS_WITH_TRANSACTION_VERSION, &request, WRITTEN_WITHIN));
     let response = match shard.controller.unless(is_replaced, call.as_mut()).await {
-        Some(Ok(WriteMarkersResponse(response))) => response,
+        Some(Ok(response)) => response,
         Some(Err(error)) => {
             tracing::debug!(%broker, "transaction markers wait: {error}");
             return None;

@@ -14,7 +14,7 @@ use crate::handlers::{
 use crate::metrics::PageSource;
 use crate::net::Close;
 use bytes::Bytes;
-use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec, new_voter, newest_versions};
+use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec};
 use coreline_io::Runtime;
 use kafka_protocol::protocol::Request as CodecRequest;
 
@@ -89,8 +89,7 @@ pub(crate) async fn handle<R: Runtime>(
             codec::encode(request, &unregister_broker::handle(node, decode(request, body)?).await)
         }
         ApiKey::UnregisterController => {
-            let id = newest_versions::parse_unregister_controller(request, &body).map_err(Close::because)?;
-            codec::encode(request, &unregister_controller::handle(node, id).await)
+            codec::encode(request, &unregister_controller::handle(node, decode(request, body)?).await)
         }
         ApiKey::DescribeCluster => {
             let asked = decode(request, body)?;
@@ -99,10 +98,7 @@ pub(crate) async fn handle<R: Runtime>(
         ApiKey::DescribeQuorum => {
             codec::encode(request, &describe_quorum::handle(node, version, decode(request, body)?).await)
         }
-        ApiKey::AddRaftVoter => {
-            let voter = new_voter::parse(request, &body).map_err(Close::because)?;
-            codec::encode(request, &add_raft_voter::handle(node, voter).await)
-        }
+        ApiKey::AddRaftVoter => codec::encode(request, &add_raft_voter::handle(node, decode(request, body)?).await),
         ApiKey::RemoveRaftVoter => {
             codec::encode(request, &remove_raft_voter::handle(node, decode(request, body)?).await)
         }

@@ -9,8 +9,9 @@ use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
-use coreline_formats::protocol::new_voter::{NewVoter, VoterAddress};
 use coreline_io::Runtime;
+use kafka_protocol::messages::AddRaftVoterRequest;
+use kafka_protocol::messages::add_raft_voter_request::Listener;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -81,16 +82,16 @@ pub(in crate::handlers) fn check_quorum<R: Runtime>(node: &MetadataAccess<'_, R>
 /// # Errors
 /// `INVALID_REQUEST`.
 pub(in crate::handlers) fn address<'a>(
-    voter: &'a NewVoter,
+    voter: &'a AddRaftVoterRequest,
     listener: Option<&str>,
-) -> Result<&'a VoterAddress, CommandError> {
+) -> Result<&'a Listener, CommandError> {
     let invalid = |message: String| CommandError::new(ErrorCode::InvalidRequest, message);
     let first = voter
-        .addresses
+        .listeners
         .first()
         .ok_or_else(|| invalid("The request contains no listener for the new voter".to_owned()))?;
     let Some(listener) = listener else { return Ok(first) };
-    voter.addresses.iter().find(|address| address.listener.eq_ignore_ascii_case(listener)).ok_or_else(|| {
+    voter.listeners.iter().find(|address| address.name.eq_ignore_ascii_case(listener)).ok_or_else(|| {
         invalid(format!("The request contains no address of the new voter for the controller listener {listener}"))
     })
 }
@@ -102,11 +103,11 @@ pub(in crate::handlers) fn address<'a>(
 /// would wait for it; `INVALID_REQUEST` if there are as many voters as there may be.
 pub(in crate::handlers) fn new_voter(
     state: &QuorumState,
-    new: &NewVoter,
-    address: &VoterAddress,
+    new: &AddRaftVoterRequest,
+    address: &Listener,
 ) -> Result<Voter, CommandError> {
-    let (node, directory) = (BrokerId(new.id), new.directory_id);
-    let key = replica_key(new.id, directory);
+    let (node, directory) = (BrokerId(new.voter_id), new.voter_directory_id);
+    let key = replica_key(new.voter_id, directory);
     let refuse = |code, message| Err(CommandError::new(code, message));
     let voters = &state.controllers;
     if voters.iter().any(|voter| voter.node == node) {
@@ -125,7 +126,7 @@ pub(in crate::handlers) fn new_voter(
         );
         return refuse(ErrorCode::RequestTimedOut, message);
     }
-    let (host, port) = (address.host.clone(), address.port);
+    let (host, port) = (address.host.to_string(), address.port);
     Ok(Voter { id: voter_id(directory), node, directory, host, port })
 }
 
@@ -186,14 +187,12 @@ mod tests {
         }
     }
 
-    fn new(id: i32, listeners: &[&str]) -> NewVoter {
-        let address = |(port, listener): (u16, &&str)| VoterAddress {
-            listener: (*listener).to_owned(),
-            host: "new".into(),
-            port,
+    fn new(id: i32, listeners: &[&str]) -> AddRaftVoterRequest {
+        let listener = |(port, name): (u16, &&str)| {
+            Listener::default().with_name((*name).to_owned().into()).with_host("new".into()).with_port(port)
         };
-        let addresses = (1..).zip(listeners).map(address).collect();
-        NewVoter { cluster_id: None, id, directory_id: directory(id), addresses, timeout_ms: 1 }
+        let request = AddRaftVoterRequest::default().with_voter_id(id).with_voter_directory_id(directory(id));
+        request.with_listeners((1..).zip(listeners).map(listener).collect())
     }
 
     #[test]
@@ -201,15 +200,15 @@ mod tests {
         use ErrorCode as E;
         let add = |voters, id| {
             let new = new(id, &["C"]);
-            new_voter(&state(voters), &new, &new.addresses[0]).map_err(|error| error.code)
+            new_voter(&state(voters), &new, &new.listeners[0]).map_err(|error| error.code)
         };
         let added = add(1, 11).expect("it has caught up");
         assert_eq!((added.id, added.node, added.port), (voter_id(directory(11)), BrokerId(11), 1));
         let refused = [(1, 1), (1, 12), (1, 13), (5, 11)].map(|(voters, id)| add(voters, id).expect_err("refused"));
         assert_eq!(refused, [E::DuplicateVoter, E::RequestTimedOut, E::RequestTimedOut, E::InvalidRequest]);
         let mut another_directory = new(11, &["C"]);
-        another_directory.directory_id = directory(99);
-        let address = another_directory.addresses[0].clone();
+        another_directory.voter_directory_id = directory(99);
+        let address = another_directory.listeners[0].clone();
         let refused = new_voter(&state(1), &another_directory, &address).expect_err("another machine with its id");
         assert_eq!(refused.code, E::RequestTimedOut);
     }
@@ -242,7 +241,7 @@ mod tests {
         let key = format!("ReplicaKey(id=1, directoryId={two})");
         assert_eq!(refused.message, format!("Cannot remove voter {key} from the set of voters {voters}"));
         let new = new(2, &["C"]);
-        let refused = new_voter(&state(2), &new, &new.addresses[0]).expect_err("it votes already");
+        let refused = new_voter(&state(2), &new, &new.listeners[0]).expect_err("it votes already");
         let key = format!("ReplicaKey(id=2, directoryId={two})");
         assert_eq!(refused.message, format!("The voter id for {key} is already part of the set of voters {voters}."));
         let nobody = NamedVoter { cluster_id: None, id: 1, directory_id: Uuid::nil() };

@@ -10,7 +10,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionIndex;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::offsets_by_topic_id::ByTopicId;
 use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -208,7 +207,7 @@ async fn fetched_by_id(client: &mut Client, group_name: &str, topics: Option<&[U
     let asked = |id: &Uuid| OffsetFetchRequestTopics::default().with_topic_id(*id).with_partition_indexes(vec![0]);
     let of_group = OffsetFetchRequestGroup::default().with_group_id(group(group_name)).with_member_epoch(-1);
     let of_group = of_group.with_topics(topics.map(|topics| topics.iter().map(asked).collect()));
-    let response = client.ask(10, &ByTopicId(OffsetFetchRequest::default().with_groups(vec![of_group]))).await;
+    let response = client.ask(10, &OffsetFetchRequest::default().with_groups(vec![of_group])).await;
     let topics = response.groups[0].topics.iter();
     topics.map(|t| (t.topic_id, t.partitions[0].committed_offset, t.partitions[0].error_code)).collect()
 }
@@ -225,7 +224,7 @@ fn version_10_names_topics_by_id() {
         for (topic, id) in request.topics.iter_mut().zip([t, none, u, t]) {
             topic.topic_id = id;
         }
-        let response = client.ask(10, &ByTopicId(request)).await;
+        let response = client.ask(10, &request).await;
         let codes: Vec<_> = response.topics.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect();
         let unknown = ErrorCode::UnknownTopicId.code();
         let no_partition = ErrorCode::UnknownTopicOrPartition.code();

@@ -37,7 +37,7 @@ use coreline_shards::{Blocking, MeshHandler, ReplyTo, ShardId};
 use coreline_store::{EndOffsets, LogStore, PartitionSpec, StoreOptions};
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, Message, Request as CodecRequest, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, Request as CodecRequest, StrBytes};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -534,10 +534,10 @@ impl Client {
         self.stream.write_all(&mut parts).await.unwrap();
     }
 
-    /// Sends a request. A version that the codec lacks is sent with the layout of the codec's newest version.
+    /// Sends a request.
     pub(super) async fn send<T: CodecRequest>(&mut self, version: i16, request: &T) -> i32 {
         let mut body = BytesMut::new();
-        request.encode(&mut body, version.min(T::VERSIONS.max)).unwrap();
+        request.encode(&mut body, version).unwrap();
         self.send_body(T::KEY, version, &body).await
     }
 
@@ -581,7 +581,7 @@ impl Client {
         // The codec does not know Coreline's own APIs, which all have the first header.
         let header_version = ApiKey::try_from(T::KEY).map_or(0, |key| key.response_header_version(version));
         let header = ResponseHeader::decode(&mut frame, header_version).unwrap();
-        let response = T::Response::decode(&mut frame, version.min(<T::Response as Message>::VERSIONS.max)).unwrap();
+        let response = T::Response::decode(&mut frame, version).unwrap();
         assert!(frame.is_empty(), "{} bytes after the response", frame.len());
         Some((header.correlation_id, response))
     }

@@ -23,7 +23,6 @@ use coreline_config::ListenerId;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::client_frame::decode_answer;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::offsets_by_topic_id::ByTopicId;
 use coreline_formats::protocol::{Api, ApiKey, Request, RequestHeader};
 use coreline_io::Clock;
 use coreline_monitoring::latency::{Stage, Timeline};
@@ -408,7 +407,7 @@ fn others_are_served_while_many_groups_are_listed_and_asked_for_their_offsets() 
 
         let group = |id: &String| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(id))).with_topics(None);
         let groups = ids.iter().map(|id| group(id).with_member_epoch(-1)).collect();
-        let (image, request) = (node.image(), ByTopicId(OffsetFetchRequest::default().with_groups(groups)));
+        let (image, request) = (node.image(), OffsetFetchRequest::default().with_groups(groups));
         let fetching = context(ApiKey::OffsetFetch, 9);
         let (fetched, pauses) = count_pauses(offset_fetch::handle(&handlers.groups, &fetching, &image, request)).await;
         assert!(fetched.groups.iter().all(|group| group.topics.len() == 1) && fetched.groups.len() == TOPICS);

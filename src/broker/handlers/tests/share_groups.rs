@@ -13,7 +13,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::codec::text;
-use coreline_formats::protocol::share::client::FetchRequest;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::Clock;
 use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SimObjects, Version};
@@ -45,7 +44,7 @@ async fn send(
     let acks = kind.map(|kind| Acknowledgement { first: 0, last: 0, kind }).into_iter().collect();
     let (group, member, partitions) = (Some("queue".to_owned()), Some(member.to_owned()), [(id, Some(acks))].into());
     let request = ShareRequest { group, member, epoch, fetch: Some(limits), partitions, ..ShareRequest::default() };
-    let response = FetchRequest::read(client.ask(2, &FetchRequest::new(&request)).await).expect("decodes");
+    let response = client.ask(2, &request.to_fetch()).await;
     let found = &response.responses[0].partitions[0];
     assert_eq!(found.error_code, 0, "{found:?}");
     (found.acknowledge_error_code, found.acquired_records.len())
@@ -141,8 +140,7 @@ impl Worker {
         self.request.partitions.insert(self.id, Some(acks.collect()));
         self.request.fetch =
             Some(FetchLimits { max_wait_ms: 1000, min_bytes: 1, max_bytes: 1 << 20, max_records, acquire_mode: 1 });
-        let response =
-            FetchRequest::read(self.client.ask(2, &FetchRequest::new(&self.request)).await).expect("decodes");
+        let response = self.client.ask(2, &self.request.to_fetch()).await;
         self.request.epoch += 1;
         let found = || response.responses.iter().flat_map(|topic| &topic.partitions);
         assert!(
@@ -370,7 +368,7 @@ fn partitions_beyond_the_memory_limit_take_turns() {
             request.partitions.extend(indexes.iter().map(|index| (id(*index), Some(Vec::new()))));
             request.fetch = Some(FetchLimits { max_bytes: 1 << 20, max_records: 500, ..FetchLimits::default() });
             // The group begins at the latest offsets of this fetch, also in the partitions that are refused.
-            client.ask(2, &FetchRequest::new(&request)).await;
+            client.ask(2, &request.to_fetch()).await;
             request.epoch += 1;
             node.runtime().sleep(Duration::from_secs(1)).await;
             let batches = indexes.iter().map(|index| (*index, Some(batch(&["job"])))).collect();
@@ -380,7 +378,7 @@ fn partitions_beyond_the_memory_limit_take_turns() {
             while served.len() < PARTITIONS as usize {
                 // No record reaches the delivery limit in so few fetches.
                 assert!(request.epoch < 11, "only {} partitions were served", served.len());
-                let response = FetchRequest::read(client.ask(2, &FetchRequest::new(&request)).await).expect("decodes");
+                let response = client.ask(2, &request.to_fetch()).await;
                 request.epoch += 1;
                 request.partitions.clear();
                 for each in response.responses.iter().flat_map(|topic| &topic.partitions) {

@@ -8,11 +8,10 @@ use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::STREAMS_VERSION;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ApiKey;
-use coreline_formats::protocol::streams_group::{
-    DescribeRequest, DescribeResponse, DescribedGroup, HeartbeatRequest, Subtopology, TopicInfo, Topology,
-};
+use coreline_formats::protocol::streams_group::{HeartbeatRequest, Subtopology, TopicInfo, Topology};
 use coreline_security::acl_binding::{Operation, ResourceKind, WILDCARD};
-use kafka_protocol::protocol::Decodable;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::{GroupId, StreamsGroupDescribeRequest};
 
 const AUTHORIZER: &[(&str, &str)] =
     &[("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")];
@@ -43,10 +42,8 @@ async fn join(client: &mut Client) -> (i16, String) {
 }
 
 async fn describe(client: &mut Client) -> DescribedGroup {
-    let mut body = BytesMut::new();
-    DescribeRequest { group_ids: vec!["app".into()], ..DescribeRequest::default() }.put(&mut body, 1);
-    let mut response = client.ask_bytes(ApiKey::StreamsGroupDescribe, 1, &body).await.expect("a response");
-    DescribeResponse::decode(&mut response, 1).expect("a valid response").groups.remove(0)
+    let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![GroupId("app".into())]);
+    client.ask(1, &request).await.groups.remove(0)
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::table::{Layout, fit, joined};
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
 use coreline_client::in_words::printable;
 use coreline_connection::OffsetSpec;
-use coreline_formats::protocol::streams_group::{Assignment, DescribedGroup, DescribedMember, TaskIds};
+use kafka_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, Member, TaskIds};
 
 pub(super) fn run(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     let out = if args.members {
@@ -58,14 +58,14 @@ fn lag(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, String>
 /// Formats tasks as `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: 1:[1]; `, with a prefix before each role.
 fn tasks(prefix: &str, assignment: &Assignment) -> String {
     let of = |ids: &TaskIds| format!("{}:[{}]; ", ids.subtopology_id, joined(&ids.partitions, ","));
-    let Assignment { active_tasks, standby_tasks, warmup_tasks } = assignment;
+    let Assignment { active_tasks, standby_tasks, warmup_tasks, .. } = assignment;
     let roles = [("ACTIVE", active_tasks), ("STANDBY", standby_tasks), ("WARMUP", warmup_tasks)].into_iter();
     let used = roles.filter(|(_, tasks)| !tasks.is_empty());
     used.map(|(role, tasks)| format!("{prefix}{role}: {}", tasks.iter().map(of).collect::<String>())).collect()
 }
 
 fn members(group: &DescribedGroup, verbose: bool) -> String {
-    let row = |member: &DescribedMember| {
+    let row = |member: &Member| {
         let target = if verbose { tasks("TARGET-", &member.target_assignment) } else { String::new() };
         [
             group.group_id.to_string(),

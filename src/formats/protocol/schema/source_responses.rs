@@ -1,5 +1,6 @@
 //! Schemas of the responses that a mirror receives from its source.
 
+use super::streams_groups::DESCRIBED_STREAMS_GROUP;
 use super::{Field, Kind, Schema, field, int8, int16, int32, int32s, int64, structs, text, uuid};
 use crate::protocol::ApiKey;
 
@@ -26,6 +27,7 @@ pub(in crate::protocol) const RESPONSES: &[(ApiKey, i16, i16, Schema)] = &[
     (ApiKey::ListTransactions, 0, 0, LIST_TRANSACTIONS),
     (ApiKey::ConsumerGroupDescribe, 0, 0, &[int32("throttle_time_ms"), structs("groups", CONSUMER_GROUP)]),
     (ApiKey::ShareGroupDescribe, 1, 1, &[int32("throttle_time_ms"), structs("groups", DESCRIBED_SHARE_GROUP)]),
+    (ApiKey::StreamsGroupDescribe, 0, 0, &[int32("throttle_time_ms"), structs("groups", DESCRIBED_STREAMS_GROUP)]),
     (ApiKey::DescribeShareGroupOffsets, 0, 0, &[int32("throttle_time_ms"), structs("groups", SHARE_GROUP)]),
 ];
 

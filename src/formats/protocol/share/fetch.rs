@@ -178,7 +178,7 @@ pub struct ShareResponse {
     pub leaders: Vec<NodeEndpoint>,
 }
 
-pub(super) fn put_error(buf: &mut BytesMut, error: Option<&CommandError>) {
+fn put_error(buf: &mut BytesMut, error: Option<&CommandError>) {
     buf.put_i16(error.map_or(ErrorCode::None, |error| error.code).code());
     put_nullable_string(buf, true, error.map(|error| error.message.as_str()));
 }

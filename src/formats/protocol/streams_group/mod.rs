@@ -1,4 +1,4 @@
-//! The messages of Streams groups (KIP-1071), which the codec crate lacks. All versions are flexible.
+//! The messages of Streams groups (KIP-1071), as the coordinator uses them. All versions are flexible.
 
 mod describe;
 pub mod fields;
@@ -7,8 +7,7 @@ mod heartbeat;
 mod tests;
 
 pub use describe::{
-    Assignment, DescribeRequest, DescribeResponse, DescribedGroup, DescribedMember, DescribedSubtopology,
-    DescribedTopology,
+    Assignment, DescribeResponse, DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology,
 };
 pub use heartbeat::{
     CopartitionGroup, Endpoint, EndpointToPartitions, HeartbeatRequest, HeartbeatResponse, KeyValue, Status,
@@ -17,7 +16,7 @@ pub use heartbeat::{
 
 use super::frame::{begin_response, finish_response};
 use super::wire::{DecodeError, Reader, put_length};
-use super::{ApiKey, Request, ResponseFrame, schema};
+use super::{Request, ResponseFrame, schema};
 use bytes::{Bytes, BytesMut};
 use fields::Field;
 
@@ -33,14 +32,6 @@ fn checked<'a>(request: &Request, body: &'a [u8]) -> Result<Reader<'a>, DecodeEr
 /// A body that does not match the version's schema. As in Kafka, the connection is then closed.
 pub fn parse_heartbeat(request: &Request, body: &[u8]) -> Result<HeartbeatRequest, DecodeError> {
     Field::get(&mut checked(request, body)?, "request")
-}
-
-/// Decodes a StreamsGroupDescribe request.
-///
-/// # Errors
-/// As [`parse_heartbeat`].
-pub fn parse_describe(request: &Request, body: &[u8]) -> Result<DescribeRequest, DecodeError> {
-    DescribeRequest::get(&mut checked(request, body)?, request.header.api_version)
 }
 
 /// An element of a list that grows with the number of tasks.
@@ -79,12 +70,4 @@ pub fn respond(request: &Request, put: impl FnOnce(&mut BytesMut, i16)) -> Respo
     put(&mut buf, version);
     finish_response(&mut buf, 0);
     ResponseFrame::single(buf.freeze())
-}
-
-/// Returns true if a handler would get this request. The fuzz target of requests calls it.
-pub(super) fn decodes(request: &Request, body: Bytes) -> bool {
-    match request.api.key {
-        ApiKey::StreamsGroupHeartbeat => parse_heartbeat(request, &body).is_ok(),
-        _ => parse_describe(request, &body).is_ok(),
-    }
 }

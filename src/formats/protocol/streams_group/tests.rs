@@ -2,9 +2,10 @@
 //! own schemas.
 
 use super::*;
-use crate::protocol::Api;
 use crate::protocol::frame::RequestHeader;
-use kafka_protocol::protocol::Decodable;
+use crate::protocol::{Api, ApiKey};
+use kafka_protocol::messages::StreamsGroupDescribeResponse;
+use kafka_protocol::protocol::{Decodable, Encodable};
 use proptest::prelude::*;
 use std::sync::Arc;
 
@@ -58,28 +59,24 @@ proptest! {
         let at = at.index(body.len());
         prop_assert!(parse_heartbeat(&request, &body[..at]).is_err());
         body[at] = byte;
-        decodes(&request, body.freeze());
+        drop(parse_heartbeat(&request, &body));
     }
 
     #[test]
-    fn descriptions_are_decoded_or_refused(group_ids in names(), version in 0..2_i16, at: prop::sample::Index, byte: u8) {
-        let include_topology_description = version == 1;
-        let sent = DescribeRequest { group_ids, include_authorized_operations: true, include_topology_description };
-        let mut body = BytesMut::new();
-        sent.put(&mut body, version);
-        prop_assert_eq!(parse_describe(&request(ApiKey::StreamsGroupDescribe, version), &body), Ok(sent.clone()));
-
+    fn the_codec_reads_descriptions(group_ids in names(), version in 0..2_i16) {
         let group = |id: &Arc<str>| DescribedGroup {
             group_id: id.clone(),
             topology: Some(DescribedTopology { epoch: 1, subtopologies: Some(vec![DescribedSubtopology::default()]) }),
             members: vec![DescribedMember { process_id: id.clone(), ..DescribedMember::default() }],
             ..DescribedGroup::default()
         };
-        let (response, mut body) = (DescribeResponse { groups: sent.group_ids.iter().map(group).collect() }, BytesMut::new());
-        response.put(&mut body, version);
-        prop_assert_eq!(DescribeResponse::decode(&mut body.clone().freeze(), version).ok(), Some(response));
-        let at = at.index(body.len());
-        body[at] = byte;
-        drop(DescribeResponse::decode(&mut body.freeze(), version));
+        let (response, mut body) = (DescribeResponse { groups: group_ids.iter().map(group).collect() }, BytesMut::new());
+        response.put_with(&mut body, version, &[]);
+        let read = StreamsGroupDescribeResponse::decode(&mut body.clone().freeze(), version).expect("it decodes");
+        let process_ids: Vec<Arc<str>> = read.groups.iter().map(|group| group.members[0].process_id.as_str().into()).collect();
+        prop_assert_eq!(process_ids, group_ids);
+        let mut again = BytesMut::new();
+        read.encode(&mut again, version).expect("it encodes");
+        prop_assert_eq!(again, body);
     }
 }
