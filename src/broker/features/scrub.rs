@@ -84,7 +84,7 @@ impl<R: Runtime> Feature<R> for Scrub<R> {
     }
 
     fn apis(&self) -> &'static [(ApiKey, Waits)] {
-        &[(ApiKey::SelfTest, Waits::No)]
+        &[(ApiKey::Scrub, Waits::No)]
     }
 
     fn handle<'a>(

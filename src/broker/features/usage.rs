@@ -37,7 +37,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
     }
 
     fn apis(&self) -> &'static [(ApiKey, Waits)] {
-        &[(ApiKey::DescribeTraffic, Waits::Seconds)]
+        &[(ApiKey::DescribeUsage, Waits::Seconds)]
     }
 
     fn handle<'a>(

@@ -1,4 +1,4 @@
-//! Version 1 of DescribeConnections, an API of Coreline: closes the connections of a user to this broker.
+//! CloseConnections, an API of Coreline: closes the connections of a user to this broker.
 
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};

@@ -452,7 +452,7 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeNode => {
                 call.respond(describe_node::handle(&shard.image(), shard.runtime.backend(), call.decode().await?))
             }
-            ApiKey::DescribeConnections if version > 0 => call.respond(
+            ApiKey::CloseConnections => call.respond(
                 context
                     .audited(audit, call.decode().await?, |asked| close_connections::handle(shard, context, asked))
                     .await,
@@ -469,10 +469,10 @@ impl<R: Runtime> Handlers<R> {
             }
             ApiKey::DescribeObjective => call.respond(describe_objective::handle(shard, context, call.decode().await?)),
             ApiKey::DescribeLoad => call.respond(describe_load::handle(shard, context, call.decode().await?).await),
-            ApiKey::DescribeTraffic if feature.is_none() => {
+            ApiKey::DescribeTraffic => {
                 call.respond(describe_traffic::handle(shard, context, call.decode().await?).await)
             }
-            ApiKey::SelfTest if feature.is_none() => {
+            ApiKey::SelfTest => {
                 call.respond(self_test::handle(shard, &self.self_tests, context, call.decode().await?).await)
             }
             ApiKey::DescribeDiagnostics => {
@@ -501,8 +501,8 @@ impl<R: Runtime> Handlers<R> {
             | ApiKey::AlterBalance
             | ApiKey::PaceMoves
             | ApiKey::ReplicaLoads
-            | ApiKey::SelfTest
-            | ApiKey::DescribeTraffic
+            | ApiKey::Scrub
+            | ApiKey::DescribeUsage
             | ApiKey::GetTelemetrySubscriptions
             | ApiKey::PushTelemetry
             | ApiKey::DescribeClientMetrics => {
@@ -573,10 +573,7 @@ impl<R: Runtime> Service for Handlers<R> {
         let (feature, waits) = match api {
             // The first waits for records, and the others for the other members of the group.
             ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup => (None, Waits::Minutes),
-            // Its next version is that of the scrubber.
-            ApiKey::SelfTest if context.request.header.api_version == 0 => (None, Waits::Seconds),
-            // Its next version is about groups and topics.
-            ApiKey::DescribeTraffic if context.request.header.api_version == 0 => (None, Waits::No),
+            ApiKey::SelfTest => (None, Waits::Seconds),
             _ => self.features.serving(api).map_or((None, Waits::No), |(feature, waits)| (Some(feature), waits)),
         };
         // A fetch records its stages itself.

@@ -32,7 +32,7 @@ impl RequestInfo {
     pub fn of(request: &Request, bytes: usize) -> Self {
         let header = &request.header;
         Self {
-            key: request.api.key,
+            key: request.api.key.on_wire(),
             version: header.api_version,
             correlation_id: header.correlation_id,
             client_id: header.client_id.clone(),

@@ -118,7 +118,7 @@ impl Meters {
 
     /// Counts an error in a response.
     pub fn count_error(&self, api: ApiKey, error: ErrorCode) {
-        self.errors.borrow_mut().entry((api, error as i16)).or_insert((error.name(), 0)).1 += 1;
+        self.errors.borrow_mut().entry((api.on_wire(), error as i16)).or_insert((error.name(), 0)).1 += 1;
     }
 
     /// Returns the errors by API: the error's name and how many responses held it.

@@ -5,13 +5,15 @@ use super::schema::{self, Schema};
 
 /// First key of Coreline's own APIs, far above those of Kafka.
 const OWN_KEYS_FROM: i16 = 32_001;
+/// First number of the APIs that are sent under the key of another one. These numbers are never on the wire.
+const WITHOUT_KEY_FROM: i16 = 32_700;
 
 /// The first version of OffsetCommit and OffsetFetch that names topics by id.
 pub const OFFSETS_BY_TOPIC_ID: i16 = 10;
 /// The first version of WriteTxnMarkers with the transaction version (KIP-1228). Brokers send each other this version.
 pub const MARKERS_WITH_TRANSACTION_VERSION: i16 = 2;
 
-/// Keys of the served APIs, with Kafka's names and numbers.
+/// Keys of the served APIs, with Kafka's names and numbers. [`ApiKey::code`] returns the number on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]
 #[allow(missing_docs, reason = "Kafka's own names")]
@@ -153,10 +155,32 @@ pub enum ApiKey {
     DescribeRoles = OWN_KEYS_FROM + 32,
     /// Coreline's own API, see [`super::roles`].
     AlterRoles = OWN_KEYS_FROM + 33,
+    /// Coreline's own API, see [`super::scrub`].
+    Scrub = WITHOUT_KEY_FROM,
+    /// Coreline's own API, see [`super::usage`].
+    DescribeUsage = WITHOUT_KEY_FROM + 1,
+    /// Coreline's own API, see [`super::close_connections`].
+    CloseConnections = WITHOUT_KEY_FROM + 2,
 }
 
 impl ApiKey {
-    /// Returns the API's name in Kafka's protocol definition.
+    /// Returns the API whose key this one has on the wire. Release 0.5.0 sends three APIs as version 1 of three others.
+    pub const fn on_wire(self) -> Self {
+        match self {
+            Self::Scrub => Self::SelfTest,
+            Self::DescribeUsage => Self::DescribeTraffic,
+            Self::CloseConnections => Self::DescribeConnections,
+            key => key,
+        }
+    }
+
+    /// Returns the key in the header of a request.
+    pub const fn code(self) -> i16 {
+        self.on_wire() as i16
+    }
+
+    /// Returns the name of the API's key [on the wire](Self::on_wire), as in Kafka's protocol definition. Metrics, logs and the audit
+    /// log show it.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Produce => "Produce",
@@ -248,15 +272,15 @@ impl ApiKey {
             Self::DescribeLoad => "DescribeLoad",
             Self::DescribeHealth => "DescribeHealth",
             Self::DescribeObjective => "DescribeObjective",
-            Self::DescribeTraffic => "DescribeTraffic",
-            Self::SelfTest => "SelfTest",
+            Self::DescribeTraffic | Self::DescribeUsage => "DescribeTraffic",
+            Self::SelfTest | Self::Scrub => "SelfTest",
             Self::DescribeDiagnostics => "DescribeDiagnostics",
             Self::DescribeBalance => "DescribeBalance",
             Self::AlterBalance => "AlterBalance",
             Self::ReplicaLoads => "ReplicaLoads",
             Self::PaceMoves => "PaceMoves",
             Self::DescribeClientMetrics => "DescribeClientMetrics",
-            Self::DescribeConnections => "DescribeConnections",
+            Self::DescribeConnections | Self::CloseConnections => "DescribeConnections",
             Self::DescribeMirror => "DescribeMirror",
             Self::AlterMirror => "AlterMirror",
             Self::RestoreRecords => "RestoreRecords",
@@ -401,15 +425,15 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeLoad, 0, 0, 1, schema::DESCRIBE_LOAD),
     api(ApiKey::DescribeHealth, 0, 1, 2, schema::DESCRIBE_HEALTH),
     api(ApiKey::DescribeObjective, 0, 0, 1, schema::DESCRIBE_OBJECTIVE),
-    api(ApiKey::DescribeTraffic, 0, 1, 2, schema::DESCRIBE_TRAFFIC),
-    api(ApiKey::SelfTest, 0, 1, 2, schema::SELF_TEST),
+    api(ApiKey::DescribeTraffic, 0, 0, 1, schema::DESCRIBE_TRAFFIC),
+    api(ApiKey::SelfTest, 0, 0, 1, schema::SELF_TEST),
     api(ApiKey::DescribeDiagnostics, 0, 0, 1, schema::DESCRIBE_DIAGNOSTICS),
     api(ApiKey::DescribeBalance, 0, 0, 1, schema::DESCRIBE_BALANCE),
     api(ApiKey::AlterBalance, 0, 0, 1, schema::ALTER_BALANCE),
     api(ApiKey::ReplicaLoads, 0, 0, 1, schema::REPLICA_LOADS),
     api(ApiKey::DescribeClientMetrics, 0, 0, 1, schema::telemetry::DESCRIBE_CLIENT_METRICS),
     api(ApiKey::PaceMoves, 0, 0, 1, schema::PACE_MOVES),
-    api(ApiKey::DescribeConnections, 0, 1, 2, schema::DESCRIBE_CONNECTIONS),
+    api(ApiKey::DescribeConnections, 0, 0, 1, schema::DESCRIBE_CONNECTIONS),
     api(ApiKey::DescribeMirror, 0, 0, 1, schema::mirror::DESCRIBE_MIRROR),
     api(ApiKey::AlterMirror, 0, 0, 1, schema::mirror::ALTER_MIRROR),
     api(ApiKey::RestoreRecords, 0, 0, 1, schema::RESTORE_RECORDS),
@@ -420,6 +444,9 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeRacks, 0, 0, 1, schema::DESCRIBE_RACKS),
     api(ApiKey::DescribeRoles, 0, 0, 1, schema::DESCRIBE_ROLES),
     api(ApiKey::AlterRoles, 0, 0, 1, schema::ALTER_ROLES),
+    api(ApiKey::Scrub, 1, 1, 2, schema::SCRUB),
+    api(ApiKey::DescribeUsage, 1, 1, 2, schema::DESCRIBE_USAGE),
+    api(ApiKey::CloseConnections, 1, 1, 2, schema::CLOSE_CONNECTIONS),
 ];
 
 impl Api {
@@ -428,14 +455,36 @@ impl Api {
         APIS
     }
 
-    /// Returns the API with this key, if it is served.
+    /// Returns the API that owns this key on the wire, if it is served.
     pub fn find(key: i16) -> Option<&'static Self> {
-        APIS.binary_search_by_key(&key, |api| api.key as i16).ok().map(|i| &APIS[i])
+        Self::entry(key).filter(|_| key < WITHOUT_KEY_FROM)
+    }
+
+    /// Returns the API of a request with this header. That is the owner of the key if no API serves the version.
+    pub fn requested(key: i16, version: i16) -> Option<&'static Self> {
+        let owner = Self::find(key)?;
+        if owner.serves(version) {
+            return Some(owner);
+        }
+        owner.with_same_key().find(|api| api.serves(version)).or(Some(owner))
     }
 
     /// Returns the table's entry for an API.
     pub fn of(key: ApiKey) -> &'static Self {
-        Self::find(key as i16).expect("every key is in the table, see the test")
+        Self::entry(key as i16).expect("every key is in the table, see the test")
+    }
+
+    fn entry(number: i16) -> Option<&'static Self> {
+        APIS.binary_search_by_key(&number, |api| api.key as i16).ok().map(|i| &APIS[i])
+    }
+
+    fn with_same_key(&self) -> impl Iterator<Item = &'static Self> {
+        APIS.iter().filter(|api| api.key.code() == self.key.code())
+    }
+
+    /// Returns the highest version that is served under this API's key on the wire.
+    pub(super) fn max_on_wire(&self) -> i16 {
+        self.with_same_key().map(|api| api.max).fold(self.max, i16::max)
     }
 
     /// Returns true if this version is served.
@@ -473,6 +522,20 @@ mod tests {
                 let flexible = i16::from(api.flexible_response_header(version));
                 assert_eq!(codec.response_header_version(version), flexible, "{} {version}", api.key.name());
             }
+        }
+    }
+
+    #[test]
+    fn three_apis_are_version_1_of_others_on_the_wire() {
+        for (code, name, owner, guest) in [
+            (32_011, "DescribeTraffic", ApiKey::DescribeTraffic, ApiKey::DescribeUsage),
+            (32_012, "SelfTest", ApiKey::SelfTest, ApiKey::Scrub),
+            (32_020, "DescribeConnections", ApiKey::DescribeConnections, ApiKey::CloseConnections),
+        ] {
+            let found = [0, 1, 2].map(|version| Api::requested(code, version).map(|api| api.key));
+            assert_eq!(found, [owner, guest, owner].map(Some));
+            assert_eq!((guest.code(), guest.name(), Api::of(owner).max_on_wire()), (code, name, 1));
+            assert_eq!(Api::requested(guest as i16, 1), None, "{guest:?} has no key of its own");
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Version 1 of DescribeConnections: a broker closes the connections of a user. It has no key of its own, because the released
-//! enum of keys is exhaustive.
+//! CloseConnections: a broker closes the connections of a user. On the wire, it is version 1 of DescribeConnections.
 //!
 //! ```text
 //! request  v1:  principal string, validate only bool
@@ -8,12 +7,11 @@
 
 use super::own_api_codec::{encoded_as_fields, own_api};
 
-/// The version of DescribeConnections that has these messages.
+/// The API's only version.
 pub const VERSION: i16 = 1;
 
 /// Closes the connections of a principal, except the one that carries the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CloseConnectionsRequest {
     /// The whole principal, such as `User:alice`.
     pub principal: String,
@@ -30,7 +28,6 @@ impl CloseConnectionsRequest {
 
 /// What one broker has closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CloseConnectionsResponse {
     /// Kafka's error code.
     pub error_code: i16,
@@ -40,7 +37,7 @@ pub struct CloseConnectionsResponse {
 
 encoded_as_fields!(CloseConnectionsRequest { principal, validate_only });
 encoded_as_fields!(CloseConnectionsResponse { error_code, connections });
-own_api!(DescribeConnections: CloseConnectionsRequest => CloseConnectionsResponse);
+own_api!(CloseConnections: CloseConnectionsRequest => CloseConnectionsResponse);
 
 #[cfg(test)]
 mod tests {

@@ -17,7 +17,7 @@ const PART_BYTES: usize = 64 << 10;
 /// A body that does not match the version's schema. As in Kafka, the connection is then closed.
 pub fn decode<T: CodecRequest>(request: &Request, mut body: Bytes) -> Result<T, DecodeError> {
     let version = request.header.api_version;
-    assert_eq!(T::KEY, request.api.key as i16, "a request is decoded as its own API's message");
+    assert_eq!(T::KEY, request.api.key.code(), "a request is decoded as its own API's message");
     schema::check(request.api.schema, version, request.api.flexible(version), &body)?;
     T::decode(&mut body, version).map_err(|error| DecodeError::Codec(error.to_string()))
 }

@@ -106,7 +106,7 @@ pub enum HeaderError {
         api_version: i16,
     },
     /// The broker does not serve this version of the API.
-    #[error("{} version {api_version} is not supported, expected versions {} to {}", api.key.name(), api.min, api.max)]
+    #[error("{} version {api_version} is not supported, expected versions {} to {}", api.key.name(), api.min, api.max_on_wire())]
     UnsupportedVersion {
         /// The API.
         api: &'static Api,
@@ -140,7 +140,7 @@ impl Request {
         let api_key = reader.i16("api key")?;
         let api_version = reader.i16("api version")?;
         let correlation_id = reader.i32("correlation id")?;
-        let api = Api::find(api_key).ok_or(HeaderError::UnknownApi { api_key, api_version })?;
+        let api = Api::requested(api_key, api_version).ok_or(HeaderError::UnknownApi { api_key, api_version })?;
         let header = RequestHeader { api_key, api_version, correlation_id, client_id: None };
         if !api.serves(api_version) {
             return if api.key.answers_any_version() {
@@ -308,7 +308,7 @@ mod tests {
                 let header_version = if api.flexible(version) { 2 } else { 1 };
                 for client_id in [None, Some("rdkafka")] {
                     let header = CodecHeader::default()
-                        .with_request_api_key(api.key as i16)
+                        .with_request_api_key(api.key.code())
                         .with_request_api_version(version)
                         .with_correlation_id(77)
                         .with_client_id(client_id.map(StrBytes::from_static_str));

@@ -135,9 +135,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::AlterRoles => by_codec::<super::roles::AlterRolesRequest>(request, body),
         ApiKey::DescribeRacks => by_codec::<super::describe_racks::DescribeRacksRequest>(request, body),
         ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
-        ApiKey::DescribeConnections if request.header.api_version == super::close_connections::VERSION => {
-            by_codec::<super::close_connections::CloseConnectionsRequest>(request, body)
-        }
+        ApiKey::CloseConnections => by_codec::<super::close_connections::CloseConnectionsRequest>(request, body),
         ApiKey::DescribeConnections => {
             by_codec::<super::describe_connections::DescribeConnectionsRequest>(request, body)
         }
@@ -146,13 +144,9 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::AlterBalance => by_codec::<super::balance::AlterBalanceRequest>(request, body),
         ApiKey::PaceMoves => by_codec::<super::pace_moves::PaceMovesRequest>(request, body),
         ApiKey::ReplicaLoads => by_codec::<super::replica_loads::ReplicaLoadsRequest>(request, body),
-        ApiKey::DescribeTraffic if request.header.api_version == super::usage::VERSION => {
-            by_codec::<super::usage::UsageRequest>(request, body)
-        }
+        ApiKey::DescribeUsage => by_codec::<super::usage::UsageRequest>(request, body),
         ApiKey::DescribeTraffic => by_codec::<super::describe_traffic::DescribeTrafficRequest>(request, body),
-        ApiKey::SelfTest if request.header.api_version == super::scrub::VERSION => {
-            by_codec::<super::scrub::ScrubRequest>(request, body)
-        }
+        ApiKey::Scrub => by_codec::<super::scrub::ScrubRequest>(request, body),
         ApiKey::SelfTest => by_codec::<super::self_test::SelfTestRequest>(request, body),
         ApiKey::DescribeDiagnostics => {
             by_codec::<super::describe_diagnostics::DescribeDiagnosticsRequest>(request, body)
@@ -172,7 +166,7 @@ mod tests {
     fn framed(api: &Api, version: i16, body: &[u8]) -> Vec<u8> {
         let mut frame = BytesMut::new();
         frame.put_i32(0);
-        frame.put_i16(api.key as i16);
+        frame.put_i16(api.key.code());
         frame.put_i16(version);
         frame.put_i32(1);
         frame.put_i16(-1);

@@ -260,7 +260,7 @@ macro_rules! own_api {
         $crate::protocol::own_api_codec::message!($response, header version 0);
 
         impl ::kafka_protocol::protocol::Request for $request {
-            const KEY: i16 = $crate::protocol::ApiKey::$key as i16;
+            const KEY: i16 = $crate::protocol::ApiKey::$key.code();
             type Response = $response;
         }
     };

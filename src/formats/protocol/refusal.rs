@@ -65,7 +65,7 @@ mod tests {
     /// Returns the response to a request without its size and its correlation id.
     fn refused(api: &'static Api, version: i16) -> Vec<u8> {
         let header =
-            RequestHeader { api_key: api.key as i16, api_version: version, correlation_id: 9, client_id: None };
+            RequestHeader { api_key: api.key.code(), api_version: version, correlation_id: 9, client_id: None };
         let response = refuse(&Request { api, header, fallback: false }, ErrorCode::IllegalSaslState);
         response.parts.concat().split_off(if response.is_empty() { 0 } else { 8 })
     }

@@ -591,8 +591,9 @@ pub(super) const DESCRIBE_ROLES: Schema = &[text("role"), text("user")];
 pub(super) const ALTER_ROLES: Schema =
     &[text("role"), field("users", Kind::Texts), int8("are_members"), int8("validate_only")];
 
-pub(super) const DESCRIBE_CONNECTIONS: Schema =
-    &[text("filter").to(0), text("principal").from(1), int8("validate_only").from(1)];
+pub(super) const DESCRIBE_CONNECTIONS: Schema = &[text("filter")];
+
+pub(super) const CLOSE_CONNECTIONS: Schema = &[text("principal"), int8("validate_only")];
 
 pub(super) const DESCRIBE_LOAD: Schema = &[int8("with_topics")];
 
@@ -616,14 +617,15 @@ pub(super) const REPLICA_LOADS: Schema =
 
 pub(super) const PACE_MOVES: Schema = &[int64("bytes_per_second")];
 
-pub(super) const DESCRIBE_TRAFFIC: Schema = &[
-    int8("with_topics").to(0),
-    int8("operation").from(1),
-    text("group").from(1),
-    int32("core").from(1),
-    field("topics", Kind::Texts).from(1),
-    structs("positions", POSITION).from(1),
-    structs("times", &[uuid("topic"), field("times", Kind::Fixed(32))]).from(1),
+pub(super) const DESCRIBE_TRAFFIC: Schema = &[int8("with_topics")];
+
+pub(super) const DESCRIBE_USAGE: Schema = &[
+    int8("operation"),
+    text("group"),
+    int32("core"),
+    field("topics", Kind::Texts),
+    structs("positions", POSITION),
+    structs("times", &[uuid("topic"), field("times", Kind::Fixed(32))]),
 ];
 
 const POSITION: Schema = &[
@@ -637,15 +639,10 @@ const POSITION: Schema = &[
     int64("counted_until"),
 ];
 
-pub(super) const SELF_TEST: Schema = &[
-    int8("step").to(0),
-    int32("target").to(0),
-    int32("duration_ms").to(0),
-    field("payload", Kind::Blob).to(0),
-    text("topic").from(1),
-    int32("partition").from(1),
-    int8("begin").from(1),
-];
+pub(super) const SELF_TEST: Schema =
+    &[int8("step"), int32("target"), int32("duration_ms"), field("payload", Kind::Blob)];
+
+pub(super) const SCRUB: Schema = &[text("topic"), int32("partition"), int8("begin")];
 
 pub(super) const DESCRIBE_DIAGNOSTICS: Schema = &[];
 

@@ -1,4 +1,4 @@
-//! Version 1 of SelfTest: a broker verifies its stored records. It has no key of its own, because the released enum of keys is exhaustive.
+//! Scrub: a broker verifies its stored records. On the wire, it is version 1 of SelfTest.
 //!
 //! ```text
 //! request  v1:  topic string (empty: all), partition int32 (-1: all), begin bool
@@ -8,12 +8,11 @@
 
 use super::own_api_codec::{encoded_as_fields, own_api};
 
-/// The version of SelfTest that has these messages.
+/// The API's only version.
 pub const VERSION: i16 = 1;
 
 /// Starts a scrub, or asks for its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScrubRequest {
     /// The topic; empty for all.
     pub topic: String,
@@ -32,7 +31,6 @@ impl ScrubRequest {
 
 /// The state of the replicas that a request names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScrubResponse {
     /// Kafka's error code.
     pub error_code: i16,
@@ -48,7 +46,7 @@ pub struct ScrubResponse {
 
 encoded_as_fields!(ScrubRequest { topic, partition, begin });
 encoded_as_fields!(ScrubResponse { error_code, broker_epoch, replicas, pending, findings });
-own_api!(SelfTest: ScrubRequest => ScrubResponse);
+own_api!(Scrub: ScrubRequest => ScrubResponse);
 
 #[cfg(test)]
 mod tests {

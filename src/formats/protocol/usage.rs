@@ -1,5 +1,5 @@
-//! Version 1 of DescribeTraffic: how late groups are, and who uses topics. It has no key of its own, because the released enum
-//! of keys is exhaustive. Each operation uses some of the fields, and leaves the others empty.
+//! DescribeUsage: how late groups are, and who uses topics. On the wire, it is version 1 of DescribeTraffic. Each operation uses
+//! some of the fields, and leaves the others empty.
 //!
 //! | operation | receiver | request | response |
 //! | --- | --- | --- | --- |
@@ -14,7 +14,7 @@ use super::own_api_codec::{encoded_as_fields, own_api};
 use bytes::Bytes;
 use uuid::Uuid;
 
-/// The version of DescribeTraffic that has these messages.
+/// The API's only version.
 pub const VERSION: i16 = 1;
 
 /// Asks for the lag of one group.
@@ -279,7 +279,7 @@ encoded_as_fields!(PartitionLag { partition, offset, end, records, age_ms });
 encoded_as_fields!(UseTimes { watched_since_ms, written_ms, read_ms, polled_ms });
 encoded_as_fields!(TopicUse { name, times, clients });
 encoded_as_fields!(TopicClient { writes, client_id, principal, host });
-own_api!(DescribeTraffic: UsageRequest => UsageResponse);
+own_api!(DescribeUsage: UsageRequest => UsageResponse);
 
 #[cfg(test)]
 mod tests {

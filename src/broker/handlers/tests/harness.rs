@@ -589,7 +589,7 @@ impl Client {
     /// Sends a body that the codec does not know. Returns the body of the response, or `None` if the broker has closed
     /// the connection.
     pub(super) async fn ask_bytes(&mut self, key: protocol::ApiKey, version: i16, body: &[u8]) -> Option<Bytes> {
-        let sent = self.send_body(key as i16, version, body).await;
+        let sent = self.send_body(key.code(), version, body).await;
         let mut response = self.receive_frame().await?;
         assert_eq!(response.get_i32(), sent);
         response.advance(usize::from(protocol::Api::of(key).flexible_response_header(version)));

@@ -69,7 +69,7 @@ pub(crate) fn request_frames() -> Vec<Vec<u8>> {
 
 fn request(dice: &mut Dice, api: &Api, version: i16) -> Vec<u8> {
     let mut frame = vec![0; 4];
-    frame.extend((api.key as i16).to_be_bytes());
+    frame.extend(api.key.code().to_be_bytes());
     frame.extend(version.to_be_bytes());
     frame.extend([0, 0, 0, 1, 0, 1, b'c']);
     if version >= api.flexible_from {

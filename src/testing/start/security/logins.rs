@@ -24,7 +24,7 @@ fn no_api_is_answered_without_a_login() {
     for api in Api::all().iter().filter(|api| !is_of_login(api)) {
         for version in [api.min, api.max] {
             let header_version = if api.flexible(version) { 2 } else { 1 };
-            let asked = frame(api.key as i16, version, header_version, &[0; 64]);
+            let asked = frame(api.key.code(), version, header_version, &[0; 64]);
             let (mut stranger, mut refused) = (Wire::open(&node.address), Wire::open(&node.address));
             let code = refused.log_in("admin", &password("alice")).map(|told| told.error_code);
             assert_eq!(code, Some(FAILED));
