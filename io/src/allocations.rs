@@ -93,6 +93,6 @@ unsafe impl GlobalAlloc for CountingAllocator {
 }
 
 /// Returns the number of allocations of the calling thread so far; 0 if the program does not use [`CountingAllocator`].
-pub fn on_this_thread() -> u64 {
+pub(crate) fn on_this_thread() -> u64 {
     COUNT.with(Cell::get)
 }

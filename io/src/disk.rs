@@ -172,8 +172,3 @@ pub trait Disk {
     /// Returns how many bytes this shard's I/O buffers take, in use or waiting to be freed. This is a metric.
     fn buffer_bytes(&self) -> usize;
 }
-
-/// Returns the path `dir/name`.
-pub fn join(dir: &Path, name: &str) -> PathBuf {
-    dir.join(name)
-}

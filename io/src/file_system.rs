@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// A mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mounted {
+pub(crate) struct Mounted {
     /// The type: `ext4`, `xfs`, …
     pub kind: String,
     /// The mount options, separated by commas. For an ext4 without a journal they include [`NO_JOURNAL`], which the
@@ -105,7 +105,7 @@ fn unescape(text: &str) -> PathBuf {
 ///
 /// # Errors
 /// If the directory or `/proc/self/mountinfo` cannot be read, or if the latter lists no mount that holds the directory.
-pub fn mounted_at(directory: &Path) -> io::Result<Mounted> {
+pub(crate) fn mounted_at(directory: &Path) -> io::Result<Mounted> {
     let directory = std::fs::canonicalize(directory)?;
     let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
     let (device, mut mounted) = find(&mounts, &directory).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;

@@ -23,7 +23,7 @@ pub fn for_outgoing(socket: &impl AsFd) -> io::Result<()> {
 ///
 /// # Errors
 /// The descriptor is no TCP socket.
-pub fn for_peer(socket: &impl AsFd) -> io::Result<()> {
+pub(crate) fn for_peer(socket: &impl AsFd) -> io::Result<()> {
     for_outgoing(socket)?;
     SockRef::from(socket).set_tcp_user_timeout(Some(DEAD_AFTER))
 }
@@ -32,7 +32,7 @@ pub fn for_peer(socket: &impl AsFd) -> io::Result<()> {
 ///
 /// # Errors
 /// The descriptor is no TCP socket.
-pub fn for_incoming(socket: &impl AsFd) -> io::Result<()> {
+pub(crate) fn for_incoming(socket: &impl AsFd) -> io::Result<()> {
     probe(socket, Duration::from_secs(60), Duration::from_secs(10))
 }
 

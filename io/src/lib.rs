@@ -13,13 +13,13 @@
 
 mod aligned_blocks;
 pub mod allocations;
-pub mod append_buf;
+mod append_buf;
 pub mod blocking;
-pub mod counters;
-pub mod disk;
+mod counters;
+mod disk;
 #[cfg(feature = "uring")]
 pub mod epoll;
-pub mod error;
+mod error;
 pub mod file_system;
 mod free_lists;
 mod give_way;
@@ -27,10 +27,10 @@ pub mod keepalive;
 pub mod kernel;
 #[cfg(feature = "uring")]
 pub mod linux;
-pub mod net;
+mod net;
 pub mod objects;
 mod prefetch;
-pub mod runtime;
+mod runtime;
 pub mod sim;
 pub mod sync;
 #[cfg(feature = "uring")]

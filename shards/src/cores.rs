@@ -84,7 +84,7 @@ impl CoreSelection {
     }
 
     /// Works like [`CoreSelection::resolve`], but selects from `allowed`, which has the best cores first.
-    pub fn resolve_among(&self, allowed: &[usize]) -> Result<Vec<usize>, CoreError> {
+    pub(crate) fn resolve_among(&self, allowed: &[usize]) -> Result<Vec<usize>, CoreError> {
         if allowed.is_empty() {
             return Err(CoreError::Unknown);
         }

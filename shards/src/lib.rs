@@ -14,11 +14,11 @@
 
 pub mod activity;
 mod context;
-pub mod cores;
+mod cores;
 mod credits;
-pub mod handoff;
+mod handoff;
 pub mod mesh;
-pub mod panics;
+mod panics;
 mod quota;
 mod shutdown;
 pub mod signals;

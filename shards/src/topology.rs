@@ -68,7 +68,7 @@ impl Topology {
     /// Sorts cores, the best for a shard first. Each physical core comes once before any comes again, because two
     /// hyper-threads are much slower than two cores. Within that order, the NUMA nodes in `near` come first and take turns.
     /// The others follow one by one, so that few shards talk across nodes.
-    pub fn best_first(&self, cores: &[usize], near: &[u32]) -> Vec<usize> {
+    pub(crate) fn best_first(&self, cores: &[usize], near: &[u32]) -> Vec<usize> {
         let (mut threads, mut turns) = (BTreeMap::new(), BTreeMap::new());
         let mut ranked = Vec::with_capacity(cores.len());
         for &core in cores {

@@ -168,13 +168,13 @@ impl Refusal {
     }
 
     /// Answers with a line of text, and asks for a password if that was the reason.
-    pub fn into_text(self) -> Answer {
+    pub(crate) fn into_text(self) -> Answer {
         let status = self.status;
         self.with_login(Answer::text(status, self.why.clone()))
     }
 
     /// Lets a browser ask its user for a password, if that was the reason.
-    pub fn with_login(&self, answer: Answer) -> Answer {
+    pub(crate) fn with_login(&self, answer: Answer) -> Answer {
         if self.status != StatusCode::UNAUTHORIZED {
             return answer;
         }

@@ -29,7 +29,7 @@ const LIVE_MAX: usize = 64;
 
 /// See the [module](self).
 #[derive(Debug)]
-pub struct App {
+pub(crate) struct App {
     /// The settings of the node.
     pub config: Arc<BrokerConfig>,
     /// The schemas.
@@ -45,7 +45,7 @@ pub struct App {
 
 /// What work on a thread of its own needs.
 #[derive(Debug)]
-pub struct Work {
+pub(crate) struct Work {
     /// The connection to the brokers, with the rights of the user.
     pub(crate) access: ClusterAccess,
     /// Exists while somebody waits for the result.
@@ -56,7 +56,7 @@ pub struct Work {
 impl Work {
     /// Returns false once nobody waits any more, or the work has taken long enough. Work that reads record after record
     /// looks here, and returns what it has found so far.
-    pub fn may_go_on(&self) -> bool {
+    pub(crate) fn may_go_on(&self) -> bool {
         self.waiting.strong_count() > 0 && self.began.elapsed() < SEARCH_MAX
     }
 
@@ -64,7 +64,7 @@ impl Work {
     ///
     /// # Errors
     /// The work has taken too long.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let late = "timed out: the cluster has too many partitions and groups to query";
         if self.may_go_on() { Ok(()) } else { Err(late.to_owned()) }
     }
@@ -72,7 +72,7 @@ impl Work {
 
 impl App {
     /// Prepares the pages of a node. Nothing runs yet.
-    pub fn new(config: Arc<BrokerConfig>, link: HttpLink) -> Arc<Self> {
+    pub(crate) fn new(config: Arc<BrokerConfig>, link: HttpLink) -> Arc<Self> {
         let registry = SharedRegistry::new(in_process_client::access(&link, Asker::Node), link.schemas.clone())
             .within(config.large_schema_bytes);
         Arc::new(Self {
@@ -100,7 +100,7 @@ impl App {
     ///
     /// # Errors
     /// The node is starting or stopping, or core 0 does not respond.
-    pub async fn metadata(&self) -> Result<Arc<ClusterImage>, Refusal> {
+    pub(crate) async fn metadata(&self) -> Result<Arc<ClusterImage>, Refusal> {
         // Without a limit, requests would take all connections while core 0 is stopped, and keep out health checks.
         let stopped = |_| {
             let why = format!("core 0 has not responded for {} s; see GET /health/live", WAIT_MAX.as_secs());
@@ -110,7 +110,7 @@ impl App {
     }
 
     /// Returns what was measured in the last hour. Do not hold it while you wait for something.
-    pub fn history(&self) -> MutexGuard<'_, History> {
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -124,7 +124,7 @@ impl App {
     ///
     /// # Errors
     /// The work fails, or there are no free threads.
-    pub async fn on_thread<T: Send + 'static>(
+    pub(crate) async fn on_thread<T: Send + 'static>(
         &self,
         asker: Asker,
         work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,

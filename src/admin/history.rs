@@ -1,7 +1,7 @@
 //! What was measured in the last hour, for the charts of the console. It is kept in memory only, and bounded. No I/O:
 //! `sampler` measures.
 
-pub mod latencies;
+pub(crate) mod latencies;
 
 use coreline_client::groups::Lags;
 use coreline_formats::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The time between two points.
-pub const EVERY: Duration = Duration::from_secs(15);
+pub(crate) const EVERY: Duration = Duration::from_secs(15);
 /// The points of a line: those of one hour.
-pub const POINTS_MAX: usize = 240;
+pub(crate) const POINTS_MAX: usize = 240;
 /// Cores of the cluster that have a line.
 const CORES_MAX: usize = 4096;
 /// Topics that have a line.
@@ -24,7 +24,7 @@ const GROUPS_MAX: usize = 2000;
 
 /// Values over time, with a line for each key: the load of each core, for example.
 #[derive(Debug)]
-pub struct Timeline<K> {
+pub(crate) struct Timeline<K> {
     lines_max: usize,
     /// When each point was measured, in milliseconds since the epoch; the oldest first.
     times: VecDeque<i64>,
@@ -39,12 +39,12 @@ fn latest(line: &VecDeque<f32>) -> Option<f32> {
 impl<K: Ord> Timeline<K> {
     /// Creates a timeline with at most `lines_max` lines. If there are more, those with the smallest latest values are
     /// dropped.
-    pub const fn new(lines_max: usize) -> Self {
+    pub(crate) const fn new(lines_max: usize) -> Self {
         Self { lines_max, times: VecDeque::new(), lines: BTreeMap::new() }
     }
 
     /// Adds a point to each line. Lines without a value have a gap there.
-    pub fn push(&mut self, at_ms: i64, values: impl IntoIterator<Item = (K, f64)>) {
+    pub(crate) fn push(&mut self, at_ms: i64, values: impl IntoIterator<Item = (K, f64)>) {
         self.times.push_back(at_ms);
         self.lines.values_mut().for_each(|line| line.push_back(f32::NAN));
         let mut new = Vec::new();
@@ -89,12 +89,12 @@ impl<K: Ord> Timeline<K> {
     }
 
     /// Returns when the points were measured, in milliseconds since the epoch; the oldest first.
-    pub fn times(&self) -> impl ExactSizeIterator<Item = i64> {
+    pub(crate) fn times(&self) -> impl ExactSizeIterator<Item = i64> {
         self.times.iter().copied()
     }
 
     /// Returns the points of a line, one for each time; empty if there is none. `None` stands for a gap.
-    pub fn line<Q: Ord + ?Sized>(&self, key: &Q) -> Vec<Option<f64>>
+    pub(crate) fn line<Q: Ord + ?Sized>(&self, key: &Q) -> Vec<Option<f64>>
     where
         K: Borrow<Q>,
     {
@@ -103,19 +103,19 @@ impl<K: Ord> Timeline<K> {
     }
 
     /// Returns the keys of all lines, in their order.
-    pub fn keys(&self) -> impl ExactSizeIterator<Item = &K> {
+    pub(crate) fn keys(&self) -> impl ExactSizeIterator<Item = &K> {
         self.lines.keys()
     }
 
     /// Returns the lines that have a latest value, in the order of their keys.
-    pub fn latest(&self) -> impl Iterator<Item = (&K, f64)> {
+    pub(crate) fn latest(&self) -> impl Iterator<Item = (&K, f64)> {
         self.lines.iter().filter_map(|(key, line)| Some((key, f64::from(latest(line)?))))
     }
 }
 
 /// What a core does in a second, by the last two measurements.
 #[derive(Clone, Debug, PartialEq)]
-pub struct CoreRates {
+pub(crate) struct CoreRates {
     /// The part of the time during which it works, from 0 to 1; `None` if it polls all the time.
     pub busy: Option<f64>,
     /// Answered requests.
@@ -134,7 +134,7 @@ pub struct CoreRates {
 
 /// See the [module](self).
 #[derive(Debug)]
-pub struct History {
+pub(crate) struct History {
     /// By broker and core: the part of the time during which the core works, from 0 to 1.
     pub busy: Timeline<(i32, i32)>,
     /// By topic: the bytes that clients have written to it in a second.
@@ -172,13 +172,13 @@ impl Default for History {
 
 impl History {
     /// Returns how long ago a broker has started, by its last answer.
-    pub fn uptime(&self, broker: i32) -> Option<Duration> {
+    pub(crate) fn uptime(&self, broker: i32) -> Option<Duration> {
         let nanos = u64::try_from(self.loads.get(&broker)?.nanos).ok()?;
         Some(Duration::from_nanos(nanos))
     }
 
     /// Notes the totals of all brokers that have answered. `at_ms` is the time since the epoch.
-    pub fn note_loads(&mut self, at_ms: i64, loads: BTreeMap<i32, DescribeLoadResponse>) {
+    pub(crate) fn note_loads(&mut self, at_ms: i64, loads: BTreeMap<i32, DescribeLoadResponse>) {
         self.cores.clear();
         self.record_rates.clear();
         let mut intake = BTreeMap::<String, f64>::new();

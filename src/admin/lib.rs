@@ -25,12 +25,12 @@
 //! | `registry/` | the schema registry's topic and its REST interface |
 //! | `proxy/` | the REST proxy, which wraps the site of the node if it is enabled |
 
-pub mod answer;
-pub mod app;
+mod answer;
+mod app;
 mod cluster_status;
-pub mod console;
+mod console;
 mod endpoint;
-pub mod history;
+mod history;
 mod in_process_client;
 mod login;
 mod manual;
@@ -38,7 +38,7 @@ mod metrics;
 mod places;
 mod proxy;
 pub mod registry;
-pub mod request;
+mod request;
 mod sampler;
 pub mod server;
 mod site;

@@ -102,7 +102,7 @@ impl Params {
     }
 
     /// Returns `?a=1&b=2`; empty without any name.
-    pub fn to_query(&self) -> String {
+    pub(crate) fn to_query(&self) -> String {
         if self.0.is_empty() {
             return String::new();
         }
@@ -121,7 +121,7 @@ impl Params {
 ///
 /// # Errors
 /// A part is no text.
-pub fn parts_of(path: &str) -> Result<Vec<String>, Refusal> {
+pub(crate) fn parts_of(path: &str) -> Result<Vec<String>, Refusal> {
     let decode = |part: &str| percent_decode_str(part).decode_utf8().map(|text| text.into_owned());
     let parts = path.split('/').filter(|part| !part.is_empty()).map(decode);
     parts.collect::<Result<_, _>>().map_err(|_| Refusal::wrong("the path is not valid UTF-8"))
@@ -160,7 +160,7 @@ impl Head {
     ///
     /// # Errors
     /// It does.
-    pub fn check_origin(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_origin(&self) -> Result<(), Refusal> {
         if [Method::GET, Method::HEAD].contains(&self.method) {
             return Ok(());
         }
@@ -196,7 +196,7 @@ impl Head {
     ///
     /// # Errors
     /// It uses another name.
-    pub fn check_local_name(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_local_name(&self) -> Result<(), Refusal> {
         let Some(name) = self.called_name() else { return Ok(()) };
         let why = format!(
             "{name} is not served here: expected localhost, an address of this machine, or a name in \
@@ -210,7 +210,7 @@ impl Head {
     ///
     /// # Errors
     /// A browser uses another name.
-    pub fn check_own_name(&self, is_own: impl Fn(&str) -> bool) -> Result<(), Refusal> {
+    pub(crate) fn check_own_name(&self, is_own: impl Fn(&str) -> bool) -> Result<(), Refusal> {
         let Some(name) = self.foreign_name(is_own) else { return Ok(()) };
         let why = format!(
             "{name} is not a known host name of this node: use its IP address, or add the name to \

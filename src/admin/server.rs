@@ -210,7 +210,7 @@ impl Server {
 
     /// Sets the limit on open connections.
     #[must_use]
-    pub fn with_connections_max(self, connections_max: usize) -> Self {
+    pub(crate) fn with_connections_max(self, connections_max: usize) -> Self {
         Self { slots: Slots::new(connections_max), ..self }
     }
 

@@ -97,7 +97,7 @@ pub fn differences(before: &Defaults, config: &BrokerConfig, image: &ClusterImag
 }
 
 /// Returns the defaults in a backup that a restore must set, so that a node deletes no more than the old cluster.
-pub fn to_keep(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
+pub(crate) fn to_keep(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let deleting = differences(before, config, image).into_iter().filter(Difference::deletes_more);
     deleting.map(|difference| (difference.name, difference.before)).collect()
 }

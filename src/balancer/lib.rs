@@ -56,7 +56,7 @@ mod tests;
 mod tolerance;
 
 pub use concurrent_move_limits::Schedule;
-pub use plan_history::{Memory, Situation};
+pub(crate) use plan_history::{Memory, Situation};
 pub use plan_steps::{DiskMove, Goal, Plan, plan};
 pub use report::report;
 pub use tolerance::Tolerance;

@@ -17,10 +17,10 @@ use std::time::Duration;
 /// The interval of decisions.
 pub const PERIOD: Duration = Duration::from_millis(500);
 /// The lowest rate of a broker, in bytes per second. Moves must end even if producers are slow for another reason.
-pub const RATE_MIN: u64 = 4 << 20;
+pub(crate) const RATE_MIN: u64 = 4 << 20;
 const RATE_AT_FIRST: u64 = 2 * RATE_MIN;
 /// This rate is no limit in practice.
-pub const RATE_MAX: u64 = 16 << 30;
+pub(crate) const RATE_MAX: u64 = 16 << 30;
 /// A measurement ends when it has this many requests and has lasted the shorter time, or else after the longer one.
 const BASELINE_REQUESTS: u64 = 1000;
 const BASELINE_TIME: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(5));
@@ -36,7 +36,7 @@ const FACTOR_MAX: f64 = 1.15;
 pub const CLASSES: usize = 24 * 8;
 
 /// Returns the class of a latency.
-pub fn class_of(latency: Duration) -> usize {
+pub(crate) fn class_of(latency: Duration) -> usize {
     let micros = latency.as_micros().max(8);
     let shift = micros.ilog2() - 3;
     (8 * shift as usize + (micros >> shift) as usize - 8).min(CLASSES - 1)
@@ -75,7 +75,7 @@ impl Counts {
 
 /// What producers have without copies, and what they may have with them.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Baseline {
+pub(crate) struct Baseline {
     /// The p99 latency without copies.
     pub p99: Duration,
     /// Requests from this class on are late.
@@ -135,7 +135,7 @@ impl Pace {
     }
 
     /// Returns the baseline, while replicas are copied beside producers.
-    pub const fn baseline(&self) -> Option<Baseline> {
+    pub(crate) const fn baseline(&self) -> Option<Baseline> {
         if let Phase::Copying { baseline, .. } = self.phase { baseline } else { None }
     }
 

@@ -21,7 +21,7 @@ const CONFIRMATIONS: u32 = 2;
 
 /// What a plan depends on, apart from partitions and loads. When it changes, the plan is outdated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Situation {
+pub(crate) struct Situation {
     brokers: Vec<(BrokerId, bool)>,
     modes: BTreeMap<BrokerId, Mode>,
     is_running: bool,
@@ -31,7 +31,7 @@ pub struct Situation {
 
 impl Situation {
     /// Returns the present situation.
-    pub fn of(image: &ClusterImage, settings: BalanceSettings) -> Self {
+    pub(crate) fn of(image: &ClusterImage, settings: BalanceSettings) -> Self {
         // If each restart of an unstable broker outdated the plan, its repair would never begin.
         let is_away = |id: BrokerId| !image.is_active(id) || image.balancing.is_unstable(id);
         let (brokers, state) = (image.brokers.keys().map(|id| (*id, is_away(*id))).collect(), &image.balancing);
@@ -40,7 +40,7 @@ impl Situation {
 
     /// Adds the [excluded](Goal::excluded) topics.
     #[must_use]
-    pub fn excluding(self, excluded: Vec<String>) -> Self {
+    pub(crate) fn excluding(self, excluded: Vec<String>) -> Self {
         Self { excluded, ..self }
     }
 }
@@ -57,7 +57,7 @@ struct OfflineDisks {
 
 /// See the comment at the top of this file. Times are those of the broker's monotonic clock.
 #[derive(Clone, Debug, Default)]
-pub struct Memory {
+pub(crate) struct Memory {
     /// The fenced brokers, and since when. One that registers, and crashes before it serves, has been away all the time.
     away: BTreeMap<BrokerId, Duration>,
     offline_disks: BTreeMap<BrokerId, OfflineDisks>,
@@ -73,7 +73,7 @@ pub struct Memory {
 
 impl Memory {
     /// Takes note of the newest metadata.
-    pub fn observe(&mut self, image: &ClusterImage, now: Duration) {
+    pub(crate) fn observe(&mut self, image: &ClusterImage, now: Duration) {
         // The time of a repair begins when maintenance ends.
         let is_away = |id: &BrokerId| !image.is_active(*id) && !image.balancing.is_in_maintenance(*id);
         self.away.retain(|id, _| is_away(id) && image.brokers.contains_key(id));
@@ -96,7 +96,13 @@ impl Memory {
     }
 
     /// Takes note of the disks that brokers report as offline.
-    pub fn observe_disks(&mut self, image: &ClusterImage, loads: &Loads, settings: BalanceSettings, now: Duration) {
+    pub(crate) fn observe_disks(
+        &mut self,
+        image: &ClusterImage,
+        loads: &Loads,
+        settings: BalanceSettings,
+        now: Duration,
+    ) {
         for (id, load) in loads {
             let count = load.disks.iter().filter(|disk| disk.size_bytes == 0 && !disk.accepts_replicas).count();
             let epoch = image.last_epoch_of(*id);
@@ -113,13 +119,13 @@ impl Memory {
     }
 
     /// Returns true if a broker has last reported a disk as offline.
-    pub fn has_offline_disks(&self) -> bool {
+    pub(crate) fn has_offline_disks(&self) -> bool {
         !self.offline_disks.is_empty()
     }
 
     /// Takes note of moves that start. A repair takes any broker that it can get, so its partition is not held: it returns
     /// to a better rack or broker as soon as there is one.
-    pub fn note_moves(&mut self, moves: &[Move], now: Duration) {
+    pub(crate) fn note_moves(&mut self, moves: &[Move], now: Duration) {
         for next in moves {
             if next.reason.is_repair() {
                 self.held.remove(&next.partition);
@@ -130,12 +136,12 @@ impl Memory {
     }
 
     /// Keeps partitions where they are, because the balancer or an operator has just moved them.
-    pub fn hold(&mut self, partitions: impl IntoIterator<Item = PartitionId>, now: Duration) {
+    pub(crate) fn hold(&mut self, partitions: impl IntoIterator<Item = PartitionId>, now: Duration) {
         self.held.extend(partitions.into_iter().map(|id| (id, now + HELD_FOR)));
     }
 
     /// Notes whether a measurement has found an imbalance. Returns true if an automatic run is due.
-    pub const fn confirms_imbalance(&mut self, is_found: bool) -> bool {
+    pub(crate) const fn confirms_imbalance(&mut self, is_found: bool) -> bool {
         self.imbalances = if is_found { self.imbalances.saturating_add(1) } else { 0 };
         self.imbalances >= CONFIRMATIONS
     }
@@ -145,14 +151,14 @@ impl Memory {
     }
 
     /// Returns the moves of the balancer that wait for a new broker which is away.
-    pub fn abandoned(&self, image: &ClusterImage, now: Duration) -> Vec<PartitionId> {
+    pub(crate) fn abandoned(&self, image: &ClusterImage, now: Duration) -> Vec<PartitionId> {
         let is_lost = |id: &BrokerId| self.has_been_away(*id, ABANDONED_AFTER, now) || !image.brokers.contains_key(id);
         let waits = |id: &PartitionId| image.partition(*id).is_some_and(|p| p.adding.iter().any(is_lost));
         image.balancing.moves.keys().copied().filter(waits).collect()
     }
 
     /// Returns the goal of a plan. `broker` is that of [`Scope::Decommission`].
-    pub fn goal(
+    pub(crate) fn goal(
         &mut self,
         image: &ClusterImage,
         settings: BalanceSettings,

@@ -13,5 +13,5 @@ impl Tolerance {
     /// A balancing run ends within this tolerance.
     pub const TARGET: Self = Self { stored_percent: 2, rate_percent: 15 };
     /// An automatic run starts only beyond this one. The gap between the two prevents oscillation.
-    pub const TRIGGER: Self = Self { stored_percent: 15, rate_percent: 40 };
+    pub(crate) const TRIGGER: Self = Self { stored_percent: 15, rate_percent: 40 };
 }

@@ -36,12 +36,12 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Returns the id under which the clients of a listener see a partition's replica on broker `id`.
-    pub fn advertised_id(&self, partition: &PartitionImage, id: BrokerId, listener: ListenerId) -> BrokerId {
+    pub(crate) fn advertised_id(&self, partition: &PartitionImage, id: BrokerId, listener: ListenerId) -> BrokerId {
         advertised_id(self.cores_for(listener), partition, id)
     }
 
     /// Returns the cores, if the clients of a listener see them as brokers.
-    pub fn cores_for(&self, listener: ListenerId) -> Option<&CoreBrokers> {
+    pub(crate) fn cores_for(&self, listener: ListenerId) -> Option<&CoreBrokers> {
         self.cores.as_ref().filter(|_| listener == CORES_LISTENER)
     }
 }

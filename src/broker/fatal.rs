@@ -1,6 +1,6 @@
 //! How the process ends when it cannot go on: one documented exit code per reason (`src/docs/troubleshooting.md`).
 
-pub use coreline_formats::log::salvage_command::salvage_command;
+pub(crate) use coreline_formats::log::salvage_command::salvage_command;
 use coreline_shards::standard_error;
 use coreline_store::FatalReason;
 

@@ -31,7 +31,7 @@ impl Lease {
     ///
     /// # Panics
     /// If it is set already.
-    pub fn consult_followers(&self, is_followed: IsFollowed) {
+    pub(crate) fn consult_followers(&self, is_followed: IsFollowed) {
         assert!(self.is_followed.set(is_followed).is_ok(), "a shard starts its replication once");
     }
 
@@ -46,11 +46,11 @@ impl Lease {
     }
 
     /// Returns true if there is neither proof for a partition of this shard.
-    pub fn is_in_doubt(&self, id: PartitionId, now: Monotonic) -> bool {
+    pub(crate) fn is_in_doubt(&self, id: PartitionId, now: Monotonic) -> bool {
         !self.holds(now) && self.is_followed.get().is_some_and(|is_followed| !is_followed(id))
     }
 }
 
 /// The message for clients whose writes are refused because of [`Lease::is_in_doubt`].
-pub const IN_DOUBT: &str =
+pub(crate) const IN_DOUBT: &str =
     "this broker may have been replaced as the leader: it has lost contact with the controller and with a follower";

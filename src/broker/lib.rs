@@ -56,8 +56,8 @@
 //! Each shard also records its current request under a mutex that others only try, to tell a busy core from a stopped
 //! one.
 
-pub mod advertised_brokers;
-pub mod controller;
+mod advertised_brokers;
+mod controller;
 mod controller_service;
 pub mod coordinator;
 pub mod cores;
@@ -65,23 +65,23 @@ pub mod diagnostics;
 pub mod disks;
 pub mod fatal;
 mod features;
-pub mod handlers;
+mod handlers;
 pub mod http_link;
-pub mod lease;
+mod lease;
 mod logging_rate_limit;
-pub mod long_work;
+mod long_work;
 pub mod metrics;
 pub mod net;
-pub mod objective;
+mod objective;
 mod open_controller;
 mod open_listeners;
 pub mod peers;
 mod producer_id_throttle;
-pub mod replication;
+mod replication;
 pub mod security;
 pub mod self_test;
 pub mod server;
-pub mod shard;
+mod shard;
 mod telemetry;
 mod write_refusals;
 

@@ -123,13 +123,13 @@ impl ShardObjective {
     }
 
     /// Counts a Produce request of a light client that has arrived at `began`, and is answered now.
-    pub fn light_answered(&self, began: Monotonic, now: Monotonic) {
+    pub(crate) fn light_answered(&self, began: Monotonic, now: Monotonic) {
         let late = u64::from(now.since(began) > self.node.0.objective);
         self.count(now, Observed { requests: 1, late, ..Observed::default() });
     }
 
     /// Counts a Produce request of a heavy client. Returns how long its connection must wait before the next one.
-    pub fn heavy_arrived(
+    pub(crate) fn heavy_arrived(
         &self,
         (used, client): (&mut HeavyUse, impl FnOnce() -> ThrottledRow),
         bytes: usize,

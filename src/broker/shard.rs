@@ -123,12 +123,12 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Runs a long computation for the request that is being handled on a helper thread.
-    pub async fn off_core<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) async fn off_core<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         self.long_work.run(&self.runtime, TimeQuota::of_request(), work).await
     }
 
     /// Runs a computation that does a little for each of `count` elements: on a helper thread if these are many.
-    pub async fn off_core_if_many<T: Send + 'static>(
+    pub(crate) async fn off_core_if_many<T: Send + 'static>(
         &self,
         count: usize,
         work: impl FnOnce() -> T + Send + 'static,
@@ -176,7 +176,7 @@ impl<R: Runtime> Shard<R> {
     }
 
     /// Returns the local and remote sizes of logs of this shard, in bytes. Partitions that cannot be read are left out.
-    pub async fn log_sizes(&self, ids: Vec<PartitionId>) -> Vec<(PartitionId, u64, Option<u64>)> {
+    pub(crate) async fn log_sizes(&self, ids: Vec<PartitionId>) -> Vec<(PartitionId, u64, Option<u64>)> {
         let mut sizes = Vec::with_capacity(ids.len());
         for id in ids {
             if let Ok(size) = self.store.log(id).size().await {

@@ -35,7 +35,7 @@ const COLUMNS: [(&str, &str); 7] = [
 
 /// List, add and remove ACLs.
 #[derive(Debug, clap::Args)]
-pub struct AclArgs {
+pub(crate) struct AclArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -79,7 +79,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub fn run(args: &AclArgs) -> Result<String, String> {
+pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
     let connect = || args.common.connect(TIMEOUT);
     let (done, acls) = match &args.action {
         Action::List { resources: flags, principal } => {

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 /// Check and explain the settings of a node.
 #[derive(Debug, clap::Args)]
-pub struct ConfigArgs {
+pub(crate) struct ConfigArgs {
     #[command(subcommand)]
     action: Action,
 }
@@ -48,7 +48,7 @@ struct SettingsArgs {
 }
 
 /// Runs the command. The exit code is 0, or that of `coreline start` with invalid settings.
-pub fn run(args: &ConfigArgs) -> ExitCode {
+pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
     let invalid = ExitCode::from(ExitReason::Configuration.code());
     let print = |text: String| super::finish(Ok((text, true)));
     let (settings, loaded) = match &args.action {

@@ -33,7 +33,7 @@ const OUTAGE: Duration = Duration::from_secs(120);
 
 /// How to print a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
+pub(crate) enum OutputFormat {
     /// The value.
     Value,
     /// Key, tab, value.
@@ -44,7 +44,7 @@ pub enum OutputFormat {
 
 /// Print the records of a topic.
 #[derive(Debug, clap::Args)]
-pub struct ConsumeArgs {
+pub(crate) struct ConsumeArgs {
     /// The topic.
     pub topic: String,
     /// The broker to connect to.
@@ -169,7 +169,7 @@ fn parse_start(text: &str) -> Result<Start, String> {
 /// # Errors
 /// Returns a message for the user if an argument is invalid, if the topic does not exist, if the broker cannot be
 /// reached or returns an error, or if standard output cannot be written.
-pub fn run(args: &ConsumeArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
     let start = parse_start(&args.offset)?;
     let connection = args.config.options(TIMEOUT)?;
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: connection.clone() };

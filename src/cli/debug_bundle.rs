@@ -47,7 +47,7 @@ const TOPICS_PER_REQUEST: usize = 200;
 ///
 /// What cannot be collected, for example from a node that is down, is listed in the output and in the archive.
 #[derive(Debug, clap::Args)]
-pub struct DebugBundleArgs {
+pub(crate) struct DebugBundleArgs {
     #[command(flatten)]
     common: CommonArgs,
     /// The file to create; by default coreline-bundle-TIME.tar.gz. An existing file is not overwritten.
@@ -112,7 +112,7 @@ fn is_plain_path(path: &str) -> bool {
 ///
 /// # Errors
 /// Returns a message for the user if no broker can be reached, or if the archive cannot be written.
-pub fn run(args: &DebugBundleArgs) -> Result<String, String> {
+pub(crate) fn run(args: &DebugBundleArgs) -> Result<String, String> {
     let (access, now) = (args.common.access(TIMEOUT)?, Timestamp::now());
     let controller_options = args.controller_config.as_deref().map(|file| options_of_file(Some(file), TIMEOUT.into()));
     let controller_options = controller_options.transpose()?.unwrap_or_else(|| access.options.clone());

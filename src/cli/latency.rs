@@ -23,7 +23,7 @@ const WIDTH: usize = 60;
 
 /// Print the latency of requests by stage.
 #[derive(Debug, clap::Args)]
-pub struct LatencyArgs {
+pub(crate) struct LatencyArgs {
     #[command(flatten)]
     common: CommonArgs,
     /// Also print the N slowest recent requests: the time spent in each stage, and the disk write or stall that they
@@ -49,7 +49,7 @@ pub struct LatencyArgs {
 ///
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or returns an error.
-pub fn run(args: &LatencyArgs) -> Result<String, String> {
+pub(crate) fn run(args: &LatencyArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
     if args.common.json {
         return Ok(format!("{}\n", to_json(&fetch_latencies(&mut client, args)?)));

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// A change lasts until the broker restarts. The exit code is 1 if a broker could not be asked or refused the change.
 #[derive(Debug, clap::Args)]
-pub struct LogLevelArgs {
+pub(crate) struct LogLevelArgs {
     #[command(flatten)]
     common: CommonArgs,
     /// New levels, such as coreline.broker.replication=debug. A level without a logger is that of the root logger. The
@@ -49,7 +49,7 @@ fn parse_change(text: &str) -> Result<(String, String), String> {
 type Levels = BTreeMap<String, String>;
 
 /// Runs the command. It prints the levels after the change.
-pub fn run(args: &LogLevelArgs) -> ExitCode {
+pub(crate) fn run(args: &LogLevelArgs) -> ExitCode {
     let nodes = args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker));
     crate::finish_with_problems(nodes.map(|mut nodes| {
         let results = on_each(&mut nodes, |node| change_and_describe(node, args));

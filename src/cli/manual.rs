@@ -20,7 +20,7 @@ const COMPLETIONS: [(Shell, &str); 3] = [
 /// `man` and the shells (bash, zsh and fish) look for them under ~/.local/share for one user, and under
 /// /usr/local/share for all users.
 #[derive(Debug, clap::Args)]
-pub struct ManualArgs {
+pub(crate) struct ManualArgs {
     /// The target directory. Missing subdirectories are created.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
@@ -30,7 +30,7 @@ pub struct ManualArgs {
 ///
 /// # Errors
 /// A file or directory cannot be written.
-pub fn run(args: &ManualArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ManualArgs) -> Result<String, String> {
     write_pages(&args.directory.join(PAGES))?;
     for (shell, name) in COMPLETIONS {
         write_completion(shell, &args.directory.join(name))?;

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Print the core of each partition, and move partitions to other cores.
 #[derive(Debug, clap::Args)]
-pub struct PartitionArgs {
+pub(crate) struct PartitionArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -53,7 +53,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or returns an error.
-pub fn run(args: &PartitionArgs) -> Result<String, String> {
+pub(crate) fn run(args: &PartitionArgs) -> Result<String, String> {
     let request = match &args.action {
         Action::Describe { topic, partition } => {
             MovePartitionRequest { topic: topic.clone(), partition: partition.unwrap_or(-1), to_core: -1 }

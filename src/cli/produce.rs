@@ -29,7 +29,7 @@ const RETRIES: u32 = 100;
 
 /// How to read a record from a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum InputFormat {
+pub(crate) enum InputFormat {
     /// The line is the value (or key and value, with --key-separator).
     Text,
     /// A JSON object, as `coreline consume --json` prints it: {"key": …, "value": …, "headers": {…}, "partition": N,
@@ -68,7 +68,7 @@ impl From<Codec> for Compression {
 ///
 /// If each line is just a value, a blank line is a record with an empty value. Otherwise, blank lines are skipped.
 #[derive(Debug, clap::Args)]
-pub struct ProduceArgs {
+pub(crate) struct ProduceArgs {
     /// The topic. The broker creates a missing topic if auto.create.topics.enable is set.
     pub topic: String,
     #[command(flatten)]
@@ -105,7 +105,7 @@ pub struct ProduceArgs {
 /// # Errors
 /// Returns a message for the user if an argument or a line of the input is invalid, or if the broker cannot be reached
 /// or returns an error.
-pub fn run(args: &ProduceArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ProduceArgs) -> Result<String, String> {
     let headers = args.header.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
     if args.key_separator.as_deref() == Some("") {
         return Err("--key-separator: expected at least one character".to_owned());

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(65);
 
 /// Describe the controller quorum, add or remove voters, recover from quorum loss.
 #[derive(Debug, clap::Args)]
-pub struct QuorumArgs {
+pub(crate) struct QuorumArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -61,7 +61,7 @@ enum Action {
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or refuses the change, or if a directory cannot be
 /// used.
-pub fn run(args: &QuorumArgs) -> Result<String, String> {
+pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
     let connect = || args.common.connect(TIMEOUT);
     let as_json = args.common.json;
     match &args.action {

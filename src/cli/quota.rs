@@ -23,7 +23,7 @@ const PARTS: [(EntityType, &str); 3] =
 
 /// List, set and delete the quotas of users, client ids and IP addresses.
 #[derive(Debug, clap::Args)]
-pub struct QuotaArgs {
+pub(crate) struct QuotaArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -102,7 +102,7 @@ impl EntityArgs {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub fn run(args: &QuotaArgs) -> Result<String, String> {
+pub(crate) fn run(args: &QuotaArgs) -> Result<String, String> {
     let connect = || args.common.connect(TIMEOUT);
     let (done, rows) = match &args.action {
         Action::List(filter) => {

@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// Coreline brokers have one built in, at coreline.http.listener.
 #[derive(Debug, clap::Args)]
-pub struct RegistryArgs {
+pub(crate) struct RegistryArgs {
     /// The brokers that store the schemas, in the topic _schemas.
     #[arg(long, env = "CORELINE_BOOTSTRAP_SERVER", default_value = "127.0.0.1:9092", value_name = "HOST:PORT")]
     bootstrap_server: String,
@@ -52,7 +52,7 @@ fn parse_listener(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// Returns a message for the user if no broker answers, or if the address cannot be used.
-pub fn run(args: &RegistryArgs) -> Result<String, String> {
+pub(crate) fn run(args: &RegistryArgs) -> Result<String, String> {
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: args.config.options(TIMEOUT)? };
     let refused = |cause: std::io::Error| format!("--listener {}: {cause}", args.listener);
     let listener = TcpListener::bind(&args.listener).map_err(refused)?;

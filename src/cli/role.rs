@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// List and change the members of roles. ACLs name a role as Group:ROLE.
 #[derive(Debug, clap::Args)]
-pub struct RoleArgs {
+pub(crate) struct RoleArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -96,7 +96,7 @@ fn note_if_disabled(described: &DescribeRolesResponse) {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub fn run(args: &RoleArgs) -> Result<String, String> {
+pub(crate) fn run(args: &RoleArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (role, named, dry_run) = match &args.action {
         Action::List { role, user } => {

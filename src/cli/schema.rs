@@ -31,7 +31,7 @@ const VERSION_NOT_FOUND: u32 = 40402;
 
 /// List, print, register, check and delete schemas.
 #[derive(Debug, clap::Args)]
-pub struct SchemaArgs {
+pub(crate) struct SchemaArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -222,7 +222,7 @@ impl Registry {
 }
 
 /// Runs the command. The exit code is 1 if it failed, or if a schema does not fit.
-pub fn run(args: &SchemaArgs) -> ExitCode {
+pub(crate) fn run(args: &SchemaArgs) -> ExitCode {
     crate::finish(execute(args))
 }
 

@@ -53,7 +53,7 @@ http://127.0.0.1:8081, and the schema registry API on the same address.";
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(override_usage = "coreline start [--config FILE] [--join HOST:PORT] [--override KEY=VALUE]...")]
 #[command(after_long_help = HEALTH_HELP)]
-pub struct StartArgs {
+pub(crate) struct StartArgs {
     /// A configuration file in the format of Kafka's server.properties. The node reloads it on SIGHUP.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -126,7 +126,7 @@ fn fail_for_directory(problem: &str) -> ExitCode {
 }
 
 /// Runs the node until a signal stops it.
-pub fn run(args: &StartArgs) -> ExitCode {
+pub(crate) fn run(args: &StartArgs) -> ExitCode {
     // Before the first message: after a restart, standard error may still be the pipe that the last process has filled.
     let code = match standard_error::write_in_background() {
         Ok(()) => prepare_and_serve(args),

@@ -37,7 +37,7 @@ const NAMED_MAX: usize = 10;
 /// under-replicated, a background job is stuck, a broker lacks the rack that others have, brokers differ in their settings
 /// for security or backups, or the replicas of a partition are in fewer racks than min.insync.racks.
 #[derive(Debug, clap::Args)]
-pub struct StatusArgs {
+pub(crate) struct StatusArgs {
     #[command(flatten)]
     common: CommonArgs,
     /// List the partitions that would lose records or writes if this rack were lost now.
@@ -50,7 +50,7 @@ pub struct StatusArgs {
 }
 
 /// Runs the command. The exit code is 0 if the cluster works.
-pub fn run(args: &StatusArgs) -> ExitCode {
+pub(crate) fn run(args: &StatusArgs) -> ExitCode {
     crate::finish(match gather(args) {
         Ok(status) => {
             let racks = match racks(args, &status) {

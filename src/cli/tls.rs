@@ -31,7 +31,7 @@ const PORT: u16 = 9092;
 
 /// Generate a CA and certificates for TLS and mTLS.
 #[derive(Debug, clap::Args)]
-pub struct TlsArgs {
+pub(crate) struct TlsArgs {
     #[command(subcommand)]
     command: TlsCommand,
 }
@@ -85,7 +85,7 @@ struct Owner<'a> {
 ///
 /// # Errors
 /// Says which file is in the way, or cannot be written.
-pub fn run(args: &TlsArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TlsArgs) -> Result<String, String> {
     match &args.command {
         TlsCommand::Init(args) => init(args, SystemTime::now()),
         TlsCommand::Renew(args) => renew::renew(args, SystemTime::now()),

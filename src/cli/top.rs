@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// of all brokers, it recommends coreline.max.cores for those that use too many or too few cores. The Describe permission on
 /// the cluster is required.
 #[derive(Debug, clap::Args)]
-pub struct TopArgs {
+pub(crate) struct TopArgs {
     #[command(flatten)]
     common: CommonArgs,
     /// Print only these tables, separated by commas.
@@ -48,7 +48,7 @@ pub struct TopArgs {
 ///
 /// # Errors
 /// Returns a message for the user if no broker reports its load.
-pub fn run(args: &TopArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TopArgs) -> Result<String, String> {
     let (access, interval) = (args.common.access(TIMEOUT)?, args.every);
     let views = if args.by.is_empty() { &View::ALL[..] } else { &args.by };
     let (mut nodes, with_topics) = (brokers(&access, &args.broker)?, views.contains(&View::Topic));

@@ -46,7 +46,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Create, list, describe, alter and delete topics.
 #[derive(Debug, clap::Args)]
-pub struct TopicArgs {
+pub(crate) struct TopicArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -151,7 +151,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub fn run(args: &TopicArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TopicArgs) -> Result<String, String> {
     let access = args.common.access(TIMEOUT)?;
     let mut client = Client::connect(&access.servers, &access.options)?;
     match &args.action {

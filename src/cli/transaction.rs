@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// List and describe transactions, and find and abort hanging ones.
 #[derive(Debug, clap::Args)]
-pub struct TransactionArgs {
+pub(crate) struct TransactionArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -190,7 +190,7 @@ fn objects<const N: usize>(headers: &[&str; N], rows: &[[String; N]]) -> String 
 ///
 /// # Errors
 /// Returns a message for the user if the transaction does not exist, or if the broker cannot be reached or returns an error.
-pub fn run(args: &TransactionArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
     let mut cluster = Transactions::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     match &args.action {
         Action::List { state, longer_than, pattern } => {

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// List, create and delete SCRAM users, change their passwords, and close a user's connections.
 #[derive(Debug, clap::Args)]
-pub struct UserArgs {
+pub(crate) struct UserArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -95,7 +95,7 @@ fn parse_iterations(text: &str) -> Result<NonZeroU32, String> {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub fn run(args: &UserArgs) -> Result<String, String> {
+pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),

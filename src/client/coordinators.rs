@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Connections to brokers, and the coordinators found so far.
-pub struct CoordinatorClients {
+pub(crate) struct CoordinatorClients {
     kind: CoordinatorKind,
     pub(crate) connections: Leaders,
     /// How long requests to a coordinator are repeated that does not answer, is loading or has moved.
@@ -26,34 +26,38 @@ fn is_retriable(code: i16) -> bool {
 
 impl CoordinatorClients {
     /// Connects to the cluster. Requests to coordinators are repeated for as long as one response may take.
-    pub fn connect(servers: &str, kind: CoordinatorKind, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub(crate) fn connect(
+        servers: &str,
+        kind: CoordinatorKind,
+        options: impl Into<ConnectOptions>,
+    ) -> Result<Self, String> {
         let options = options.into();
         let patience = options.response_timeout;
         Ok(Self { kind, connections: Leaders::connect(servers, options)?, patience, found: BTreeMap::new() })
     }
 
     /// Makes requests return [`Trouble::Passing`] at once, instead of repeating them.
-    pub fn do_not_repeat(&mut self) {
+    pub(crate) fn do_not_repeat(&mut self) {
         self.patience = Duration::ZERO;
     }
 
     /// Requests the metadata of some topics, or of all if `topics` is `None`.
-    pub fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Trouble> {
+    pub(crate) fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Trouble> {
         Ok(self.connections.call_any_again(|client| client.metadata(topics))?)
     }
 
     /// Returns the `host:port` of each broker, by node id.
-    pub fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Trouble> {
+    pub(crate) fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Trouble> {
         Ok(self.metadata(Some(&[]))?.nodes.into_iter().map(|n| (n.id, n.address)).collect())
     }
 
     /// Finds the coordinator of a group id or transactional id. Returns its `host:port` and node id.
-    pub fn coordinator(&mut self, key: &str) -> Result<(String, i32), Trouble> {
+    pub(crate) fn coordinator(&mut self, key: &str) -> Result<(String, i32), Trouble> {
         retry(Instant::now() + self.patience, RETRY, || self.find(key), is_outage)
     }
 
     /// Notes the coordinator of a key, `host:port` and node id, so that nobody has to look for it.
-    pub fn remember(&mut self, key: &str, coordinator: (String, i32)) {
+    pub(crate) fn remember(&mut self, key: &str, coordinator: (String, i32)) {
         self.found.insert(key.to_owned(), coordinator);
     }
 
@@ -74,7 +78,7 @@ impl CoordinatorClients {
 
     /// Sends a request to the broker at `address`. Repeats it while the response's error code, read by `code`, says that
     /// one of its coordinators is loading.
-    pub fn call_broker<T>(
+    pub(crate) fn call_broker<T>(
         &mut self,
         address: &str,
         mut call: impl FnMut(&mut Client) -> ClientResult<T>,
@@ -87,7 +91,7 @@ impl CoordinatorClients {
 
     /// Sends a request to the coordinator of `key`. Repeats it while the coordinator does not answer, or while the
     /// response's error code, read by `code`, says that it is loading or has moved.
-    pub fn call_coordinator<T>(
+    pub(crate) fn call_coordinator<T>(
         &mut self,
         key: &str,
         mut call: impl FnMut(&mut Client) -> ClientResult<T>,

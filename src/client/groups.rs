@@ -122,7 +122,7 @@ impl Groups {
     }
 
     /// Makes requests to coordinators return [`Trouble::Passing`] at once, instead of repeating them.
-    pub fn do_not_repeat(&mut self) {
+    pub(crate) fn do_not_repeat(&mut self) {
         self.cluster.do_not_repeat();
     }
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The time between two looks for new partitions.
-pub const LOOK_FOR_PARTITIONS: Duration = Duration::from_secs(30);
+pub(crate) const LOOK_FOR_PARTITIONS: Duration = Duration::from_secs(30);
 /// The time between two looks for topics while none exists.
 const LOOK_FOR_TOPIC: Duration = Duration::from_millis(250);
 /// A topic that is missing for this time was deleted.

@@ -91,7 +91,7 @@ pub type Open = (TopicPartition, Producer);
 
 /// Returns the open transactions that no coordinator will end: no transactional id has the producer, or its transaction does not
 /// include the partition.
-pub fn without_coordinator(open: Vec<Open>, known: &BTreeMap<i64, Description>) -> Vec<Open> {
+pub(crate) fn without_coordinator(open: Vec<Open>, known: &BTreeMap<i64, Description>) -> Vec<Open> {
     let ends = |(partition, producer): &Open| known.get(&producer.id).is_some_and(|t| t.partitions.contains(partition));
     open.into_iter().filter(|one| !ends(one)).collect()
 }

@@ -68,7 +68,7 @@ impl BrokerConfig {
     }
 
     /// Returns the bytes that each shard may hold for the uploads of a backup.
-    pub fn backup_bytes_of_shard(&self) -> u64 {
+    pub(crate) fn backup_bytes_of_shard(&self) -> u64 {
         self.backup_interval().map_or(0, |_| (UPLOADS_MAX * OBJECT_BYTES) as u64)
     }
 }

@@ -139,7 +139,7 @@ impl BrokerConfig {
     }
 
     /// Returns true if the HTTP listener asks its clients for certificates.
-    pub fn has_http_client_certificates(&self) -> bool {
+    pub(crate) fn has_http_client_certificates(&self) -> bool {
         let tls = self.http_listener.as_ref().and_then(|http| http.tls.as_ref());
         tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)
     }

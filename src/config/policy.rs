@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How the keys of all policies begin.
 pub const PREFIX: &str = "coreline.policy.";
 /// The most policies of a cluster.
-pub const POLICIES_MAX: usize = 100;
+pub(crate) const POLICIES_MAX: usize = 100;
 /// The longest value of a rule, in bytes.
 const VALUE_LEN_MAX: usize = 4096;
 

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 ///
 /// # Errors
 /// UTF-16 that is cut off or has half of a surrogate pair.
-pub fn decode_text(bytes: &[u8]) -> Result<String, PropertiesError> {
+pub(crate) fn decode_text(bytes: &[u8]) -> Result<String, PropertiesError> {
     match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => Ok(utf8_or_latin1(text).into_owned()),
         [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),

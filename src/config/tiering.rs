@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The topic setting that enables tiered storage.
 pub const ENABLE: &str = "remote.storage.enable";
 /// Kafka's switch for the whole broker.
-pub const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
+pub(crate) const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
 /// The location of the object store.
 pub const URL: &str = "coreline.remote.storage.url";
 /// The address of a store that is not the cloud's own.
@@ -219,7 +219,7 @@ impl BrokerConfig {
     }
 
     /// Returns the bytes that each shard may hold for uploads and downloads.
-    pub fn tiering_bytes_of_shard(&self) -> u64 {
+    pub(crate) fn tiering_bytes_of_shard(&self) -> u64 {
         if !self.has_object_store() {
             return 0;
         }

@@ -69,7 +69,7 @@ impl Sources {
     }
 
     /// Returns the rules that are stricter `after` a change; `None` if none is.
-    pub fn tightened(&self, after: &Self) -> Option<Cut> {
+    pub(crate) fn tightened(&self, after: &Self) -> Option<Cut> {
         let lowered = |key| after.limit(key).filter(|new| self.limit(key).is_none_or(|old| *new < old));
         let is_tiered = |sources: &Self| sources.effective("remote.storage.enable").0.eq_ignore_ascii_case("true");
         let cut = Cut {

@@ -13,7 +13,7 @@ const SECURITY_BYTES_MAX: usize = 256 << 10;
 ///
 /// # Errors
 /// Names a setting that cannot be decrypted, and says what to do.
-pub fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, String> {
+pub(crate) fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, String> {
     let mut access = stored.clone();
     for (key, value) in &mut access.security {
         let plain = keys.decrypt(&Place::of_mirror(&stored.bootstrap, key), value.expose());
@@ -26,7 +26,7 @@ pub fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, St
 ///
 /// # Errors
 /// Says what is wrong, without any value of a security setting.
-pub fn read(access: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
+pub(crate) fn read(access: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
     let endpoint = |text: &str| {
         let parsed = Endpoint::parse(text.trim()).filter(|endpoint| !endpoint.host.is_empty() && endpoint.port > 0);
         parsed.ok_or_else(|| format!("expected HOST:PORT as the address of the source, found '{text}'"))

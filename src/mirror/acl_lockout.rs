@@ -15,12 +15,12 @@ use coreline_security::{Acl, Principal};
 use std::collections::BTreeSet;
 
 /// Why copied ACLs have no effect on a broker.
-pub const NOT_ENFORCED: &str = "has no authorizer, so the source's ACLs have no effect there, and any client can read the \
+pub(crate) const NOT_ENFORCED: &str = "has no authorizer, so the source's ACLs have no effect there, and any client can read the \
     mirrored topics. Set authorizer.class.name and super.users on all nodes";
 
 /// The authorizer of this cluster, and its nodes.
 #[derive(Clone, Debug)]
-pub struct Guard {
+pub(crate) struct Guard {
     /// The settings of the authorizer.
     pub rules: AuthorizerRules,
     /// The principals with which this node connects to others; `None` for one that only a certificate, an access token or a
@@ -58,7 +58,7 @@ pub(crate) fn closing_acl(left_out: &Acl, after: &Acls) -> Option<Acl> {
 
 impl Guard {
     /// Returns `None` if the node has no authorizer.
-    pub fn of(config: &BrokerConfig) -> Option<Self> {
+    pub(crate) fn of(config: &BrokerConfig) -> Option<Self> {
         let principal = |to: &ClientSecurity| match to {
             ClientSecurity { login: Some(login), .. } => (!login.user.is_empty()).then(|| Principal::user(&login.user)),
             ClientSecurity { tls, .. } => tls.is_none().then(Principal::anonymous),
@@ -69,7 +69,7 @@ impl Guard {
 
     /// Says who would lose ClusterAction or Alter on the cluster if the ACLs became `after`: a node, the last operator, or a
     /// principal that this cluster has itself given that permission.
-    pub fn locked_out(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
+    pub(crate) fn locked_out(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
         let before = &image.security.acls;
         let copied: BTreeSet<&Copied> = image.mirrors.all_copies().collect();
         let nodes =
@@ -100,7 +100,7 @@ impl Guard {
     }
 
     /// Names the topics of this cluster itself that are open to everyone now, and would not be with the ACLs `after`.
-    pub fn closed_topics(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
+    pub(crate) fn closed_topics(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
         let own = image.visible_topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
         let closed =
             own.filter(|topic| self.is_open(&image.security.acls, &topic.name) && !self.is_open(after, &topic.name));
@@ -116,20 +116,20 @@ impl Guard {
 
     /// Returns ACLs that keep topics closed whose ACLs at the source, `there`, are all missing from those here, `after`. Any ACL
     /// closes a topic, so each one only denies, to a user that does not exist.
-    pub fn closing_acls(&self, there: &Acls, after: &Acls, topics: &BTreeSet<&str>) -> Vec<Acl> {
+    pub(crate) fn closing_acls(&self, there: &Acls, after: &Acls, topics: &BTreeSet<&str>) -> Vec<Acl> {
         let exposed = topics.iter().filter(|topic| self.is_open(after, topic) && !self.is_open(there, topic));
         exposed.map(|topic| placeholder(ResourceKind::Topic, PatternKind::Literal, topic)).collect()
     }
 
     /// Returns true if every client may use a topic, because no ACL is about it.
-    pub fn is_open(&self, acls: &Acls, topic: &str) -> bool {
+    pub(crate) fn is_open(&self, acls: &Acls, topic: &str) -> bool {
         self.rules.allows_without_acl
             && acls.decide((&unnamed(), None), Operation::Read, (ResourceKind::Topic, topic)) == Verdict::NoAcl
     }
 }
 
 /// Says that somebody would lose a permission on the cluster, and how to prevent that.
-pub fn lockout_message(who: &str, operation: Operation) -> String {
+pub(crate) fn lockout_message(who: &str, operation: Operation) -> String {
     format!(
         "the source's ACLs would take {} on this cluster away from {who}. If that is intended, remove the permission here. \
          Otherwise add the nodes and the operators to super.users, or grant them ClusterAction and Alter with `coreline acl \
@@ -139,7 +139,7 @@ pub fn lockout_message(who: &str, operation: Operation) -> String {
 }
 
 /// Returns the ACLs that this cluster has once a link has followed its source.
-pub fn acls_after(image: &ClusterImage, link: &str, source: &SourceSecurity) -> Acls {
+pub(crate) fn acls_after(image: &ClusterImage, link: &str, source: &SourceSecurity) -> Acls {
     let mut after = (*image.security.acls).clone();
     for record in security_records(image, link, source) {
         if let MetadataRecord::Security(SecurityChange::Acl { acl, exists }) = record {
@@ -150,7 +150,7 @@ pub fn acls_after(image: &ClusterImage, link: &str, source: &SourceSecurity) -> 
 }
 
 /// Makes a link leave the ACLs on the cluster resource as they are, so that it can still follow all others.
-pub fn spare_cluster(image: &ClusterImage, source: &mut SourceSecurity) {
+pub(crate) fn spare_cluster(image: &ClusterImage, source: &mut SourceSecurity) {
     let Some(acls) = &mut source.acls else { return };
     acls.retain(|acl| acl.resource != ResourceKind::Cluster);
     for acl in image.security.acls.iter().filter(|acl| acl.resource == ResourceKind::Cluster) {

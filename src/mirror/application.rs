@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// What is known about a group of the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupFacts {
+pub(crate) struct GroupFacts {
     /// Its offsets by topic and partition. A topic that is only assigned to a member has none.
     pub offsets: BTreeMap<String, BTreeMap<i32, i64>>,
     /// True if it has members.
@@ -30,7 +30,7 @@ pub struct GroupFacts {
 
 /// The topics and groups of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Surroundings {
+pub(crate) struct Surroundings {
     /// The names of its topics.
     pub topics: BTreeSet<String>,
     /// Its groups.
@@ -47,7 +47,7 @@ impl Surroundings {
     }
 
     /// Returns the internal topics of the Streams applications with these ids.
-    pub fn internal_topics(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
+    pub(crate) fn internal_topics(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
         let is_internal = |topic: &&String| {
             let is_changelog = topic.ends_with("-changelog");
             let stem = topic.rsplit_once('-').filter(|_| is_changelog || is_purged_by_streams(topic));
@@ -60,7 +60,7 @@ impl Surroundings {
     }
 
     /// Returns the topics that some groups read.
-    pub fn read_by(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
+    pub(crate) fn read_by(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
         groups.iter().filter_map(|id| self.groups.get(id)).flat_map(|facts| facts.offsets.keys().cloned()).collect()
     }
 }
@@ -71,7 +71,7 @@ fn covered<'a>(acl: &'a Acl, names: &'a BTreeSet<String>) -> impl Iterator<Item 
 }
 
 /// Returns true if one of some ACLs and quotas moves with an application, or is about a resource that it uses.
-pub fn is_concerned<'a>(application: &Application, mut copies: impl Iterator<Item = &'a Copied>) -> bool {
+pub(crate) fn is_concerned<'a>(application: &Application, mut copies: impl Iterator<Item = &'a Copied>) -> bool {
     let moved = Moved::of([application]);
     let is_about_it = |acl: &Acl| {
         application.all_topics().any(|name| acl.is_about(ResourceKind::Topic, name))
@@ -83,7 +83,7 @@ pub fn is_concerned<'a>(application: &Application, mut copies: impl Iterator<Ite
 
 /// The move of one application, as far as the operator has named it.
 #[derive(Clone, Debug, Default)]
-pub struct Move {
+pub(crate) struct Move {
     /// What was named, and the internal topics once they are known.
     pub named: Application,
     /// The named groups that have not moved yet.
@@ -97,7 +97,7 @@ impl Move {
     ///
     /// # Errors
     /// A name is invalid, or is that of a group whose offsets the mirror does not copy.
-    pub fn new(
+    pub(crate) fn new(
         image: &ClusterImage,
         (name, link): (&str, &Link),
         topics: &[String],
@@ -133,7 +133,7 @@ impl Move {
 
     /// Returns the move that the promotion of a whole mirror must record, because other mirrors of its source go on copying all
     /// ACLs and quotas. It has no groups: they may still read the topics of those mirrors at the source.
-    pub fn of_whole(image: &ClusterImage, name: &str) -> Option<Self> {
+    pub(crate) fn of_whole(image: &ClusterImage, name: &str) -> Option<Self> {
         let mirrors = &image.mirrors;
         let source = &mirrors.links.get(name)?.source_cluster_id;
         let goes_on = |(other, link): (&String, &Arc<Link>)| {
@@ -169,7 +169,7 @@ impl Move {
     }
 
     /// Adds the internal topics and the dead-letter topics that a link mirrors.
-    pub fn add_internal_topics(&mut self, image: &ClusterImage, link: &str, around: &Surroundings) {
+    pub(crate) fn add_internal_topics(&mut self, image: &ClusterImage, link: &str, around: &Surroundings) {
         let internal = around.internal_topics(&self.waiting).into_iter();
         self.named.topics.extend(internal.filter(|topic| state(image, link, topic).is_some()));
         let letters = self.waiting.iter().filter_map(|group| dead_letter_topic(image, group));
@@ -213,7 +213,7 @@ impl Move {
     }
 
     /// Returns the topics whose records or offsets the groups need here.
-    pub fn needs(&self, around: &Surroundings) -> BTreeSet<String> {
+    pub(crate) fn needs(&self, around: &Surroundings) -> BTreeSet<String> {
         let mut needed = around.read_by(&self.waiting);
         needed.extend(around.internal_topics(&self.waiting));
         needed.retain(|topic| around.topics.contains(topic));
@@ -224,7 +224,7 @@ impl Move {
     ///
     /// # Errors
     /// What is missing.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         image: &ClusterImage,
         link: &str,
@@ -268,7 +268,7 @@ impl Move {
     ///
     /// # Errors
     /// One has neither an ACL nor a quota.
-    pub fn check_names(&self, image: &ClusterImage, link: &Link) -> Result<(), String> {
+    pub(crate) fn check_names(&self, image: &ClusterImage, link: &Link) -> Result<(), String> {
         let mut known = Application::default();
         image.mirrors.applications_from(&link.source_cluster_id).for_each(|(_, moved)| known.merge(moved));
         for acl in image.security.acls.iter() {
@@ -296,7 +296,7 @@ impl Move {
     }
 
     /// Returns the other links of the source that copy offsets of these groups.
-    pub fn other_links(
+    pub(crate) fn other_links(
         image: &ClusterImage,
         link: &str,
         groups: &BTreeSet<String>,
@@ -312,7 +312,7 @@ impl Move {
     /// Returns the groups that read the topics without being named: those that are taken along, and those that are left behind.
     /// A consumer that assigns its partitions is no member, so only one that has nothing left to read counts as idle. A Streams
     /// application stays with its internal topics, and a share group with its dead-letter topic.
-    pub fn other_readers(
+    pub(crate) fn other_readers(
         &self,
         image: &ClusterImage,
         (name, link): (&str, &Link),
@@ -342,7 +342,7 @@ impl Move {
     }
 
     /// Returns why the groups cannot move yet.
-    pub fn obstacle(&self, around: &Surroundings) -> Option<String> {
+    pub(crate) fn obstacle(&self, around: &Surroundings) -> Option<String> {
         self.named.groups.iter().find_map(|id| match around.groups.get(id)? {
             GroupFacts { has_members: true, .. } => Some(format!(
                 "group {id} still has members at the source; stop them, and note that Kafka Streams and static members stay until \
@@ -353,7 +353,7 @@ impl Move {
     }
 
     /// Returns true if all that was named has moved before.
-    pub fn is_recorded(&self, image: &ClusterImage, link: &Link) -> bool {
+    pub(crate) fn is_recorded(&self, image: &ClusterImage, link: &Link) -> bool {
         let mut all = Application::default();
         image.mirrors.applications_from(&link.source_cluster_id).for_each(|(_, known)| all.merge(known));
         let before = all.clone();
@@ -362,7 +362,7 @@ impl Move {
     }
 
     /// Returns the whole application, and what the operator should know about those that stay.
-    pub fn decide(
+    pub(crate) fn decide(
         &self,
         image: &ClusterImage,
         (name, link): (&str, &Link),
@@ -421,7 +421,7 @@ impl Move {
 }
 
 /// Returns the principal of a user that is named with or without its type.
-pub fn principal(user: &str) -> String {
+pub(crate) fn principal(user: &str) -> String {
     if user.starts_with("User:") { user.to_owned() } else { Principal::user(user).to_string() }
 }
 

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// The ACLs and quotas that a cluster has copied from the one that asks, even if they were deleted since.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Copies {
+pub(crate) struct Copies {
     /// Those about which the cluster that asks still decides.
     pub echoes: BTreeSet<Copied>,
     /// Those that a promotion has handed over to the cluster that responds.
@@ -32,7 +32,7 @@ pub struct Copies {
 
 impl Copies {
     /// Returns what this cluster has copied from the one with this id.
-    pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
+    pub(crate) fn of(image: &ClusterImage, cluster_id: &str) -> Self {
         let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().collect();
         let mut copies = Self {
             echoes: held_by(left_behind(cluster_id)),
@@ -50,7 +50,7 @@ impl Copies {
     }
 
     /// Encodes it as JSON, like the metadata that it comes from.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("it has no maps").into()
     }
 
@@ -58,7 +58,7 @@ impl Copies {
     ///
     /// # Errors
     /// The bytes are invalid.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
@@ -66,7 +66,7 @@ impl Copies {
     }
 
     /// Adds it to what was read from the source.
-    pub fn add_to(self, security: &mut SourceSecurity) {
+    pub(crate) fn add_to(self, security: &mut SourceSecurity) {
         security.echoes.extend(self.echoes);
         security.handed_over.extend(self.handed_over);
     }
@@ -74,7 +74,11 @@ impl Copies {
 
 /// Leaves those ACLs to this cluster that a promotion has handed over, but whose topics have stayed: they are about some of the
 /// topics `here`, and about none that the link has `selected`. A mirror copies all ACLs, also if it moves only a few topics.
-pub fn keep_for_topics_that_stayed(security: &mut SourceSecurity, here: &BTreeSet<&str>, selected: &BTreeSet<&str>) {
+pub(crate) fn keep_for_topics_that_stayed(
+    security: &mut SourceSecurity,
+    here: &BTreeSet<&str>,
+    selected: &BTreeSet<&str>,
+) {
     let stayed = security
         .handed_over
         .iter()
@@ -99,7 +103,7 @@ pub(crate) fn in_words(acl: &Acl) -> String {
 }
 
 /// Names the ACLs with a permission that the source has added for applications that have moved here, which a mirror does not copy.
-pub fn withheld(
+pub(crate) fn withheld(
     image: &ClusterImage,
     cluster_id: &str,
     security: &SourceSecurity,

@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How long the source may wait for records. A partition that joins the session waits as long.
-pub const WAIT_MS: i32 = 500;
+pub(crate) const WAIT_MS: i32 = 500;
 /// The most bytes of one partition in a response, unless its first batch is larger.
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 /// Only up to the last stable offset.
 const READ_COMMITTED: i8 = 1;
 
 /// The name of a topic, and the index of a partition.
-pub type Key = (Arc<str>, i32);
+pub(crate) type Key = (Arc<str>, i32);
 
 /// Where to fetch a partition from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub(crate) struct Position {
     /// The fetch offset.
     pub offset: i64,
     /// The leader epoch at the source. The fetch fails in any other, so that no truncation goes unnoticed.
@@ -28,7 +28,7 @@ pub struct Position {
 
 /// The client's side of a fetch session.
 #[derive(Debug, Default)]
-pub struct FetchSession {
+pub(crate) struct FetchSession {
     /// 0 without a session.
     id: i32,
     epoch: i32,
@@ -40,7 +40,7 @@ pub struct FetchSession {
 
 impl FetchSession {
     /// Returns the next request.
-    pub fn request(&mut self, wanted: BTreeMap<Key, Position>, max_bytes: i32) -> FetchRequest {
+    pub(crate) fn request(&mut self, wanted: BTreeMap<Key, Position>, max_bytes: i32) -> FetchRequest {
         let mut changed: Vec<_> =
             wanted.iter().filter(|(key, at)| self.id == 0 || self.sent.get(*key) != Some(at)).collect();
         let first = changed.partition_point(|(key, _)| Some(*key) <= self.served.as_ref());
@@ -77,14 +77,14 @@ impl FetchSession {
     }
 
     /// Notes a response without an error. `served` is its last partition with records.
-    pub fn responded(&mut self, session_id: i32, served: Option<Key>) {
+    pub(crate) fn responded(&mut self, session_id: i32, served: Option<Key>) {
         let continues = session_id != 0 && (self.id == 0 || self.id == session_id);
         (self.id, self.epoch) = if continues { (session_id, self.epoch.checked_add(1).unwrap_or(1)) } else { (0, 0) };
         self.served = served.or(self.served.take());
     }
 
     /// Begins a new session with the next request.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         (self.id, self.epoch) = (0, 0);
     }
 }

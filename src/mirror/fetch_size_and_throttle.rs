@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The least that a fetch asks for.
-pub const FETCH_BYTES_MIN: u64 = 64 << 10;
+pub(crate) const FETCH_BYTES_MIN: u64 = 64 << 10;
 /// Memory limits a fetch long before this does.
 const FETCH_BYTES_MAX: u64 = 1 << 30;
 /// How long a response should take.
@@ -14,7 +14,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(640);
 /// The size and the timeout of fetches, fitted to the link. A response that times out is lost as a whole, so fetches begin
 /// small. A source sends its first batch whole, so on a slow link the timeout must grow, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub(crate) struct Pace {
     /// The most bytes to ask for.
     pub bytes: u64,
     /// How long to wait for the response.
@@ -30,7 +30,7 @@ impl Default for Pace {
 impl Pace {
     /// Returns the pace after a response with `bytes` of records.
     #[must_use]
-    pub fn after_response(self, bytes: u64, took: Duration) -> Self {
+    pub(crate) fn after_response(self, bytes: u64, took: Duration) -> Self {
         let carried = (bytes as f64 * RESPONSE_TIME.as_secs_f64() / took.as_secs_f64().max(0.001)) as u64;
         let bytes = match took > RESPONSE_TIME {
             true if bytes > 0 => carried.min(self.bytes),
@@ -43,13 +43,13 @@ impl Pace {
 
     /// Returns the pace after a response that was still arriving when it timed out.
     #[must_use]
-    pub fn after_timeout(self) -> Self {
+    pub(crate) fn after_timeout(self) -> Self {
         Self { bytes: FETCH_BYTES_MIN, timeout: (self.timeout * 2).min(TIMEOUT_MAX) }
     }
 }
 
 /// The demand of a shard that would use more than it gets.
-pub const UNLIMITED: u64 = u64::MAX;
+pub(crate) const UNLIMITED: u64 = u64::MAX;
 
 /// Divides a throttle among shards by their demands, all in bytes per second. A demand of 0 stands for a shard without
 /// partitions. No shard gets more than its demand while another one gets less than its own, except for a small reserve
@@ -58,7 +58,7 @@ pub const UNLIMITED: u64 = u64::MAX;
 /// ```text
 /// throttle 1000, demands [0, 1, 100, unlimited, unlimited]   shares [0, 12, 100, 444, 444]
 /// ```
-pub fn shares(throttle: u64, demands: &[u64]) -> Vec<u64> {
+pub(crate) fn shares(throttle: u64, demands: &[u64]) -> Vec<u64> {
     let mut order: Vec<usize> = (0..demands.len()).filter(|at| demands[*at] > 0).collect();
     order.sort_by_key(|at| demands[*at]);
     let count = order.len().max(1) as u64;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// The groups of a Coreline cluster in which they are enabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct EnabledRoles {
+pub(crate) struct EnabledRoles {
     /// The claim of access tokens that has the groups; empty for none.
     pub claim: String,
     /// Each role with each of its members.
@@ -20,7 +20,7 @@ pub struct EnabledRoles {
 
 impl EnabledRoles {
     /// Returns `None` while groups are disabled.
-    pub fn of(roles: &Roles) -> Option<Self> {
+    pub(crate) fn of(roles: &Roles) -> Option<Self> {
         let members = || roles.memberships().map(|(role, user)| (role.to_owned(), user.to_owned())).collect();
         roles.are_enabled().then(|| Self { claim: roles.claim().to_owned(), members: members() })
     }
@@ -28,7 +28,7 @@ impl EnabledRoles {
 
 /// What is known about the groups of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum SourceGroups {
+pub(crate) enum SourceGroups {
     /// ACLs for groups have no effect there.
     #[default]
     Disabled,
@@ -40,7 +40,7 @@ pub enum SourceGroups {
 
 /// How the ACLs for groups differ in their effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Differences {
+pub(crate) struct Differences {
     /// Why a user whom the source denies something is not denied it here.
     pub lost_denial: Option<String>,
     /// What else the operator should know.
@@ -64,7 +64,7 @@ fn members_of<'a>(groups: &BTreeSet<&str>, members: impl Iterator<Item = &'a (St
 }
 
 /// Compares the groups of a source, which has these ACLs, with those `here`.
-pub fn compare(acls: &BTreeSet<Acl>, source: &SourceGroups, here: &Roles) -> Differences {
+pub(crate) fn compare(acls: &BTreeSet<Acl>, source: &SourceGroups, here: &Roles) -> Differences {
     let (denied, allowed) = (groups_with(acls, Permission::Deny), groups_with(acls, Permission::Allow));
     if denied.is_empty() && allowed.is_empty() {
         return Differences::default();

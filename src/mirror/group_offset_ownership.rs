@@ -16,7 +16,7 @@ use uuid::Uuid;
 /// What a cluster tells its former source about groups. Its other offsets may be stale copies of those that the former source has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Handover {
+pub(crate) struct Handover {
     /// The groups that have moved to it.
     pub moved: BTreeSet<String>,
     /// The topics that it has promoted one by one. Only the promotion of a whole mirror moves all groups.
@@ -27,7 +27,7 @@ pub struct Handover {
 
 impl Handover {
     /// Returns what this cluster has got from the one with this id.
-    pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
+    pub(crate) fn of(image: &ClusterImage, cluster_id: &str) -> Self {
         let mut handover = Self::default();
         for (_, application) in image.mirrors.applications_from(cluster_id) {
             handover.moved.extend(application.groups.iter().cloned());
@@ -50,14 +50,14 @@ impl Handover {
     }
 
     /// Returns true if a group has stayed at the former source when a topic left.
-    pub fn has_left_behind(&self, group: &str, topic: &str) -> bool {
+    pub(crate) fn has_left_behind(&self, group: &str, topic: &str) -> bool {
         self.single_topics.contains(topic) && !self.moved.contains(group)
     }
 }
 
 /// The cluster that decides about an offset here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owner {
+pub(crate) enum Owner {
     /// It is marked as a copy.
     Source,
     /// It follows the source, but may never have been there: a reversal has handed it over, or it is the start offset of a
@@ -71,7 +71,7 @@ pub enum Owner {
 
 impl Owner {
     /// Returns the owner of a committed offset in a partition of a mirrored topic.
-    pub fn of_committed(topic: &MirroredTopic, index: i32, offset: i64, is_copy: bool) -> Self {
+    pub(crate) fn of_committed(topic: &MirroredTopic, index: i32, offset: i64, is_copy: bool) -> Self {
         if is_copy {
             Self::Source
         } else if topic.rewind(index).is_some_and(|rewind| offset <= rewind.common_end) {
@@ -84,14 +84,14 @@ impl Owner {
     }
 
     /// Returns the owner of a start offset of a share group. Before a reversal, its members were rightly here.
-    pub fn of_start(topic: &MirroredTopic, has_had_members: bool) -> Self {
+    pub(crate) fn of_start(topic: &MirroredTopic, has_had_members: bool) -> Self {
         if has_had_members && topic.rewinds.is_empty() { Self::Here } else { Self::SourceIfKnown }
     }
 }
 
 /// What is known about one group in one partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Offsets {
+pub(crate) struct Offsets {
     /// The offset at the source; `None` if its coordinator there has said that there is none.
     pub source: Option<i64>,
     /// The offset at the source when this broker last saw one.
@@ -104,7 +104,7 @@ pub struct Offsets {
 
 /// A change of one offset here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Commit this offset.
     Commit(i64),
     /// Delete the offset.
@@ -113,7 +113,7 @@ pub enum Step {
 
 impl Offsets {
     /// Returns the change that is due. With `can_mark`, a commit marks the offset as a copy.
-    pub fn step(self, can_mark: bool) -> Option<Step> {
+    pub(crate) fn step(self, can_mark: bool) -> Option<Step> {
         let Self { source, before, here, end } = self;
         assert!(end >= 0 && source.is_none_or(|source| source >= 0), "{self:?}");
         let Some((here, owner)) = here else { return Some(Step::Commit(source?.min(end))) };

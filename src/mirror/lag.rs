@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// See the [module](self). Times count from any fixed point. Invariant: `awaited` is not older than `complete_at`.
 #[derive(Clone, Copy, Debug)]
-pub struct Lag {
+pub(crate) struct Lag {
     complete_at: Duration,
     /// A high watermark of the source that the mirror has not reached, and when it was requested.
     awaited: Option<(i64, Duration)>,
@@ -22,18 +22,18 @@ pub struct Lag {
 
 impl Lag {
     /// Begins to measure.
-    pub const fn new(now: Duration) -> Self {
+    pub(crate) const fn new(now: Duration) -> Self {
         Self { complete_at: now, awaited: None }
     }
 
     /// Returns the time up to which the mirror is known to have all that the source had acknowledged.
-    pub const fn complete_at(self) -> Duration {
+    pub(crate) const fn complete_at(self) -> Duration {
         self.complete_at
     }
 
     /// Takes the end here, and the source's high watermark in the response to a request of the time `sent`.
     #[must_use]
-    pub fn observe(self, end: i64, source_end: i64, sent: Duration) -> Self {
+    pub(crate) fn observe(self, end: i64, source_end: i64, sent: Duration) -> Self {
         let sent = sent.max(self.awaited.map_or(self.complete_at, |(_, at)| at));
         let next = match self.awaited {
             _ if end >= source_end => Self::new(sent),

@@ -28,25 +28,25 @@
 //! | `verify` | compares the batches of both clusters |
 //! | `fuzz` | the fuzz target for the responses of a source |
 
-pub mod access;
-pub mod acl_lockout;
-pub mod application;
-pub mod copied_acls_and_quotas;
+mod access;
+mod acl_lockout;
+mod application;
+mod copied_acls_and_quotas;
 pub mod driver;
-pub mod fetch_session;
-pub mod fetch_size_and_throttle;
+mod fetch_session;
+mod fetch_size_and_throttle;
 pub mod fuzz;
-pub mod group_acls;
-pub mod group_offset_ownership;
+mod group_acls;
+mod group_offset_ownership;
 pub mod handlers;
 pub mod host;
-pub mod lag;
-pub mod metrics;
-pub mod next_offset_and_batches;
+mod lag;
+mod metrics;
+mod next_offset_and_batches;
 pub mod options;
-pub mod promotion;
+mod promotion;
 pub mod report;
-pub mod reversal;
+mod reversal;
 pub mod shared_schemas;
 pub mod source_activity;
 pub mod source_response_parsing;

@@ -22,7 +22,7 @@ pub struct MirrorTotals {
 
 impl MirrorTotals {
     /// Adds the lag of some partitions of a topic.
-    pub fn add_lag(&mut self, topic: &Arc<str>, (records, ms): (u64, u64)) {
+    pub(crate) fn add_lag(&mut self, topic: &Arc<str>, (records, ms): (u64, u64)) {
         let lag = self.lags.entry(Arc::clone(topic)).or_default();
         *lag = (lag.0.saturating_add(records), lag.1.max(ms));
     }

@@ -21,11 +21,11 @@ use coreline_formats::log::synthetic_batches::{Batch, SPAN_MAX, end_markers, fil
 use std::ops::Range;
 
 /// The largest gap in the offsets of a source. Each 2^31 offsets of a gap take one segment.
-pub const GAP_MAX: i64 = 1 << 42;
+pub(crate) const GAP_MAX: i64 = 1 << 42;
 
 /// The end of the log here.
 #[derive(Clone, Debug, Default)]
-pub struct LocalEnd {
+pub(crate) struct LocalEnd {
     /// The log end offset.
     pub end: i64,
     /// The last batch, unless the log is empty.
@@ -36,7 +36,7 @@ pub struct LocalEnd {
 
 /// Why nothing is appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// The response is unusable. Another attempt may succeed.
     Retry(String),
     /// The topic cannot follow its source.
@@ -48,7 +48,7 @@ pub enum Fault {
 
 /// Batches to append.
 #[derive(Debug, Default)]
-pub struct Accepted {
+pub(crate) struct Accepted {
     /// The log end that they continue.
     pub after: i64,
     /// The batches, in order.
@@ -59,7 +59,7 @@ pub struct Accepted {
 
 /// The position of a partition in its source. Invariant: at most one of `unconfirmed` and `skip` is set.
 #[derive(Clone, Debug)]
-pub struct Cursor {
+pub(crate) struct Cursor {
     epoch: LeaderEpoch,
     is_compacted: bool,
     end: i64,
@@ -85,7 +85,7 @@ fn diverged(offset: i64) -> Fault {
 ///
 /// # Errors
 /// The source has another batch at that offset.
-pub fn check_witness(witness: &RecordBatchHeader, records: &[u8]) -> Result<(), Fault> {
+pub(crate) fn check_witness(witness: &RecordBatchHeader, records: &[u8]) -> Result<(), Fault> {
     let Some(Ok((found, range))) = batch::batches(records).next() else { return Ok(()) };
     let is_there = (found.base_offset..=found.last_offset()).contains(&witness.last_offset());
     // The cleaner may leave one empty batch in place of several.
@@ -98,7 +98,7 @@ impl Cursor {
     ///
     /// # Errors
     /// The source ends too early, or it starts too late and `may_skip` is false.
-    pub fn new(
+    pub(crate) fn new(
         local: LocalEnd,
         source: Range<i64>,
         epoch: LeaderEpoch,
@@ -129,22 +129,22 @@ impl Cursor {
     }
 
     /// Returns the offset to fetch from.
-    pub fn fetch_offset(&self) -> i64 {
+    pub(crate) fn fetch_offset(&self) -> i64 {
         self.skip.as_ref().map_or(self.end - i64::from(self.unconfirmed.is_some()), |(start, _)| *start)
     }
 
     /// Returns the log end after the accepted batches.
-    pub const fn end(&self) -> i64 {
+    pub(crate) const fn end(&self) -> i64 {
         self.end
     }
 
     /// Returns the last batch that the source has returned, and that is in the log here.
-    pub const fn last_fetched(&self) -> Option<RecordBatchHeader> {
+    pub(crate) const fn last_fetched(&self) -> Option<RecordBatchHeader> {
         self.last_fetched
     }
 
     /// Returns true if the log here is known to be a prefix of the source's.
-    pub const fn is_confirmed(&self) -> bool {
+    pub(crate) const fn is_confirmed(&self) -> bool {
         self.unconfirmed.is_none()
     }
 
@@ -153,7 +153,7 @@ impl Cursor {
     ///
     /// # Errors
     /// The cursor must be dropped.
-    pub fn accept(&mut self, records: &[u8], source_end: i64, now_ms: i64) -> Result<Accepted, Fault> {
+    pub(crate) fn accept(&mut self, records: &[u8], source_end: i64, now_ms: i64) -> Result<Accepted, Fault> {
         let mut accepted = Accepted { after: self.end, ..Accepted::default() };
         for found in batch::batches(records) {
             let (mut header, range) = match found {

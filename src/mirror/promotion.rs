@@ -3,7 +3,7 @@
 use coreline_formats::protocol::mirror::{PartitionRow, TopicRow, partition_state};
 
 /// Returns why a planned promotion of a topic must wait. `source_ends` are the high watermarks at the source.
-pub fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> {
+pub(crate) fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> {
     let name = &topic.name;
     if source_ends.len() != topic.partitions.len() {
         return Some(format!(
@@ -27,7 +27,7 @@ pub fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> {
 }
 
 /// Describes what may be missing after a forced promotion of a topic.
-pub fn losses(topic: &TopicRow) -> Vec<String> {
+pub(crate) fn losses(topic: &TopicRow) -> Vec<String> {
     let name = &topic.name;
     let mut lines: Vec<String> = topic.note.iter().map(|note| format!("{name}: {note}")).collect();
     for partition in &topic.partitions {

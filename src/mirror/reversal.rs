@@ -28,7 +28,7 @@ use coreline_formats::protocol::mirror::Origin;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the topics that are or were mirrored from the cluster with this id.
-pub fn origins(image: &ClusterImage, source_cluster_id: &str) -> Vec<Origin> {
+pub(crate) fn origins(image: &ClusterImage, source_cluster_id: &str) -> Vec<Origin> {
     let links = image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == source_cluster_id);
     let origin = |(id, topic): (TopicId, &std::sync::Arc<MirroredTopic>)| Origin {
         id: id.0,
@@ -44,7 +44,7 @@ pub fn origins(image: &ClusterImage, source_cluster_id: &str) -> Vec<Origin> {
 }
 
 /// Returns the topics that a link can take over, and why it cannot take over others. `origins` are those of the source.
-pub fn reversible(
+pub(crate) fn reversible(
     image: &ClusterImage,
     selection: &Selection,
     source: &Cluster,
@@ -90,7 +90,7 @@ pub fn reversible(
 }
 
 /// Returns the promoted topics of a link that its source has reversed, each with the time of its promotion.
-pub fn reversed_at_source(image: &ClusterImage, link: &str, origins: &[Origin]) -> Vec<(TopicId, i64)> {
+pub(crate) fn reversed_at_source(image: &ClusterImage, link: &str, origins: &[Origin]) -> Vec<(TopicId, i64)> {
     let reverses = |(id, since_ms): &(TopicId, i64)| {
         let promoted = image.mirrors.topic(*id).filter(|t| t.link == link && t.state == TopicState::Promoted);
         promoted.is_some_and(|topic| !topic.is_reversed && topic.promoted_ms == *since_ms)
@@ -100,7 +100,7 @@ pub fn reversed_at_source(image: &ClusterImage, link: &str, origins: &[Origin]) 
 
 /// What the leader of a partition does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub(crate) enum Next {
     /// Copy the records from this offset on, and report the copy.
     SetAside(i64),
     /// Truncate to this offset, and report that the partition is done.
@@ -113,7 +113,7 @@ pub enum Next {
 ///
 /// A compacted partition with a surplus is set aside as a whole, and copied again: any replica may have removed a mirrored
 /// record because the surplus has its key.
-pub fn next_step(rewind: &Rewind, me: BrokerId, log_end: i64, is_compacted: bool) -> Next {
+pub(crate) fn next_step(rewind: &Rewind, me: BrokerId, log_end: i64, is_compacted: bool) -> Next {
     let had_surplus = log_end > rewind.common_end || !rewind.copies.is_empty();
     let to = if is_compacted && had_surplus { 0 } else { rewind.common_end };
     if log_end <= to {
@@ -126,7 +126,7 @@ pub fn next_step(rewind: &Rewind, me: BrokerId, log_end: i64, is_compacted: bool
 }
 
 /// Describes the records of a topic that were set aside.
-pub fn set_aside(name: &str, topic: &MirroredTopic) -> Vec<String> {
+pub(crate) fn set_aside(name: &str, topic: &MirroredTopic) -> Vec<String> {
     let line = |(index, rewind): (usize, &Rewind)| {
         let copy = rewind.copies.iter().max_by_key(|copy| copy.end)?;
         let (first, last) = (rewind.common_end.max(copy.start), copy.end - 1);

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 pub const IDS_DIFFER: &str = "schema ids do not mean the same here as at the source";
 
 /// Describes that both clusters have a `_schemas` of their own.
-pub fn two_registries(name: &str) -> String {
+pub(crate) fn two_registries(name: &str) -> String {
     format!(
         "{IDS_DIFFER}: this cluster has another {TOPIC}, or one that a deleted mirror has copied; only if no records need \
          its schemas, delete it here, and otherwise do without those of the source: `coreline mirror alter {name} --no-schemas`"
@@ -23,7 +23,7 @@ pub fn two_registries(name: &str) -> String {
 }
 
 /// Describes that the source's copy of this cluster's local log is longer than the log, as after a restore.
-pub fn lost_changes(log: &str, here: i64, there: i64) -> String {
+pub(crate) fn lost_changes(log: &str, here: i64, there: i64) -> String {
     format!(
         "{IDS_DIFFER}: {log} ends at offset {here} here, and its copy at the source at {there}; run `coreline topic delete {log}`, so \
          that the mirror copies it, and repeat the changes of schemas that were made here since this cluster was restored or rebuilt"
@@ -31,14 +31,14 @@ pub fn lost_changes(log: &str, here: i64, there: i64) -> String {
 }
 
 /// Tells that an exclusion does not apply to the registry.
-pub fn note_on_exclusion(selection: &Selection) -> Option<String> {
+pub(crate) fn note_on_exclusion(selection: &Selection) -> Option<String> {
     selection
         .overrules_exclusion()
         .then(|| format!("{TOPIC} is copied although --exclude-topics matches it. Use --no-schemas to leave it out."))
 }
 
 /// Returns why the registry here cannot use the local logs of a source.
-pub fn unusable_logs(image: &ClusterImage, selection: &Selection, source: &Cluster) -> Option<String> {
+pub(crate) fn unusable_logs(image: &ClusterImage, selection: &Selection, source: &Cluster) -> Option<String> {
     let mut logs: BTreeSet<LocalLog> = selection.topics(source).filter_map(|(name, _)| LocalLog::parse(name)).collect();
     let first = logs.first()?;
     if !image.features.has_recorded_decisions() {
@@ -56,7 +56,7 @@ pub fn unusable_logs(image: &ClusterImage, selection: &Selection, source: &Clust
 
 /// Returns true if the registry needs its local log after a promotion, because the source may go on changing schemas that are
 /// mirrored here, or because local logs decide about them. `is_move` is false for the promotion of the whole link.
-pub fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_move: bool) -> bool {
+pub(crate) fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_move: bool) -> bool {
     let links = || image.mirrors.links.iter().filter(|(_, other)| other.source_cluster_id == link.source_cluster_id);
     let mut topics = links()
         .flat_map(|(name, _)| image.mirrors.topics_of(name))
@@ -69,12 +69,12 @@ pub fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_move: b
 
 /// Returns true if a mirrored topic outlasts its mirror. Beside a local log, applications here use the ids of the registry, and only
 /// the subjects that are named after their topics were copied.
-pub fn outlasts_mirror(image: &ClusterImage, topic: &str) -> bool {
+pub(crate) fn outlasts_mirror(image: &ClusterImage, topic: &str) -> bool {
     is_registry_topic(topic) && own_log(image).is_some()
 }
 
 /// Describes what the registry keeps when a mirror is deleted with its topics.
-pub fn left_after_deletion(image: &ClusterImage) -> Option<String> {
+pub(crate) fn left_after_deletion(image: &ClusterImage) -> Option<String> {
     let own = own_log(image)?;
     let names = local_logs(image).map(|log| log.to_string()).chain([TOPIC.to_owned()]);
     let left = names.filter(|name| image.topic(name).is_some_and(|topic| image.mirrors.read_only(topic.id).is_none()));

@@ -168,7 +168,7 @@ impl Settings {
 ///
 /// # Errors
 /// One cannot be expressed here. None may be copied then, because it could be the one that denies what others allow.
-pub fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, String> {
+pub(crate) fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, String> {
     let all = response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |entry| (resource, entry)));
     all.map(|(resource, entry)| {
         let acl = || {
@@ -188,7 +188,7 @@ pub fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, Strin
 }
 
 /// Reads the quotas of the kinds that Coreline has.
-pub fn read_quotas(response: &DescribeClientQuotasResponse) -> Vec<(QuotaEntity, QuotaKey, QuotaLimit)> {
+pub(crate) fn read_quotas(response: &DescribeClientQuotasResponse) -> Vec<(QuotaEntity, QuotaKey, QuotaLimit)> {
     let entries = response.entries.iter().flatten().filter_map(|entry| {
         let mut entity = QuotaEntity::default();
         for part in &entry.entity {

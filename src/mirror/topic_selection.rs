@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// A topic counts as deleted when this many consecutive listings lack it: one broker's metadata may be behind.
 const ABSENCES_MAX: u8 = 3;
 /// Why a topic stops whose id has changed.
-pub const CREATED_AGAIN: &str = "the topic was deleted and created again at the source";
+pub(crate) const CREATED_AGAIN: &str = "the topic was deleted and created again at the source";
 
 /// Names that one pattern matches and another one does not. Without the first, all names.
 #[derive(Clone, Debug)]
@@ -75,17 +75,17 @@ impl Selection {
     }
 
     /// Returns true if the exclusion matches `_schemas`, which is copied all the same: patterns such as `_.*` are meant for other topics.
-    pub fn overrules_exclusion(&self) -> bool {
+    pub(crate) fn overrules_exclusion(&self) -> bool {
         self.has_schemas && self.topics.1.as_ref().is_some_and(|not| not.is_match(schema_ids::TOPIC))
     }
 
     /// Returns true if a group is selected.
-    pub fn has_group(&self, id: &str) -> bool {
+    pub(crate) fn has_group(&self, id: &str) -> bool {
         self.groups.has(id)
     }
 
     /// Returns true if an ACL is selected. One that denies always is, because a user could gain a permission without it.
-    pub fn has_acl(&self, acl: &Acl) -> bool {
+    pub(crate) fn has_acl(&self, acl: &Acl) -> bool {
         acl.permission == Permission::Deny || self.principals.has(&acl.principal.to_string())
     }
 
@@ -121,14 +121,20 @@ pub struct Survey {
 
 /// Remembers for how long topics have been missing at the source, and where their first copies end.
 #[derive(Debug, Default)]
-pub struct Surveyor {
+pub(crate) struct Surveyor {
     absences: BTreeMap<TopicId, u8>,
     first_ends: BTreeMap<TopicId, Vec<i64>>,
 }
 
 impl Surveyor {
     /// Compares a listing of all topics with the metadata here.
-    pub fn survey(&mut self, image: &ClusterImage, link: &str, selection: &Selection, source: &Cluster) -> Survey {
+    pub(crate) fn survey(
+        &mut self,
+        image: &ClusterImage,
+        link: &str,
+        selection: &Selection,
+        source: &Cluster,
+    ) -> Survey {
         let mut survey = Survey::default();
         // The empty name stands for a link that does not exist yet.
         let cluster_id = image.mirrors.links.get(link).map_or(&source.id, |link| &link.source_cluster_id);
@@ -188,7 +194,7 @@ impl Surveyor {
 
     /// Returns the topics whose first copy is complete: each partition has no lag, or all that the source had when this was
     /// first called. A source with overlapping transactions is always ahead.
-    pub fn caught_up(&mut self, image: &ClusterImage, rows: &[TopicRow]) -> Vec<TopicId> {
+    pub(crate) fn caught_up(&mut self, image: &ClusterImage, rows: &[TopicRow]) -> Vec<TopicId> {
         let (mut before, mut done) = (std::mem::take(&mut self.first_ends), Vec::new());
         for row in rows.iter().filter(|row| row.state == "copying") {
             let Some(id) = image.topic(&row.name).map(|topic| topic.id) else { continue };
@@ -209,7 +215,7 @@ impl Surveyor {
 
 /// Returns true for the topics from which Kafka Streams deletes records as soon as it has processed them: repartition topics,
 /// and those of foreign-key joins, whose names are in lower case if the join has a name.
-pub fn is_purged_by_streams(name: &str) -> bool {
+pub(crate) fn is_purged_by_streams(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let parts = ["-subscription-registration-", "-subscription-response-"];
     name.ends_with("-repartition") || name.ends_with("-topic") && parts.iter().any(|part| name.contains(part))
@@ -274,7 +280,7 @@ pub fn complete(image: &ClusterImage, topic: &mut SourceTopic, settings: Setting
 }
 
 /// Names the permissions at the source that a link needs and lacks.
-pub fn missing_permissions(link: &Link, selection: &Selection, source: &Cluster) -> Vec<String> {
+pub(crate) fn missing_permissions(link: &Link, selection: &Selection, source: &Cluster) -> Vec<String> {
     let mut missing = Vec::new();
     for operation in [Operation::Read, Operation::DescribeConfigs] {
         let denied = selection.topics(source).filter(|(_, topic)| !allows(topic.operations, operation));

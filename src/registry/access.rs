@@ -116,7 +116,7 @@ pub fn needed(request: &RestRequest) -> (Access, About) {
 
 /// Returns true for the requests with which serializers get, look up or register a schema that another one imports. Each
 /// answers with one version.
-pub fn is_for_one_version(request: &RestRequest) -> bool {
+pub(crate) fn is_for_one_version(request: &RestRequest) -> bool {
     matches!(
         (request.method, &request.parts()[..]),
         (RestMethod::Get, ["subjects", _, "versions", _])
@@ -126,7 +126,7 @@ pub fn is_for_one_version(request: &RestRequest) -> bool {
 
 /// Returns the request without the parts whose answer would depend on subjects that its sender may not see. Lists are
 /// cut into pages after these were left out, and nobody learns whether a schema is in such a subject.
-pub fn without_hidden(request: &RestRequest, about: &About, sees: impl Fn(&str) -> bool) -> RestRequest {
+pub(crate) fn without_hidden(request: &RestRequest, about: &About, sees: impl Fn(&str) -> bool) -> RestRequest {
     let mut request = request.clone();
     request.query.retain_mut(|(name, value)| match (about, name.as_str()) {
         (About::Names, "offset" | "limit") => false,
@@ -143,7 +143,7 @@ pub fn without_hidden(request: &RestRequest, about: &About, sees: impl Fn(&str) 
 /// Returns what the body of a request needs besides [`needed`]. Whoever sends a schema must be allowed to read what it refers
 /// to: the answer may say what is in there. An id of the sender's choice could be that of a deleted schema in any subject, or
 /// the last one that there is. A registration with `force` is like one at the compatibility level `NONE`.
-pub fn needed_by_body(request: &RestRequest) -> Vec<(Access, About)> {
+pub(crate) fn needed_by_body(request: &RestRequest) -> Vec<(Access, About)> {
     #[derive(Deserialize)]
     struct Body {
         references: Option<Vec<Reference>>,

@@ -134,7 +134,7 @@ impl RestError {
     }
 
     /// Returns true for an [outage](Self::unavailable), which says nothing about the request.
-    pub const fn is_unavailable(&self) -> bool {
+    pub(crate) const fn is_unavailable(&self) -> bool {
         self.status == 503
     }
 }

@@ -6,7 +6,7 @@ use super::subject;
 use coreline_formats::log::schema_ids;
 use std::borrow::Cow;
 
-pub use coreline_formats::log::schema_ids::{Identifier, PREFIX_LEN, header_name, id_headers, identify};
+pub use coreline_formats::log::schema_ids::{Identifier, header_name, id_headers, identify};
 
 /// Returns a key or value as if its schema were named in a prefix. `header` is the value of its [`header_name`] header, which has
 /// the same format as a prefix, including the message indexes of Protobuf.

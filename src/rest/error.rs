@@ -8,14 +8,14 @@ use std::time::Duration;
 #[allow(missing_docs)]
 pub mod code {
     pub const BAD_REQUEST: u32 = 400;
-    pub const REJECTED_BY_BROKER: u32 = 40002;
+    pub(crate) const REJECTED_BY_BROKER: u32 = 40002;
     pub const FORBIDDEN: u32 = 40301;
     pub const NOT_FOUND: u32 = 404;
     pub const TOPIC_NOT_FOUND: u32 = 40401;
     pub const PARTITION_NOT_FOUND: u32 = 40402;
     pub const CONSUMER_NOT_FOUND: u32 = 40403;
     /// Version 3 has this code in place of [`TOPIC_NOT_FOUND`].
-    pub const V3_TOPIC_NOT_FOUND: u32 = 40403;
+    pub(crate) const V3_TOPIC_NOT_FOUND: u32 = 40403;
     pub const METHOD_NOT_ALLOWED: u32 = 405;
     pub const FORMAT_MISMATCH: u32 = 40601;
     pub const TIMEOUT: u32 = 408;
@@ -25,8 +25,8 @@ pub mod code {
     pub const TOO_LARGE: u32 = 413;
     pub const UNSUPPORTED_MEDIA_TYPE: u32 = 415;
     pub const UNPROCESSABLE: u32 = 422;
-    pub const KEY_SCHEMA_MISSING: u32 = 42201;
-    pub const VALUE_SCHEMA_MISSING: u32 = 42202;
+    pub(crate) const KEY_SCHEMA_MISSING: u32 = 42201;
+    pub(crate) const VALUE_SCHEMA_MISSING: u32 = 42202;
     pub const SCHEMA_MISMATCH: u32 = 42203;
     pub const INVALID_CONSUMER_CONFIG: u32 = 42204;
     pub const INVALID_SCHEMA: u32 = 42205;

@@ -62,7 +62,7 @@ impl DelegationToken {
     }
 
     /// Returns true if somebody may renew the token or end it.
-    pub fn may_be_renewed_by(&self, principal: &Principal) -> bool {
+    pub(crate) fn may_be_renewed_by(&self, principal: &Principal) -> bool {
         self.owner == *principal || self.renewers.contains(principal)
     }
 

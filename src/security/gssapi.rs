@@ -149,7 +149,7 @@ impl Exchange for GssapiExchange {
 
 /// The client's side.
 #[derive(Debug)]
-pub struct GssapiClient {
+pub(crate) struct GssapiClient {
     context: Box<dyn GssContext>,
     stage: Stage,
 }
@@ -163,7 +163,7 @@ impl GssapiClient {
     ///
     /// # Errors
     /// There is no ticket for the server.
-    pub fn begin(mut context: Box<dyn GssContext>) -> Result<(Self, Vec<u8>), LoginError> {
+    pub(crate) fn begin(mut context: Box<dyn GssContext>) -> Result<(Self, Vec<u8>), LoginError> {
         let token = context.step(&[]).map_err(fail)?;
         Ok((Self { context, stage: Stage::Proof }, token))
     }
@@ -172,7 +172,7 @@ impl GssapiClient {
     ///
     /// # Errors
     /// The server must not be trusted, or does not follow the mechanism.
-    pub fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
+    pub(crate) fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Proof if !self.context.is_established() => {
                 let token = self.context.step(answer).map_err(fail)?;

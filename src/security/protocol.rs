@@ -42,7 +42,7 @@ impl SecurityProtocol {
     }
 
     /// Returns true if clients authenticate with SASL.
-    pub const fn uses_sasl(self) -> bool {
+    pub(crate) const fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 }
@@ -75,7 +75,7 @@ impl Mechanism {
     pub const ALL: [Self; 5] =
         [Self::Plain, Self::Scram(ScramHash::Sha256), Self::Scram(ScramHash::Sha512), Self::Oauthbearer, Self::Gssapi];
     /// The mechanisms whose clients have a name and a password.
-    pub const WITH_PASSWORDS: [Self; 3] = [Self::ALL[0], Self::ALL[1], Self::ALL[2]];
+    pub(crate) const WITH_PASSWORDS: [Self; 3] = [Self::ALL[0], Self::ALL[1], Self::ALL[2]];
 
     /// Returns the registered name.
     pub const fn name(self) -> &'static str {

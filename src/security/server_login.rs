@@ -144,7 +144,7 @@ pub trait Credentials {
 }
 
 /// The server's side of one mechanism.
-pub trait Exchange: Debug + Send {
+pub(crate) trait Exchange: Debug + Send {
     /// Takes the client's next token.
     ///
     /// # Errors

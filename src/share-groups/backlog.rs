@@ -46,7 +46,7 @@ pub(crate) fn unfinished_in(snapshot: &Snapshot, common_end: i64, log: Range<i64
 
 /// The backlog of a group in all partitions of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TopicBacklog {
+pub(crate) struct TopicBacklog {
     /// The sum of the known lags, and the oldest of the known timestamps.
     pub sum: Backlog,
     /// The number of partitions whose lag is unknown.

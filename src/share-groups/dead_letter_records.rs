@@ -17,7 +17,7 @@ const HEADER_OVERHEAD: usize = 10;
 
 /// Where dead letters come from.
 #[derive(Clone, Debug)]
-pub struct Origin {
+pub(crate) struct Origin {
     /// The share group.
     pub group: String,
     /// The name of the topic.
@@ -32,7 +32,7 @@ pub struct Origin {
 
 /// What the dead-letter topic takes.
 #[derive(Clone, Copy, Debug)]
-pub struct Target {
+pub(crate) struct Target {
     /// The size of the largest batch.
     pub bytes_max: usize,
     /// True if the topic is compacted. A letter without a key then gets one that no other record has.
@@ -41,7 +41,7 @@ pub struct Target {
 
 /// One batch of dead letters.
 #[derive(Debug)]
-pub struct DeadLetters {
+pub(crate) struct DeadLetters {
     /// The batch.
     pub batch: Vec<u8>,
     /// The offsets of the dead records that it has letters for, in ascending order.
@@ -118,7 +118,7 @@ impl Writer<'_> {
 ///
 /// # Panics
 /// If `dead` is empty.
-pub fn build(
+pub(crate) fn build(
     origin: &Origin,
     dead: &[Unfinished],
     mut originals: Batches,

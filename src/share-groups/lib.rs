@@ -15,14 +15,14 @@
 
 pub mod backlog;
 pub mod batch_acquisition;
-pub mod dead_letter_records;
+mod dead_letter_records;
 pub mod driver;
 pub mod handlers;
 pub mod host;
 pub mod kafka_state;
 mod letter_lookup;
 pub mod metrics;
-pub mod record_delivery_state;
+mod record_delivery_state;
 pub mod session;
 #[cfg(test)]
 mod tests;

@@ -37,7 +37,7 @@ use std::sync::Arc;
 const PORTION_MS: f64 = 100.0;
 /// How much longer than a lock records are held before their response is sent. The response may wait for the write of the
 /// acknowledgements in the same request. The limit frees the records of a client that does not read.
-pub const SENT_WITHIN_MS: i64 = 10_000;
+pub(crate) const SENT_WITHIN_MS: i64 = 10_000;
 /// How much of its weight in [`Pace`] an acknowledgement keeps when another one arrives.
 const PACE_DECAY: f64 = 0.875;
 
@@ -238,7 +238,7 @@ impl SharePartition {
     }
 
     /// Returns how many records could be acquired now, if the log can be read up to `readable_end`.
-    pub fn acquirable(&self, readable_end: i64) -> i64 {
+    pub(crate) fn acquirable(&self, readable_end: i64) -> i64 {
         let room = self.settings.record_locks.min(UNFINISHED_MAX) - self.unfinished;
         let again = self.next_available(0).filter(|first| *first < readable_end).map_or(0, |_| self.available);
         again + room.min(readable_end - self.end).max(0)
@@ -271,7 +271,7 @@ impl SharePartition {
     }
 
     /// Notes the leader epoch of the batch with the offsets `first..=last`, before its records are acquired or skipped.
-    pub fn note_batch(&mut self, epoch: LeaderEpoch, (first, last): (i64, i64)) {
+    pub(crate) fn note_batch(&mut self, epoch: LeaderEpoch, (first, last): (i64, i64)) {
         if last >= self.end {
             self.lineage.note(epoch, Offset(first.min(self.end)));
         }
@@ -491,7 +491,7 @@ impl SharePartition {
     }
 
     /// Returns the ranges that wait for the dead-letter topic, in ascending order.
-    pub fn dead_ranges(&self) -> impl Iterator<Item = Unfinished> {
+    pub(crate) fn dead_ranges(&self) -> impl Iterator<Item = Unfinished> {
         self.ranges.iter().filter_map(|(&first, range)| match range.state {
             State::Dead(cause) => {
                 Some(Unfinished { first, last: range.last, deliveries: range.deliveries, dead: Some(cause) })

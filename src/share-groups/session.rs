@@ -8,7 +8,7 @@ use coreline_formats::protocol::share::Acquired;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use coreline_formats::protocol::share::{CLOSE, OPEN};
+pub(crate) use coreline_formats::protocol::share::{CLOSE, OPEN};
 /// The largest number of partitions in one session.
 pub const PARTITIONS_MAX: usize = 10_000;
 

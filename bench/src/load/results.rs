@@ -167,12 +167,12 @@ impl RunResult {
     }
 
     /// Returns the megabytes (10^6) of values per second.
-    pub fn megabytes_per_second(&self) -> f64 {
+    pub(crate) fn megabytes_per_second(&self) -> f64 {
         self.bytes as f64 / 1e6 / self.seconds.max(1e-9)
     }
 
     /// Returns the CPU seconds of the broker per GiB (2^30) of values.
-    pub fn cpu_seconds_per_gib(&self) -> Option<f64> {
+    pub(crate) fn cpu_seconds_per_gib(&self) -> Option<f64> {
         self.broker_cpu_seconds.filter(|_| self.bytes > 0).map(|s| s / (self.bytes as f64 / f64::from(1 << 30)))
     }
 

@@ -45,7 +45,7 @@ pub use host::{
 pub use idle_polling::Polling;
 pub use options::{Backend, LinuxOptions};
 pub use runtime::LinuxRuntime;
-pub use stalls::STALL;
+pub(crate) use stalls::STALL;
 pub use streams::{LinuxListener, LinuxParcel, LinuxStream};
 pub use zero_copy::ZeroCopy;
 

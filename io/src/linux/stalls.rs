@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 /// A poll longer than this is a stall: all other tasks of the core waited for it.
-pub const STALL: Duration = Duration::from_millis(10);
+pub(crate) const STALL: Duration = Duration::from_millis(10);
 
 /// The shortest time between two log lines of a shard.
 const LOG_EVERY: Duration = Duration::from_secs(60);

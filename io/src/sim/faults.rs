@@ -118,7 +118,7 @@ impl DiskFaults {
     }
 
     /// Limits the device to `bytes`: writes that need more space fail with ENOSPC. `None` for no limit.
-    pub fn set_capacity(&mut self, bytes: Option<u64>) {
+    pub(crate) fn set_capacity(&mut self, bytes: Option<u64>) {
         self.capacity = bytes;
     }
 

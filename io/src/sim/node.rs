@@ -168,7 +168,7 @@ impl SimNode {
     pub const DATA_DIR: &'static str = "/data";
 
     /// Each directory in this one is a file system of its own, with the same capacity as that of the data directory.
-    pub const MOUNTS: &'static str = "/mnt";
+    pub(crate) const MOUNTS: &'static str = "/mnt";
 
     /// Returns the node's name.
     pub fn name(&self) -> &str {

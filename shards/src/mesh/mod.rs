@@ -46,11 +46,11 @@ const PROBE_CREDITS: usize = 1;
 /// The most events from one shard to one peer that may be unacknowledged at the same time.
 pub const EVENT_CREDITS: usize = 256;
 /// After this many unacknowledged events, the receiver sends an acknowledgement even if it has nothing else to send.
-pub const EVENTS_PER_ACK: usize = EVENT_CREDITS / 2;
+pub(crate) const EVENTS_PER_ACK: usize = EVENT_CREDITS / 2;
 /// Packets that fit in a ring. Each contains at least one message.
-pub const RING_CAPACITY: usize = 1024;
+pub(crate) const RING_CAPACITY: usize = 1024;
 /// The most messages in a packet, and the most that a shard handles from one peer before others get their turn.
-pub const PACKET_MESSAGES_MAX: usize = 64;
+pub(crate) const PACKET_MESSAGES_MAX: usize = 64;
 
 // A packet with only an acknowledgement is sent after EVENTS_PER_ACK events. Their credits are in use until it arrives, so
 // there can be only a few such packets.

@@ -36,7 +36,7 @@ mod login;
 mod mirrors;
 mod nodes;
 mod overview;
-pub mod page_elements;
+pub(crate) mod page_elements;
 mod production;
 mod schemas;
 mod security;
@@ -54,11 +54,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Where the console begins.
-pub const PATH: &str = "/console/";
+pub(crate) const PATH: &str = "/console/";
 
 /// The parts of the console, in the order of the menu.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tab {
+pub(crate) enum Tab {
     /// Whether the cluster works.
     Overview,
     /// Nodes and their cores.
@@ -83,7 +83,7 @@ pub enum Tab {
 
 /// A page without what is around it.
 #[derive(Clone, Debug)]
-pub struct Page {
+pub(crate) struct Page {
     /// The heading, and the title of the browser's window.
     pub title: String,
     /// The part of the console that the menu shows as open.

@@ -29,7 +29,7 @@ use std::time::Duration;
 pub(crate) use coreline_client::in_words::{bytes, time};
 
 /// Rows of a list on one page.
-pub const ROWS: usize = 100;
+pub(crate) const ROWS: usize = 100;
 /// Characters of a path that need not be encoded.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// The size of a small chart.
@@ -37,7 +37,7 @@ const CHART: (f64, f64) = (240.0, 48.0);
 
 /// Whether something is good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mood {
+pub(crate) enum Mood {
     /// It works.
     Good,
     /// Somebody should look at it.
@@ -60,17 +60,17 @@ impl Mood {
 }
 
 /// A word or two that stand out, such as a state.
-pub fn badge(mood: Mood, text: impl ToHtml) -> Html {
+pub(crate) fn badge(mood: Mood, text: impl ToHtml) -> Html {
     html! { span.badge.(mood.class()) { (text) } }
 }
 
 /// A sentence for the user, above everything else.
-pub fn notice(mood: Mood, text: impl ToHtml) -> Html {
+pub(crate) fn notice(mood: Mood, text: impl ToHtml) -> Html {
     html! { p.notice.(mood.class()) { (text) } }
 }
 
 /// Names with their values.
-pub fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
+pub(crate) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
     html! {
         dl.facts {
             @for (name, value) in facts {
@@ -93,7 +93,7 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator
 }
 
 /// Formats a number with a comma for each thousand.
-pub fn number(number: i64) -> String {
+pub(crate) fn number(number: i64) -> String {
     let digits = number.unsigned_abs().to_string();
     let mut text = if number < 0 { "-".to_owned() } else { String::new() };
     for (at, digit) in digits.chars().enumerate() {
@@ -106,7 +106,7 @@ pub fn number(number: i64) -> String {
 }
 
 /// Shows a time that is given in milliseconds since the epoch.
-pub fn moment(ms: i64) -> Html {
+pub(crate) fn moment(ms: i64) -> Html {
     match Timestamp::from_millisecond(ms) {
         Ok(moment) => {
             let text = moment.strftime("%Y-%m-%d %H:%M:%S%.3f UTC").to_string();
@@ -117,7 +117,7 @@ pub fn moment(ms: i64) -> Html {
 }
 
 /// Says roughly how long something has lasted.
-pub fn age(duration: Duration) -> String {
+pub(crate) fn age(duration: Duration) -> String {
     let minutes = duration.as_secs() / 60;
     match minutes {
         0..120 => format!("{minutes} min"),
@@ -127,7 +127,7 @@ pub fn age(duration: Duration) -> String {
 }
 
 /// Shows a part of a whole, from 0 to 1, as a bar and in percent.
-pub fn meter(part: f64) -> Html {
+pub(crate) fn meter(part: f64) -> Html {
     let percent = format!("{:.0} %", part * 100.0);
     html! {
         meter min="0" max="1" low="0.7" high="0.9" optimum="0" value=(format!("{part:.3}")) {}
@@ -136,12 +136,12 @@ pub fn meter(part: f64) -> Html {
 }
 
 /// Returns the class that colours a part of a whole, from 0 to 1, in a heat map.
-pub fn heat(part: f64) -> String {
+pub(crate) fn heat(part: f64) -> String {
     format!("heat-{}", (part.clamp(0.0, 1.0) * 9.0).round() as u8)
 }
 
 /// Names the time that the charts of a timeline show: an hour, or less if the node has not measured for so long.
-pub fn period<K: Ord>(timeline: &Timeline<K>) -> String {
+pub(crate) fn period<K: Ord>(timeline: &Timeline<K>) -> String {
     let ends = timeline.times().next().zip(timeline.times().last());
     match ends.map(|(first, last)| last.saturating_sub(first) / 60_000) {
         Some(..=1) => "Last minute".to_owned(),
@@ -151,13 +151,13 @@ pub fn period<K: Ord>(timeline: &Timeline<K>) -> String {
 }
 
 /// Draws values over time, the oldest on the left. `label` says what they are, for those who cannot see them.
-pub fn chart(values: &[Option<f64>], label: &str) -> Html {
+pub(crate) fn chart(values: &[Option<f64>], label: &str) -> Html {
     let most = values.iter().flatten().fold(f64::MIN_POSITIVE, |most, value| most.max(*value));
     chart_up_to(most, values, label)
 }
 
 /// Draws values like [`chart`], with `most` at the top.
-pub fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Html {
+pub(crate) fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Html {
     // A single value is a line, too.
     let twice = [values.first().copied().flatten(); 2];
     let values = if values.len() == 1 { &twice[..] } else { values };
@@ -186,14 +186,14 @@ pub fn chart_up_to(most: f64, values: &[Option<f64>], label: &str) -> Html {
 
 /// Makes the address of a page: the parts of its path, and its parameters. Names that may have any character, such as
 /// those of groups, are parameters: browsers change a path with `..` in it.
-pub fn address(path: &[&str], parameters: &[(&str, &str)]) -> String {
+pub(crate) fn address(path: &[&str], parameters: &[(&str, &str)]) -> String {
     let parts = path.iter().map(|part| format!("/{}", utf8_percent_encode(part, PLAIN)));
     let parameters = parameters.iter().fold(Params::default(), |all, (name, value)| all.with(name, value));
     parts.collect::<String>() + &parameters.to_query()
 }
 
 /// A box of the class `cards`: what it is about, the answer, and more about that.
-pub fn card(about: &str, answer: impl ToHtml, more: impl ToHtml) -> Html {
+pub(crate) fn card(about: &str, answer: impl ToHtml, more: impl ToHtml) -> Html {
     html! {
         div.card {
             h2 { (about) }
@@ -205,7 +205,7 @@ pub fn card(about: &str, answer: impl ToHtml, more: impl ToHtml) -> Html {
 
 /// The heading of a column by which a list can be sorted: a link that sets the parameter `sort`. The first column in the list's
 /// own order has the name "".
-pub fn sorts(query: &Params, column: &str, heading: &str) -> Html {
+pub(crate) fn sorts(query: &Params, column: &str, heading: &str) -> Html {
     let is_chosen = query.get("sort").unwrap_or_default() == column;
     html! {
         @if is_chosen { (heading) " ↓" } @else {
@@ -215,14 +215,14 @@ pub fn sorts(query: &Params, column: &str, heading: &str) -> Html {
 }
 
 /// Returns the address of the same page with other parameters.
-pub fn listed(query: &Params) -> String {
+pub(crate) fn listed(query: &Params) -> String {
     // An empty address would keep the parameters that there are.
     let query = query.to_query();
     if query.is_empty() { "?".to_owned() } else { query }
 }
 
 /// A field that filters the list below it by the parameter `q`. The other parameters stay, but for the page.
-pub fn filter(query: &Params, hint: &str) -> Html {
+pub(crate) fn filter(query: &Params, hint: &str) -> Html {
     html! {
         form.filter method="get" {
             @for (name, value) in query.pairs().iter().filter(|(name, _)| !["q", "page"].contains(&name.as_str())) {
@@ -234,14 +234,14 @@ pub fn filter(query: &Params, hint: &str) -> Html {
 }
 
 /// Returns which rows of a list are on the page that the parameter `page` names, from 1.
-pub fn rows_of_page(query: &Params, total: usize) -> Range<usize> {
+pub(crate) fn rows_of_page(query: &Params, total: usize) -> Range<usize> {
     let page = query.get("page").and_then(|page| page.parse().ok()).unwrap_or(1_usize).max(1);
     let first = (page - 1).saturating_mul(ROWS).min(total);
     first..first.saturating_add(ROWS).min(total)
 }
 
 /// Says which rows are shown, with links to those before and after them.
-pub fn pager(query: &Params, shown: &Range<usize>, total: usize) -> Html {
+pub(crate) fn pager(query: &Params, shown: &Range<usize>, total: usize) -> Html {
     let page = shown.start / ROWS + 1;
     let link = |page: usize, text: &str| html! { a href=(query.with("page", page).to_query()) { (text) } };
     html! {

@@ -20,7 +20,7 @@ const TEXT_MAX: usize = 100;
 
 /// A slow request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SlowRequest {
+pub(crate) struct SlowRequest {
     /// The broker that has answered it.
     pub broker: i32,
     /// When it ended, in milliseconds since the epoch.
@@ -31,7 +31,7 @@ pub struct SlowRequest {
 
 /// See the [module](self).
 #[derive(Debug)]
-pub struct Latencies {
+pub(crate) struct Latencies {
     /// By broker and core: the time of the slowest request, in nanoseconds.
     pub longest: Timeline<(i32, i32)>,
     /// By broker and core: the time within which 99 of 100 requests were answered, in nanoseconds.
@@ -54,7 +54,7 @@ impl Default for Latencies {
 
 impl Latencies {
     /// Notes what each broker has said about its last seconds. `at_ms` is the time since the epoch.
-    pub fn note(&mut self, at_ms: i64, found: BTreeMap<i32, DescribeLatencyResponse>) {
+    pub(crate) fn note(&mut self, at_ms: i64, found: BTreeMap<i32, DescribeLatencyResponse>) {
         let (mut longest, mut p99) = (BTreeMap::new(), BTreeMap::new());
         let mut stages: BTreeMap<Stage, BTreeMap<(i32, i32), i64>> = BTreeMap::new();
         let mut slow = Vec::new();
@@ -110,7 +110,7 @@ impl Latencies {
     }
 
     /// Returns the p99 of Produce requests over all brokers in the last measurement, in nanoseconds; `None` if there were none.
-    pub fn produce_p99(&self) -> Option<i64> {
+    pub(crate) fn produce_p99(&self) -> Option<i64> {
         let rows = self
             .newest
             .values()
@@ -121,7 +121,7 @@ impl Latencies {
     }
 
     /// Returns the slow requests of the last hour.
-    pub fn slow(&self) -> impl Iterator<Item = &SlowRequest> {
+    pub(crate) fn slow(&self) -> impl Iterator<Item = &SlowRequest> {
         self.slow.iter().flatten()
     }
 }

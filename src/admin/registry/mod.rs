@@ -268,7 +268,7 @@ impl SharedRegistry {
     }
 
     /// Does the same for a page, if its user may read the schema: whoever writes records can put any id into them.
-    pub fn decode_for(&self, user: &User, bytes: &[u8]) -> Option<Decoded> {
+    pub(crate) fn decode_for(&self, user: &User, bytes: &[u8]) -> Option<Decoded> {
         let decode = |schema: &Parsed, data: &[u8]| -> Result<_, String> {
             let value = schema.decode_within(data, PAGE_RECORD_BYTES)?;
             let in_order = schema.text_in_order(data, &value);

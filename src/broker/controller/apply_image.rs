@@ -20,7 +20,7 @@ use std::time::Duration;
 const DELETIONS_AT_ONCE: usize = 256;
 
 /// Applies `new` to the log of a shard that has applied `old`.
-pub async fn apply_image<R: Runtime>(
+pub(crate) async fn apply_image<R: Runtime>(
     runtime: &R,
     store: &Stores<R>,
     config: &BrokerConfig,
@@ -109,14 +109,14 @@ pub async fn apply_image<R: Runtime>(
 /// Returns false if `new` does not know the process of this node that `old` knows: another one has the node id, or the
 /// metadata went back to an older state (`coreline quorum recover`). What such an image lacks must not be deleted here.
 /// The next heartbeat is refused, which ends this process.
-pub fn is_for_same_process(old: &ClusterImage, new: &ClusterImage, node: BrokerId) -> bool {
+pub(crate) fn is_for_same_process(old: &ClusterImage, new: &ClusterImage, node: BrokerId) -> bool {
     let process = |image: &ClusterImage| Some(image.brokers.get(&node)?.member.as_ref()?.incarnation);
     // A decommissioned broker has no replicas. It goes on telling clients where the others are.
     process(old) == process(new) || new.balancing.has_left(node)
 }
 
 /// Gives the log of a shard new settings from the node's file, which topics inherit.
-pub async fn apply_settings<R: Runtime>(
+pub(crate) async fn apply_settings<R: Runtime>(
     runtime: &R,
     store: &Stores<R>,
     config: &BrokerConfig,
@@ -169,7 +169,7 @@ impl Here {
 }
 
 /// Returns what the log of a node must know of a partition.
-pub fn partition_spec(
+pub(crate) fn partition_spec(
     node: BrokerId,
     (topic, id): (&TopicImage, PartitionId),
     partition: &PartitionImage,
@@ -180,7 +180,7 @@ pub fn partition_spec(
 }
 
 /// Returns the part of a node's log among the replicas of a partition.
-pub fn role_of(partition: &PartitionImage, node: BrokerId) -> Role {
+pub(crate) fn role_of(partition: &PartitionImage, node: BrokerId) -> Role {
     match &partition.replicas[..] {
         _ if partition.leader != node => Role::Follower,
         [_] => Role::Alone,

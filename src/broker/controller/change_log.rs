@@ -16,7 +16,7 @@ const LINES_MAX: usize = 100;
 const SECRET: [&str; 6] = ["password", "secret", "credential", "jaas", "keystore.key", "certificate"];
 
 /// The client whose request changes something.
-pub type Requester = coreline_audit::Actor;
+pub(crate) type Requester = coreline_audit::Actor;
 
 /// Returns who the client is; `None` if it has not authenticated.
 fn known(requester: &Requester) -> Option<&Principal> {

@@ -4,7 +4,7 @@ use coreline_io::IoError;
 
 /// Why the metadata cannot be opened.
 #[derive(Debug, thiserror::Error)]
-pub enum ControllerError {
+pub(crate) enum ControllerError {
     /// An error of the disk.
     #[error(transparent)]
     Io(#[from] IoError),

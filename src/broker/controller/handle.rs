@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The shard that runs the controller.
-pub const CONTROLLER_SHARD: ShardId = ShardId(0);
+pub(crate) const CONTROLLER_SHARD: ShardId = ShardId(0);
 /// How long the active controller may take to confirm that this broker has the newest metadata.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 
@@ -61,7 +61,7 @@ impl ControllerHandle {
     }
 
     /// Lets the log name the clients that ask for changes. Call this once for each service that handles requests.
-    pub fn name_requesters(&self, find: FindRequester) {
+    pub(crate) fn name_requesters(&self, find: FindRequester) {
         self.0.requesters.borrow_mut().push(find);
     }
 
@@ -120,7 +120,7 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// `NOT_CONTROLLER` when the node stops, `REQUEST_TIMED_OUT` when there is no leader, and the error of a refused change.
-    pub async fn call_quorum(&self, call: QuorumCall) -> QuorumAnswer {
+    pub(crate) async fn call_quorum(&self, call: QuorumCall) -> QuorumAnswer {
         let audited =
             self.0.audit.get().and_then(|audit| Submitted::of_call(audit, self.requester(), &call, &self.image()));
         let answer = self.pass_on_call(call).await;
@@ -138,7 +138,7 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// As [`call_quorum`](Self::call_quorum), and `REQUEST_TIMED_OUT` when there is no answer by then.
-    pub async fn call_quorum_within<R: Runtime>(
+    pub(crate) async fn call_quorum_within<R: Runtime>(
         &self,
         runtime: &R,
         call: QuorumCall,
@@ -203,7 +203,7 @@ impl ControllerHandle {
     /// # Errors
     /// As [`submit`](Self::submit), and `REQUEST_TIMED_OUT` when the change is not complete by then. It may complete
     /// later, as in Kafka.
-    pub async fn submit_within<R: Runtime>(
+    pub(crate) async fn submit_within<R: Runtime>(
         &self,
         runtime: &R,
         command: Command,

@@ -5,7 +5,7 @@ use coreline_shards::Blocking;
 
 /// Threads for work of the controller that would block its core.
 #[derive(Clone, Debug)]
-pub struct ControllerHelpers {
+pub(crate) struct ControllerHelpers {
     /// They look up names.
     pub lookups: NameLookups,
     /// They complete TLS handshakes, hash passwords, and encode snapshots.

@@ -15,12 +15,12 @@ use std::sync::Arc;
 impl<R: Runtime> Controller<R> {
     /// Returns the image with which all shards must open their logs. Later ones follow after
     /// [`publish_to`](Self::publish_to).
-    pub fn hold_images(&self) -> Arc<ClusterImage> {
+    pub(crate) fn hold_images(&self) -> Arc<ClusterImage> {
         self.publisher.hold()
     }
 
     /// Publishes every image to all shards from now on: to this one through `local`, to the others through the mesh.
-    pub fn publish_to(&self, mesh: Mesh<BrokerMesh>, local: Apply) {
+    pub(crate) fn publish_to(&self, mesh: Mesh<BrokerMesh>, local: Apply) {
         self.publisher.publish_to(mesh, local);
     }
 
@@ -54,7 +54,7 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Returns the handle of the controller's own shard; `None` before the start.
-    pub fn handle(&self) -> Option<ControllerHandle> {
+    pub(crate) fn handle(&self) -> Option<ControllerHandle> {
         self.publisher.handle()
     }
 

@@ -78,12 +78,14 @@ mod submit;
 mod tests;
 mod unanswered_commands;
 
-pub use apply_image::{apply_image, apply_settings, is_for_same_process, partition_spec, role_of};
-pub use change_log::Requester;
-pub use error::ControllerError;
-pub use handle::{CONTROLLER_SHARD, ControllerHandle};
-pub use helper_threads::ControllerHelpers;
-pub use status::QuorumStatus;
+#[cfg(test)]
+pub(crate) use apply_image::role_of;
+pub(crate) use apply_image::{apply_image, apply_settings, is_for_same_process, partition_spec};
+pub(crate) use error::ControllerError;
+pub(crate) use handle::CONTROLLER_SHARD;
+pub(crate) use handle::ControllerHandle;
+pub(crate) use helper_threads::ControllerHelpers;
+pub(crate) use status::QuorumStatus;
 
 use brokers::Brokers;
 use command_queue::CommandQueue;
@@ -117,7 +119,7 @@ const LOG_BYTES_MAX: u64 = 8 << 20;
 const CLOSES_WITHIN: Duration = Duration::from_millis(1200);
 
 /// The metadata of this node, on shard 0.
-pub struct Controller<R: Runtime> {
+pub(crate) struct Controller<R: Runtime> {
     /// The files, until the start.
     opened: RefCell<Option<Opened<R>>>,
     node: Rc<Node<R>>,
@@ -153,7 +155,7 @@ impl<R: Runtime> Controller<R> {
     ///
     /// # Errors
     /// The directory belongs to another node or program, or to a newer version; or its `meta.properties` is damaged.
-    pub async fn check_directory(runtime: &R, config: &BrokerConfig) -> Result<(), ControllerError> {
+    pub(crate) async fn check_directory(runtime: &R, config: &BrokerConfig) -> Result<(), ControllerError> {
         meta_properties::check_directory(runtime, config).await.map(drop)
     }
 
@@ -168,20 +170,20 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Tells other nodes where this one listens for them.
-    pub fn listens_at(&self, address: NamedAddress) {
+    pub(crate) fn listens_at(&self, address: NamedAddress) {
         self.node.listens_at(address);
     }
 
     /// Waits until everything that follows from the answered commands is on the disk. A node must do so between its
     /// registration and the first write to any log: records with the new leader epochs must not be there before what
     /// tells older versions of these epochs.
-    pub async fn settled(&self) {
+    pub(crate) async fn settled(&self) {
         self.snapshots.settled().await;
     }
 
     /// Accepts no more commands and waits until the last one is answered. Another voter becomes the leader, if there is
     /// one. Then the metadata log ends. Neither takes longer than `CLOSES_WITHIN`.
-    pub async fn shutdown(&self) {
+    pub(crate) async fn shutdown(&self) {
         if let Some(replica) = self.node.started_replica() {
             let last_changes = async {
                 // On a full disk, the last command may wait for room.
@@ -215,18 +217,18 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Waits until the node has stopped.
-    pub async fn has_stopped(self: Rc<Self>) {
+    pub(crate) async fn has_stopped(self: Rc<Self>) {
         self.node.has_stopped().await;
     }
 
     /// Returns the configuration that the node was started with.
-    pub fn config(&self) -> &BrokerConfig {
+    pub(crate) fn config(&self) -> &BrokerConfig {
         &self.node.config
     }
 
     /// Reads who may log in to this node, and what they may do there. Before a new cluster has metadata, these are its
     /// first users; super users, and those in the settings, may do everything then.
-    pub fn look_at_users<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
+    pub(crate) fn look_at_users<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
         // The shards get no new metadata while they open their logs, which may take minutes.
         read(self.committer.first_users().or(&self.node.image()))
     }

@@ -46,7 +46,7 @@ impl<R: Runtime> Controller<R> {
     ///
     /// # Errors
     /// An error of the disk, damaged files, files of another node, or a directory that must be formatted first.
-    pub async fn open(
+    pub(crate) async fn open(
         runtime: R,
         config: Arc<BrokerConfig>,
         fatal: FatalHandler,
@@ -142,7 +142,7 @@ impl<R: Runtime> Controller<R> {
     ///
     /// # Panics
     /// If it is called twice.
-    pub async fn start(self: &Rc<Self>) -> Result<ControllerHandle, ControllerError> {
+    pub(crate) async fn start(self: &Rc<Self>) -> Result<ControllerHandle, ControllerError> {
         let mut opened = self.opened.take().expect("a controller starts once");
         self.check_is_newest(&opened.durable).await?;
         let begins = self.form(&mut opened).await?;

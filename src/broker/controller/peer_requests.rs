@@ -14,15 +14,17 @@ use raft::eraftpb::Message;
 use std::time::Duration;
 
 impl<R: Runtime> Controller<R> {
-    /// Answers a message of another node.
-    ///
-    /// # Errors
-    /// The message cannot be read. The connection should be closed.
-    pub async fn answer(&self, message: Bytes) -> Result<Bytes, String> {
+    /// Returns the answer in one piece.
+    #[cfg(test)]
+    pub(crate) async fn answer(&self, message: Bytes) -> Result<Bytes, String> {
         Ok(self.answer_in_parts(message).await?.concat().into())
     }
 
-    /// Answers as [`Self::answer`] does, without a copy of a snapshot: see [`node_messages::encode_in_parts`].
+    /// Answers a message of another node.
+    /// A snapshot is not copied: see [`node_messages::encode_in_parts`].
+    ///
+    /// # Errors
+    /// The message cannot be read. The connection should be closed.
     pub(crate) async fn answer_in_parts(&self, message: Bytes) -> Result<[Bytes; 2], String> {
         let (request, attachments) = match node_messages::decode::<NodeRequest>(message) {
             Ok(decoded) => decoded,

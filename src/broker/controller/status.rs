@@ -8,7 +8,7 @@ use coreline_io::Runtime;
 
 /// The metadata quorum, as one node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct QuorumStatus {
+pub(crate) struct QuorumStatus {
     /// True if this node is the active controller.
     pub is_active: bool,
     /// Node id of the active controller, if one is known.
@@ -39,7 +39,7 @@ pub struct QuorumStatus {
 
 impl<R: Runtime> Controller<R> {
     /// Returns what this node knows of the metadata quorum; nothing before the start.
-    pub fn status(&self) -> QuorumStatus {
+    pub(crate) fn status(&self) -> QuorumStatus {
         let Some(replica) = self.node.started_replica() else { return QuorumStatus::default() };
         let (image, (lag, has_caught_up)) = (self.node.image(), self.lag.measure());
         let is_old = |voter: &Voter| voter.node == self.node.node_id() && voter.id != self.node.id;

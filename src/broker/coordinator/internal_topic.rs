@@ -20,7 +20,7 @@ const NEXT_STEP: &str = "start the missing brokers, or correct the setting that 
 
 /// The name of an internal topic, and the broker settings that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct InternalTopic {
+pub(crate) struct InternalTopic {
     /// The topic's name.
     pub name: &'static str,
     /// The broker setting for the number of partitions.

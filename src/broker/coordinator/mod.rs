@@ -40,15 +40,15 @@
 
 mod backlog;
 mod calls;
-pub mod groups;
-pub mod internal_topic;
+pub(crate) mod groups;
+pub(crate) mod internal_topic;
 pub(crate) mod kind;
 mod load;
 mod long_steps;
 mod partition_coordinator;
 pub mod partition_of_id;
 mod reply_target;
-pub mod transactions;
+pub(crate) mod transactions;
 
 pub(crate) use calls::PendingCall;
 

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// Balances until the node stops.
-pub async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
+pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
     let Ok(shards) = u16::try_from(shard.shards) else { return };
     if shards < 2 {
         return;

@@ -24,10 +24,10 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// Sends a packed connection to another shard. The connection is closed if that shard is gone.
-pub type SendConnection = Box<dyn Fn(ShardId, HandOff) -> LocalBoxFuture<'static, ()>>;
+pub(crate) type SendConnection = Box<dyn Fn(ShardId, HandOff) -> LocalBoxFuture<'static, ()>>;
 
 /// Moves the connections of one shard.
-pub struct ConnectionMover {
+pub(crate) struct ConnectionMover {
     pub(crate) here: ShardId,
     rules: SteeringRules,
     budget: RefCell<LeaveBudget>,
@@ -50,7 +50,7 @@ impl std::fmt::Debug for ConnectionMover {
 
 impl ConnectionMover {
     /// Creates the mover of the shard `here`. Without a `board`, it does not place connections by load.
-    pub fn new(
+    pub(crate) fn new(
         here: ShardId,
         rules: SteeringRules,
         board: Option<LoadBoard>,
@@ -64,12 +64,12 @@ impl ConnectionMover {
     }
 
     /// Returns the counters, which this mover goes on updating.
-    pub fn counts(&self) -> Rc<Cell<RoutingCounts>> {
+    pub(crate) fn counts(&self) -> Rc<Cell<RoutingCounts>> {
         Rc::clone(&self.counts)
     }
 
     /// Publishes the load of this shard in each period, also while it has no connection. Never returns.
-    pub async fn publish_load<R: Runtime>(&self, runtime: &R) {
+    pub(crate) async fn publish_load<R: Runtime>(&self, runtime: &R) {
         let Some(spreader) = &self.spreader else { return std::future::pending().await };
         loop {
             let rest = spreader.borrow_mut().advance(runtime.now());
@@ -84,12 +84,12 @@ impl ConnectionMover {
     }
 
     /// Returns the steering of a connection that was just accepted.
-    pub fn new_steering(&self, now: Monotonic) -> Steering {
+    pub(crate) fn new_steering(&self, now: Monotonic) -> Steering {
         Steering::new(&self.rules, now)
     }
 
     /// Records a request. Returns the shard to which the connection must move, or `None` if it stays.
-    pub fn after_request(&self, steering: &mut Steering, served: Served<'_>, now: Monotonic) -> Option<ShardId> {
+    pub(crate) fn after_request(&self, steering: &mut Steering, served: Served<'_>, now: Monotonic) -> Option<ShardId> {
         let Served { home, touched, bytes } = served;
         if let Some(spreader) = &self.spreader {
             spreader.borrow_mut().count(&mut steering.load, touched.shards(), bytes, now);
@@ -132,7 +132,7 @@ impl ConnectionMover {
     }
 
     /// Sends a connection to the shard that serves it from now on. No read or write of `stream` may be under way.
-    pub async fn send<R: Runtime, S: Send + 'static>(
+    pub(crate) async fn send<R: Runtime, S: Send + 'static>(
         &self,
         runtime: &R,
         to: ShardId,
@@ -149,7 +149,7 @@ impl ConnectionMover {
     ///
     /// # Errors
     /// This shard has no file descriptor left. The connection is closed.
-    pub fn receive<R: Runtime, S: Send + 'static>(
+    pub(crate) fn receive<R: Runtime, S: Send + 'static>(
         &self,
         runtime: &R,
         packed: HandOff,
@@ -166,7 +166,7 @@ impl ConnectionMover {
 
 /// A request that a connection has served.
 #[derive(Debug)]
-pub struct Served<'a> {
+pub(crate) struct Served<'a> {
     /// The shard that must serve the connection, if a follower has asked for one.
     pub home: Option<ShardId>,
     /// The shards whose partitions the request has used. The mover empties the list.
@@ -177,7 +177,7 @@ pub struct Served<'a> {
 
 /// A connection on its way from one shard to another.
 #[derive(Debug)]
-pub struct MovingConnection<T, S> {
+pub(crate) struct MovingConnection<T, S> {
     /// The stream.
     pub stream: T,
     /// Bytes that were read and not handled.
@@ -190,7 +190,7 @@ pub struct MovingConnection<T, S> {
 
 /// Connections that have arrived and are not served yet. They may arrive before this shard accepts connections.
 #[derive(Debug, Default)]
-pub struct Arrivals {
+pub(crate) struct Arrivals {
     queue: RefCell<VecDeque<HandOff>>,
     arrived: Notify,
     closed: Cell<bool>,
@@ -198,7 +198,7 @@ pub struct Arrivals {
 
 impl Arrivals {
     /// Queues a connection; closes it if this shard no longer serves.
-    pub fn push(&self, connection: HandOff) {
+    pub(crate) fn push(&self, connection: HandOff) {
         if !self.closed.get() {
             self.queue.borrow_mut().push_back(connection);
             self.arrived.notify_all();
@@ -206,7 +206,7 @@ impl Arrivals {
     }
 
     /// Waits for the next connection.
-    pub async fn next(&self) -> HandOff {
+    pub(crate) async fn next(&self) -> HandOff {
         loop {
             let first = self.queue.borrow_mut().pop_front();
             match first {
@@ -217,7 +217,7 @@ impl Arrivals {
     }
 
     /// Closes the queued connections and those that arrive later.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closed.set(true);
         let queued = self.queue.take();
         drop(queued);

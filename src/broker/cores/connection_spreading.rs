@@ -59,7 +59,7 @@ impl Load {
 
 /// The load of one connection. It moves with the connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ConnectionLoad {
+pub(crate) struct ConnectionLoad {
     load: Load,
     /// The last period in which a move was considered.
     considered: u64,
@@ -78,18 +78,18 @@ struct Core {
 
 /// The loads of all cores of a node. Clones share them. They are written once in a period and when a connection moves.
 #[derive(Clone, Debug)]
-pub struct LoadBoard(Arc<[Core]>);
+pub(crate) struct LoadBoard(Arc<[Core]>);
 
 impl LoadBoard {
     /// Creates the board of a node whose shards have published nothing yet.
-    pub fn new(shards: usize) -> Self {
+    pub(crate) fn new(shards: usize) -> Self {
         Self((0..shards).map(|_| Core::default()).collect())
     }
 }
 
 /// Measures the connections of one shard, and finds better cores for them.
 #[derive(Debug)]
-pub struct Spreader {
+pub(crate) struct Spreader {
     here: usize,
     board: LoadBoard,
     period_nanos: u64,
@@ -104,7 +104,7 @@ impl Spreader {
     ///
     /// # Panics
     /// If the board has no such shard, or the period is 0.
-    pub fn new(here: ShardId, board: LoadBoard, period: Duration) -> Self {
+    pub(crate) fn new(here: ShardId, board: LoadBoard, period: Duration) -> Self {
         let (here, period_nanos) = (usize::from(here.0), u64::try_from(period.as_nanos()).unwrap_or(u64::MAX));
         assert!(here < board.0.len() && period_nanos > 0, "shard {here} of {}, period {period:?}", board.0.len());
         let caused = vec![Load::default(); board.0.len()];
@@ -113,7 +113,7 @@ impl Spreader {
 
     /// Publishes the loads if a new period has begun, which also shows that this shard runs. Returns the time until the
     /// next period, when this must be called again.
-    pub fn advance(&mut self, now: Monotonic) -> Duration {
+    pub(crate) fn advance(&mut self, now: Monotonic) -> Duration {
         let period = now.nanos / self.period_nanos + 1;
         if period > self.connections.period {
             self.connections.advance(period);
@@ -140,7 +140,7 @@ impl Spreader {
     }
 
     /// Counts a request for partitions of `shards`, and bytes that the connection has received and sent.
-    pub fn count(
+    pub(crate) fn count(
         &mut self,
         connection: &mut ConnectionLoad,
         shards: impl ExactSizeIterator<Item = ShardId>,
@@ -162,7 +162,7 @@ impl Spreader {
 
     /// Returns true once in a period for a connection with at least one request per period. Moving a quieter one gains
     /// nothing, and its load is mostly chance.
-    pub fn is_due(&self, connection: &mut ConnectionLoad, now: Monotonic) -> bool {
+    pub(crate) fn is_due(&self, connection: &mut ConnectionLoad, now: Monotonic) -> bool {
         let period = self.connections.period;
         if connection.considered == period || now.nanos % self.period_nanos < self.period_nanos / QUIET_PART {
             return false;
@@ -173,7 +173,7 @@ impl Spreader {
 
     /// Returns the core with the least load, if the connection should move there. Of several, it is the one of which the
     /// connection `uses` most, and then the last: core 0 has other work.
-    pub fn target(&self, connection: &ConnectionLoad, uses: impl Fn(ShardId) -> u32) -> Option<ShardId> {
+    pub(crate) fn target(&self, connection: &ConnectionLoad, uses: impl Fn(ShardId) -> u32) -> Option<ShardId> {
         let load_of = |core: &Core| {
             let partitions = core.partitions.load(Relaxed).saturating_sub(self.period_nanos / FREE_PART);
             core.connections.load(Relaxed) + partitions
@@ -188,13 +188,13 @@ impl Spreader {
     }
 
     /// Takes the invitation of a target. Returns false if another shard was faster.
-    pub fn claim(&self, to: ShardId) -> bool {
+    pub(crate) fn claim(&self, to: ShardId) -> bool {
         let invites_in = &self.board.0[usize::from(to.0)].invites_in;
         invites_in.compare_exchange(self.connections.period, NEVER, Relaxed, Relaxed).is_ok()
     }
 
     /// Takes the load of a connection off this shard, for whatever reason it leaves. Its last request was just counted.
-    pub fn leave(&mut self, connection: &ConnectionLoad) {
+    pub(crate) fn leave(&mut self, connection: &ConnectionLoad) {
         // Averages are rounded down, each by itself.
         self.connections.average = self.connections.average.saturating_sub(connection.load.average);
         self.connections.current = self.connections.current.saturating_sub(connection.load.current);
@@ -202,7 +202,7 @@ impl Spreader {
     }
 
     /// Adds the load of a connection that has come from another shard.
-    pub fn arrive(&mut self, connection: &mut ConnectionLoad, now: Monotonic) {
+    pub(crate) fn arrive(&mut self, connection: &mut ConnectionLoad, now: Monotonic) {
         self.advance(now);
         connection.load.advance(self.connections.period);
         self.connections.average += connection.load.average;

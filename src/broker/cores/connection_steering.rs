@@ -81,7 +81,7 @@ impl Touched {
     }
 
     /// Returns true if the request uses a partition of another shard than `here`.
-    pub fn includes_other_than(&self, here: ShardId) -> bool {
+    pub(crate) fn includes_other_than(&self, here: ShardId) -> bool {
         self.0.iter().any(|(shard, _)| *shard != here)
     }
 
@@ -148,14 +148,14 @@ impl Steering {
     }
 
     /// Returns true if the connection may be placed by load: it uses several shards, and has stayed long enough.
-    pub fn may_spread(&self, rules: &SteeringRules, now: Monotonic) -> bool {
+    pub(crate) fn may_spread(&self, rules: &SteeringRules, now: Monotonic) -> bool {
         let most = self.weights.iter().copied().max().map_or(0, u64::from);
         let stayed = now.since(self.since) >= self.stay.max(rules.load_period * 2);
         stayed && most * SPREAD_SHARE.1 < self.total() * SPREAD_SHARE.0
     }
 
     /// Returns how much of the recent requests was for a shard.
-    pub fn weight(&self, shard: ShardId) -> u32 {
+    pub(crate) fn weight(&self, shard: ShardId) -> u32 {
         self.weights.get(usize::from(shard.0)).copied().unwrap_or_default()
     }
 
@@ -172,7 +172,7 @@ impl Steering {
 
 /// Limits how many connections leave one shard: a number per second, and the same number at once after a quiet second.
 #[derive(Clone, Debug)]
-pub struct LeaveBudget {
+pub(crate) struct LeaveBudget {
     per_second: u32,
     /// How many connections may leave, in billionths of a connection.
     available: u64,
@@ -184,13 +184,13 @@ const ONE: u64 = 1_000_000_000;
 
 impl LeaveBudget {
     /// Creates the budget of a shard that no connection has left yet.
-    pub fn new(rules: &SteeringRules, now: Monotonic) -> Self {
+    pub(crate) fn new(rules: &SteeringRules, now: Monotonic) -> Self {
         let per_second = rules.leave_per_second;
         Self { per_second, available: u64::from(per_second) * ONE, updated: now }
     }
 
     /// Returns true if a connection may leave now, and then counts the connection.
-    pub fn take(&mut self, now: Monotonic) -> bool {
+    pub(crate) fn take(&mut self, now: Monotonic) -> bool {
         let passed = u64::try_from(now.since(self.updated).as_nanos()).unwrap_or(u64::MAX).min(ONE);
         self.updated = self.updated.max(now);
         let per_second = u64::from(self.per_second);

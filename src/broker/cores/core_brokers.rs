@@ -8,10 +8,10 @@ use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::ids::BrokerId;
 
 /// The difference between the broker ids of neighbouring cores: core 2 of node 1 is broker 2001. Core 0 has the node's id.
-pub const CORE_ID_STEP: i32 = 1000;
+pub(crate) const CORE_ID_STEP: i32 = 1000;
 
 /// The listener whose clients see the cores as brokers.
-pub const CORES_LISTENER: ListenerId = ListenerId(0);
+pub(crate) const CORES_LISTENER: ListenerId = ListenerId(0);
 
 /// The cores of this node, as brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl CoreBrokers {
     ///
     /// # Errors
     /// The cores' ports would exceed 65535 or include the port of a listener, or `node.id` is too large.
-    pub fn from_config(config: &BrokerConfig, shards: usize) -> Result<Option<Self>, String> {
+    pub(crate) fn from_config(config: &BrokerConfig, shards: usize) -> Result<Option<Self>, String> {
         let Some(first_port) = config.core_port else { return Ok(None) };
         let shards = u16::try_from(shards).expect("at most 65,536 shards");
         if first_port.checked_add(shards - 1).is_none() {
@@ -66,7 +66,7 @@ impl CoreBrokers {
     }
 
     /// Returns the node of a broker that clients see. The id of each core leads to this node.
-    pub fn node_of(&self, id: BrokerId) -> BrokerId {
+    pub(crate) fn node_of(&self, id: BrokerId) -> BrokerId {
         if (0..self.shards).any(|shard| self.id(shard) == id) { self.node } else { id }
     }
 }

@@ -15,16 +15,16 @@
 //! | `balancing` | moves partitions off busy cores |
 //! | `core_brokers` | cores that clients see as brokers of their own |
 
-pub mod balancing;
-pub mod connection_hand_over;
-pub mod connection_spreading;
+pub(crate) mod balancing;
+pub(crate) mod connection_hand_over;
+pub(crate) mod connection_spreading;
 pub mod connection_steering;
-pub mod core_brokers;
+pub(crate) mod core_brokers;
 pub mod messages;
-pub mod partition_gate;
-pub mod partition_moves;
+pub(crate) mod partition_gate;
+pub(crate) mod partition_moves;
 pub(crate) mod partition_reads;
-pub mod partition_requests;
+pub(crate) mod partition_requests;
 pub(crate) mod pauses;
 pub(crate) mod remote_appends;
 pub(crate) mod resolve;

@@ -88,7 +88,7 @@ impl PartitionGate {
 
     /// Gives a permit to a request that has not looked up its partitions yet. Waits while a partition moves that the
     /// request `needs`. `needs` is called again after each move, because topic names may have changed.
-    pub async fn enter_unless_closed(&self, needs: impl Fn(PartitionId) -> bool) -> GatePermit {
+    pub(crate) async fn enter_unless_closed(&self, needs: impl Fn(PartitionId) -> bool) -> GatePermit {
         while let Some(moving) = self.closed.get().filter(|id| needs(*id)) {
             self.wait_until_open(moving).await;
         }
@@ -98,7 +98,7 @@ impl PartitionGate {
     /// Gives a permit to a request of another shard. Such a request never waits: if the partition has moved, the
     /// request fails.
     #[must_use]
-    pub fn enter_remote(&self) -> GatePermit {
+    pub(crate) fn enter_remote(&self) -> GatePermit {
         self.remote_requests.give()
     }
 
@@ -108,7 +108,7 @@ impl PartitionGate {
     }
 
     /// Waits until the partition does not move.
-    pub async fn wait_until_open(&self, id: PartitionId) {
+    pub(crate) async fn wait_until_open(&self, id: PartitionId) {
         while self.is_closed(id) {
             self.opened.notified().await;
         }
@@ -130,12 +130,12 @@ impl PartitionGate {
     }
 
     /// Waits until all permits are dropped that requests of this shard's connections hold when this is called.
-    pub async fn requests_finished(&self) {
+    pub(crate) async fn requests_finished(&self) {
         self.requests.returned().await;
     }
 
     /// Waits until every request that other shards have sent so far is answered.
-    pub async fn remote_requests_finished(&self) {
+    pub(crate) async fn remote_requests_finished(&self) {
         self.remote_requests.returned().await;
     }
 }

@@ -56,7 +56,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// `NOT_LEADER_OR_FOLLOWER` for a partition of another broker; `REQUEST_TIMED_OUT` when there is no
 /// active controller, another partition is being moved, or requests or followers of this one do not finish in time;
 /// `KAFKA_STORAGE_ERROR` when the owner cannot flush the partition. The partition then stays where it was.
-pub async fn move_partition<R: Runtime>(
+pub(crate) async fn move_partition<R: Runtime>(
     shard: &Rc<Shard<R>>,
     partition: PartitionId,
     to: u16,

@@ -54,7 +54,7 @@ pub(crate) async fn start<R: Runtime>(
 
 impl<R: Runtime> ShardDisks<R> {
     /// Takes how long a slow write takes on the other nodes, and returns the slowest writes since the last call.
-    pub fn compare_writes(&self, usual: Duration) -> WriteSample {
+    pub(crate) fn compare_writes(&self, usual: Duration) -> WriteSample {
         self.comparison.usual.set(usual);
         self.comparison.own.take()
     }

@@ -124,7 +124,7 @@ impl LogDir {
     }
 
     /// Returns true if other nodes would serve its partitions much faster.
-    pub fn is_slower_than_peers(&self, now: Monotonic) -> bool {
+    pub(crate) fn is_slower_than_peers(&self, now: Monotonic) -> bool {
         now.nanos < self.slower_until.load(Relaxed)
     }
 

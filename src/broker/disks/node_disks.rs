@@ -246,7 +246,7 @@ impl Disks {
     }
 
     /// Returns the request for a replica.
-    pub fn move_of(&self, id: PartitionId) -> Option<Move> {
+    pub(crate) fn move_of(&self, id: PartitionId) -> Option<Move> {
         locked(&self.moves).get(&id).copied()
     }
 

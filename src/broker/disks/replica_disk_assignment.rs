@@ -49,7 +49,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Has an [offline](Self::offline) replica begin empty on another disk.
-    pub fn make_again(&self, id: PartitionId) {
+    pub(crate) fn make_again(&self, id: PartitionId) {
         if self.parked.borrow().contains_key(&id) {
             self.anew.borrow_mut().insert(id);
             self.unplaced.borrow_mut().insert(id);

@@ -209,7 +209,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Lets moves begin, now that all shards have opened their stores.
-    pub fn begin_serving(&self, jobs: &Jobs) {
+    pub(crate) fn begin_serving(&self, jobs: &Jobs) {
         self.moves.get_or_init(|| MoveProgress::new(jobs));
     }
 
@@ -263,7 +263,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Returns the partitions that have got a store, or another one, since the last call.
-    pub fn take_rerouted(&self) -> BTreeSet<PartitionId> {
+    pub(crate) fn take_rerouted(&self) -> BTreeSet<PartitionId> {
         self.rerouted.take()
     }
 
@@ -291,7 +291,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Returns the counters of each store on a disk that is online.
-    pub fn stats(&self) -> impl Iterator<Item = (&super::LogDir, coreline_store::StoreStats)> {
+    pub(crate) fn stats(&self) -> impl Iterator<Item = (&super::LogDir, coreline_store::StoreStats)> {
         self.stores().map(|(disk, store)| (self.disks.dir(disk), store.stats()))
     }
 

@@ -141,7 +141,7 @@ use support::slow_decoding::HeavyRequests;
 
 /// Handles the requests of one shard, and keeps state between them. Lives as long as the shard.
 #[derive(Debug)]
-pub struct Handlers<R: Runtime> {
+pub(crate) struct Handlers<R: Runtime> {
     shard: Rc<Shard<R>>,
     fetch: FetchHandler<R>,
     produce: ProduceHandler<R>,
@@ -158,7 +158,7 @@ pub struct Handlers<R: Runtime> {
 
 impl<R: Runtime> Handlers<R> {
     /// Creates the handlers of a shard. Call this once per shard: the handlers subscribe to events of the store.
-    pub fn new(shard: Rc<Shard<R>>) -> Rc<Self> {
+    pub(crate) fn new(shard: Rc<Shard<R>>) -> Rc<Self> {
         let fetch = FetchHandler::new(Rc::clone(&shard));
         let groups = groups::start(&shard);
         let transactions = transactions::start(&shard);
@@ -180,12 +180,12 @@ impl<R: Runtime> Handlers<R> {
     }
 
     /// Returns the shard.
-    pub fn shard(&self) -> &Rc<Shard<R>> {
+    pub(crate) fn shard(&self) -> &Rc<Shard<R>> {
         &self.shard
     }
 
     /// Returns the replication of the shard.
-    pub fn replication(&self) -> &Replication<R> {
+    pub(crate) fn replication(&self) -> &Replication<R> {
         &self.replication
     }
 
@@ -205,19 +205,19 @@ impl<R: Runtime> Handlers<R> {
     }
 
     /// Gets ready for clients, whose requests take their memory from `requests`. Call this before the first connection is accepted.
-    pub fn begin_serving(&self, requests: &RequestMemory) {
+    pub(crate) fn begin_serving(&self, requests: &RequestMemory) {
         self.producer_ids.allocate_ahead(&self.shard);
         self.features.all().for_each(|feature| Rc::clone(feature).begin_serving(requests));
     }
 
     /// Wakes the fetches that wait for records of a partition which has moved to another shard, and tells the features.
-    pub fn partition_left(&self, id: PartitionId) {
+    pub(crate) fn partition_left(&self, id: PartitionId) {
         self.features.all().for_each(|feature| feature.partition_left(id));
         self.fetch.partition_left(id);
     }
 
     /// Gathers this shard's report for a scrape, in short steps.
-    pub async fn report(&self) -> ShardReport {
+    pub(crate) async fn report(&self) -> ShardReport {
         let steps = Steps::begin(&self.shard.runtime, &self.shard.meters.longest_scrape_step);
         let pause = async || steps.pause().await;
         let mut stats = support::report::handler_stats(&self.fetch, &self.groups, &self.transactions, &pause).await;
@@ -230,7 +230,7 @@ impl<R: Runtime> Handlers<R> {
     }
 
     /// Handles an event of another shard.
-    pub fn on_event(&self, from: ShardId, event: Event) {
+    pub(crate) fn on_event(&self, from: ShardId, event: Event) {
         match event {
             Event::Watch { id, partitions } => self.fetch.watches().on_watch(from, id, &partitions),
             Event::Unwatch { id } => self.fetch.watches().on_unwatch(from, id),

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 const STEP: usize = 16;
 
 /// Lists the connections of a core that a filter selects, in short steps.
-pub async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str) -> DescribeConnectionsResponse {
+pub(crate) async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str) -> DescribeConnectionsResponse {
     let (mut found, mut next) = (DescribeConnectionsResponse::default(), 0);
     let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
     loop {

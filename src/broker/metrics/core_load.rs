@@ -13,7 +13,7 @@ pub(crate) fn signed(number: u64) -> i64 {
 }
 
 /// Reads the counters of a core. The topics are read in short steps.
-pub async fn core_load<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreLoad {
+pub(crate) async fn core_load<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreLoad {
     let counters = shard.runtime.counters();
     let (stalls, longest_stall) = shard.runtime.stalled();
     let polls_always = shard.config.poll == PollChoice::Dedicated;

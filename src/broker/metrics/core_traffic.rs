@@ -11,12 +11,12 @@ use coreline_store::StoreStats;
 use std::path::Path;
 
 /// The most clients and users that a broker lists.
-pub const LISTED_CLIENTS_MAX: usize = 250;
+pub(crate) const LISTED_CLIENTS_MAX: usize = 250;
 /// Topics in one step of the work.
 const STEP: usize = 32;
 
 /// Reads the counters of a core. The topics are read in short steps.
-pub async fn core_traffic<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreTraffic {
+pub(crate) async fn core_traffic<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreTraffic {
     let load = core_load(shard, with_topics).await;
     let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
     let clients = shard.meters.heaviest_clients(shard.runtime.now(), LISTED_CLIENTS_MAX);

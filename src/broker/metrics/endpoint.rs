@@ -44,10 +44,10 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 /// Gathers this shard's own report.
-pub type GatherReport = Box<dyn Fn() -> LocalBoxFuture<'static, ShardReport>>;
+pub(crate) type GatherReport = Box<dyn Fn() -> LocalBoxFuture<'static, ShardReport>>;
 
 /// Reads what the node knows of the metadata quorum.
-pub type ReadQuorum = Box<dyn Fn() -> QuorumStatus>;
+pub(crate) type ReadQuorum = Box<dyn Fn() -> QuorumStatus>;
 
 /// What answers for a node that runs.
 struct Serving<R: Runtime> {
@@ -100,7 +100,7 @@ struct ServingShard<R: Runtime> {
 }
 
 /// Answers scrapes and health checks. It lives as long as the node runs.
-pub struct Endpoint<R: Runtime> {
+pub(crate) struct Endpoint<R: Runtime> {
     runtime: R,
     helpers: Blocking,
     /// Reads the resource usage of the process; `None` in a simulation.
@@ -131,7 +131,7 @@ fn line(status: Status, text: &str) -> EndpointPage {
 
 impl<R: Runtime> Endpoint<R> {
     /// Creates the endpoint of a node that starts. `helpers` run work that would hold the core.
-    pub fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
+    pub(crate) fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
         let (phase, lock) = (Cell::new("loading metadata"), Semaphore::new(1));
         let (serving, began, history) = (OnceCell::new(), Notify::default(), History::default());
         let (certificates, other_topics) = (ExpiryWatch::default(), RefCell::default());
@@ -139,12 +139,12 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Tells clients what the node does before it serves: the end of the sentence "the node is starting: …".
-    pub fn begins(&self, phase: &'static str) {
+    pub(crate) fn begins(&self, phase: &'static str) {
         self.phase.set(phase);
     }
 
     /// Notes that all shards serve clients. `report` gathers the report of `shard`, which is this one.
-    pub fn serves(&self, shard: Rc<Shard<R>>, report: GatherReport, quorum: ReadQuorum) {
+    pub(crate) fn serves(&self, shard: Rc<Shard<R>>, report: GatherReport, quorum: ReadQuorum) {
         let (config, metadata) = (Arc::clone(&shard.config), shard.controller.clone());
         let security = shard.security.clone();
         self.begin_serving(Serving {
@@ -157,7 +157,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Notes that a controller without partitions runs.
-    pub fn serves_as_controller(
+    pub(crate) fn serves_as_controller(
         &self,
         config: Arc<BrokerConfig>,
         metadata: ControllerHandle,
@@ -173,7 +173,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Lets `source` read the page of metrics, whether or not the node has a listener for it.
-    pub fn share_page(self: &Rc<Self>, source: &PageSource) {
+    pub(crate) fn share_page(self: &Rc<Self>, source: &PageSource) {
         // Weak, because the endpoint holds the handlers, which hold the source.
         let endpoint = Rc::downgrade(self);
         source.set(Box::new(move || {
@@ -186,7 +186,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Answers the HTTP side of the node until the future is dropped.
-    pub async fn serve(self: Rc<Self>, questions: LocalBoxStream<'static, Question>) {
+    pub(crate) async fn serve(self: Rc<Self>, questions: LocalBoxStream<'static, Question>) {
         join(self.answer_all(questions), self.watch()).await;
     }
 

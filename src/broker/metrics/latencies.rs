@@ -59,7 +59,7 @@ impl Latencies {
     }
 
     /// Switches the recording of stages on or off. Without stages only the number of requests is known.
-    pub fn record_stages(&self, enabled: bool) {
+    pub(crate) fn record_stages(&self, enabled: bool) {
         self.stages.set(enabled);
     }
 

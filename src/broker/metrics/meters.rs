@@ -17,7 +17,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 /// The connections of a shard. Its listener owns them, and numbers them in the order of their arrival.
-pub trait OpenConnections {
+pub(crate) trait OpenConnections {
     /// Describes the connection with the lowest number from `first` on, except for its core. Returns its number, too.
     fn describe_from(&self, first: u64, config: &BrokerConfig, now: Monotonic) -> Option<(u64, ConnectionRow)>;
 
@@ -107,7 +107,7 @@ pub struct Meters {
 
 impl Meters {
     /// Makes the connections of the shard's listener known.
-    pub fn share_connections(&self, open: &Rc<impl OpenConnections + 'static>) {
+    pub(crate) fn share_connections(&self, open: &Rc<impl OpenConnections + 'static>) {
         self.open.replace(Some(Rc::downgrade(open) as Weak<dyn OpenConnections>));
     }
 
@@ -117,7 +117,7 @@ impl Meters {
     }
 
     /// Counts an error in a response.
-    pub fn count_error(&self, api: ApiKey, error: ErrorCode) {
+    pub(crate) fn count_error(&self, api: ApiKey, error: ErrorCode) {
         self.errors.borrow_mut().entry((api.on_wire(), error as i16)).or_insert((error.name(), 0)).1 += 1;
     }
 
@@ -127,17 +127,17 @@ impl Meters {
     }
 
     /// Counts a completed request, with the bytes received and sent. See [`ClientTable::count`].
-    pub fn count_request(&self, now: Monotonic, slot: Slot, client: Client<'_>, bytes: (u64, u64)) -> Slot {
+    pub(crate) fn count_request(&self, now: Monotonic, slot: Slot, client: Client<'_>, bytes: (u64, u64)) -> Slot {
         self.clients.borrow_mut().count(now.nanos, slot, client, bytes)
     }
 
     /// Returns the `most` heaviest clients and users of the last seconds.
-    pub fn heaviest_clients(&self, now: Monotonic, most: usize) -> Summary {
+    pub(crate) fn heaviest_clients(&self, now: Monotonic, most: usize) -> Summary {
         self.clients.borrow().summary(now.nanos, most)
     }
 
     /// Counts reads of partitions of one topic.
-    pub fn count_fetches(&self, topic: TopicId, more: TopicFetches) {
+    pub(crate) fn count_fetches(&self, topic: TopicId, more: TopicFetches) {
         let mut fetches = self.fetches.borrow_mut();
         let sum = fetches.entry(topic).or_default();
         sum.reads += more.reads;
@@ -146,27 +146,27 @@ impl Meters {
     }
 
     /// Returns the topics that Fetch requests have read.
-    pub fn fetched_topics(&self) -> Vec<TopicId> {
+    pub(crate) fn fetched_topics(&self) -> Vec<TopicId> {
         self.fetches.borrow().keys().copied().collect()
     }
 
     /// Returns what Fetch requests have read from a topic.
-    pub fn fetches_of(&self, topic: TopicId) -> Option<TopicFetches> {
+    pub(crate) fn fetches_of(&self, topic: TopicId) -> Option<TopicFetches> {
         self.fetches.borrow().get(&topic).copied()
     }
 
     /// Forgets a topic that was deleted.
-    pub fn forget_topic(&self, topic: TopicId) {
+    pub(crate) fn forget_topic(&self, topic: TopicId) {
         self.fetches.borrow_mut().remove(&topic);
     }
 
     /// Includes these counts in the meters. The code that moves connections updates them.
-    pub fn share_routing(&self, counts: Rc<Cell<RoutingCounts>>) {
+    pub(crate) fn share_routing(&self, counts: Rc<Cell<RoutingCounts>>) {
         self.routing.replace(Some(counts));
     }
 
     /// Returns the counts of requests and moves, or `None` if connections do not move between shards.
-    pub fn routing(&self) -> Option<RoutingCounts> {
+    pub(crate) fn routing(&self) -> Option<RoutingCounts> {
         self.routing.borrow().as_ref().map(|counts| counts.get())
     }
 
@@ -194,7 +194,7 @@ impl BusyTime {
     const PERIOD_MIN: Duration = Duration::from_secs(5);
 
     /// Returns the idle share of the last period, from 0 to 1. `used` is the processor time of the thread until `now`.
-    pub fn idle_share(&self, now: Monotonic, used: Duration) -> f64 {
+    pub(crate) fn idle_share(&self, now: Monotonic, used: Duration) -> f64 {
         let (began, used_before) = self.began.get();
         let period = now.since(began);
         if let Some(idle) = self.idle.get().filter(|_| period < Self::PERIOD_MIN) {

@@ -143,7 +143,7 @@ pub(super) fn problems_of_node(symptom: Option<Symptom>, security: &[Arc<ServerS
 }
 
 /// Returns all problems of a broker, the most severe first. Any of its shards can ask.
-pub async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
+pub(crate) async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
     let mut problems = problems_of_cores(shard).await;
     problems.extend(problems_of_node(shard.symptom.get(), &shard.security));
     problems
@@ -172,7 +172,7 @@ pub async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
 ///
 /// # Errors
 /// A core does not respond.
-pub async fn has_full_disk<R: Runtime>(shard: &Shard<R>) -> Result<bool, String> {
+pub(crate) async fn has_full_disk<R: Runtime>(shard: &Shard<R>) -> Result<bool, String> {
     let problems = problems_of_broker(shard).await;
     match problems.first() {
         Some(stopped @ Problem::StoppedCore(_)) => Err(stopped.message(&shard.config.data_dir)),

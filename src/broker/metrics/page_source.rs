@@ -10,7 +10,7 @@ type ReadPage = Box<dyn Fn() -> LocalBoxFuture<'static, Option<Bytes>>>;
 
 /// The page of metrics, once the endpoint has shared it. Clones have the same source.
 #[derive(Clone, Default)]
-pub struct PageSource(Rc<OnceCell<ReadPage>>);
+pub(crate) struct PageSource(Rc<OnceCell<ReadPage>>);
 
 impl fmt::Debug for PageSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,7 +24,7 @@ impl PageSource {
     }
 
     /// Returns the page in Prometheus's text format; `None` while the node starts or stops.
-    pub async fn read(&self) -> Option<Bytes> {
+    pub(crate) async fn read(&self) -> Option<Bytes> {
         self.0.get()?().await
     }
 }

@@ -72,7 +72,7 @@ const LAST_RESPONSES_WITHIN: Duration = Duration::from_secs(10);
 
 /// The limits of each connection, and where it records its requests.
 #[derive(Clone, Debug)]
-pub struct ConnectionLimits {
+pub(crate) struct ConnectionLimits {
     /// `socket.request.max.bytes`.
     pub request_bytes_max: usize,
     /// The memory for the requests of this shard.
@@ -87,7 +87,7 @@ pub struct ConnectionLimits {
 
 /// A connection, shared between its own tasks and the listener, which may close it.
 #[derive(Debug)]
-pub struct Connection<S> {
+pub(crate) struct Connection<S> {
     stream: S,
     pipeline: Pipeline,
     session: Rc<RefCell<Session>>,
@@ -114,7 +114,13 @@ pub struct Connection<S> {
 
 impl<S: Stream> Connection<S> {
     /// Creates a connection on `stream`. Its listener has a `gate` if it uses SASL.
-    pub fn new(stream: S, mut session: Session, gate: Option<Gate>, slot: ConnectionSlot, now: Monotonic) -> Rc<Self> {
+    pub(crate) fn new(
+        stream: S,
+        mut session: Session,
+        gate: Option<Gate>,
+        slot: ConnectionSlot,
+        now: Monotonic,
+    ) -> Rc<Self> {
         // A connection that comes from another shard keeps its age.
         session.opened.get_or_insert(now);
         let gate = gate.map(|gate| gate.of_client(session.peer.ip()));
@@ -140,22 +146,22 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Returns the time at which the last request arrived or the last response was written.
-    pub fn last_active(&self) -> Monotonic {
+    pub(crate) fn last_active(&self) -> Monotonic {
         self.last_active.get()
     }
 
     /// Returns true while a request is handled or a response is pending.
-    pub fn is_working(&self) -> bool {
+    pub(crate) fn is_working(&self) -> bool {
         self.busy.get() || self.pipeline.unfinished() > 0
     }
 
     /// Returns true if the connection has been told to close.
-    pub fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.closing.get()
     }
 
     /// Returns the client's address.
-    pub fn peer(&self) -> SocketAddr {
+    pub(crate) fn peer(&self) -> SocketAddr {
         self.session.borrow().peer
     }
 
@@ -170,7 +176,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Returns the listener through which the client came.
-    pub fn listener(&self) -> ListenerId {
+    pub(crate) fn listener(&self) -> ListenerId {
         self.session.borrow().listener
     }
 
@@ -198,7 +204,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Closes the connection: at once if it is idle, otherwise after the current requests.
-    pub fn close_soon(&self) {
+    pub(crate) fn close_soon(&self) {
         self.closing.set(true);
         if !self.is_working() {
             self.close_now();
@@ -206,7 +212,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Closes the connection at once.
-    pub fn close_now(&self) {
+    pub(crate) fn close_now(&self) {
         self.closing.set(true);
         self.presence.leave();
         self.pipeline.close();
@@ -215,7 +221,7 @@ impl<S: Stream> Connection<S> {
 
     /// Closes the connection if it was not used for `idle`, which is `connections.max.idle.ms`. Also with a pending response:
     /// a client that reads nothing for so long is gone.
-    pub fn close_if_idle(&self, now: Monotonic, idle: Duration) {
+    pub(crate) fn close_if_idle(&self, now: Monotonic, idle: Duration) {
         if now.since(self.last_active.get()) >= idle {
             tracing::debug!(peer = %self.peer(), "connection closed: idle for {} ms", idle.as_millis());
             self.close_now();
@@ -224,7 +230,7 @@ impl<S: Stream> Connection<S> {
 
     /// Serves the connection until it ends or moves to another shard. Logs one line if it ends with an error. `unread` are
     /// bytes that were read before.
-    pub async fn serve<R, V>(
+    pub(crate) async fn serve<R, V>(
         self: Rc<Self>,
         runtime: R,
         service: Rc<V>,
@@ -676,7 +682,7 @@ impl<S: Stream> Connection<S> {
 
 /// A connection that moves to another shard. All responses are written, and no read or write is under way.
 #[derive(Debug)]
-pub struct Leaving {
+pub(crate) struct Leaving {
     /// The shard that serves the connection from now on.
     pub to: ShardId,
     /// Bytes that were read and not handled.

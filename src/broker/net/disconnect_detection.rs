@@ -8,9 +8,7 @@
 //! because a client that has closed only its own direction looks the same as one that is gone.
 
 use coreline_io::sync::Notify;
-use futures_util::future::{Either, select};
 use std::cell::Cell;
-use std::pin::pin;
 use std::rc::Rc;
 
 /// The presence of the client of one connection, on the shard that serves it. Clones are of the same client. The default
@@ -37,14 +35,6 @@ impl Presence {
     pub async fn gone(&self) {
         while !self.is_gone() {
             self.0.left.notified().await;
-        }
-    }
-
-    /// Waits for `work`. Drops it and returns `None` if the client is gone first, or was gone already.
-    pub async fn unless_gone<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(self.gone()), pin!(work)).await {
-            Either::Left(_) => None,
-            Either::Right((done, _)) => Some(done),
         }
     }
 

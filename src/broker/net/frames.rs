@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// A frame larger than this gets a buffer of its own. Its records stay in the buffer until they are in a segment, and must
 /// not keep other requests' bytes in memory that long.
-pub const LARGE_FRAME: usize = 16 << 10;
+pub(crate) const LARGE_FRAME: usize = 16 << 10;
 /// Up to this size, requests of followers never wait for memory: enough for the positions of 7,000 partitions.
 const FOLLOWER_FRAME: usize = 256 << 10;
 /// The read buffer of a quiet connection.
@@ -43,7 +43,7 @@ const OVER_LIMIT_TIME: Duration = Duration::from_secs(120);
 
 /// A complete request without its size prefix.
 #[derive(Debug)]
-pub struct Frame {
+pub(crate) struct Frame {
     /// Header and body. No other frame shares this memory.
     pub bytes: BytesMut,
     /// Keep the reservation as long as the request is handled.
@@ -52,7 +52,7 @@ pub struct Frame {
 
 /// Why no further frame can be read.
 #[derive(Debug, thiserror::Error)]
-pub enum FrameError {
+pub(crate) enum FrameError {
     /// The client closed between two frames.
     #[error("closed by the client")]
     Closed,
@@ -85,7 +85,7 @@ pub enum FrameError {
 
 /// The client that sends frames, and the shard's clock.
 #[derive(Debug)]
-pub struct Peer<'a, R, S> {
+pub(crate) struct Peer<'a, R, S> {
     /// The shard's runtime.
     pub runtime: &'a R,
     /// The client's stream.
@@ -96,7 +96,7 @@ pub struct Peer<'a, R, S> {
 
 /// Reads the frames of one connection.
 #[derive(Debug)]
-pub struct FrameReader {
+pub(crate) struct FrameReader {
     /// Bytes that were read and are not part of a returned frame.
     buf: BytesMut,
     size_max: usize,
@@ -113,17 +113,17 @@ pub struct FrameReader {
 
 impl FrameReader {
     /// Creates a reader for frames of up to `size_max` bytes. `unread` are bytes that were read before.
-    pub fn new(unread: BytesMut, size_max: usize, memory: RequestMemory) -> Self {
+    pub(crate) fn new(unread: BytesMut, size_max: usize, memory: RequestMemory) -> Self {
         Self { buf: unread, size_max, expected: Expected::Requests, memory, room: QUIET_BUFFER, reads: 0, copied: 0 }
     }
 
     /// Returns the bytes that were read and are not part of a returned frame.
-    pub fn into_unread(self) -> BytesMut {
+    pub(crate) fn into_unread(self) -> BytesMut {
         self.buf
     }
 
     /// Changes the largest size of the next frame, and what it must be.
-    pub fn limit(&mut self, size_max: usize, expected: Expected) {
+    pub(crate) fn limit(&mut self, size_max: usize, expected: Expected) {
         (self.size_max, self.expected) = (size_max, expected);
     }
 
@@ -135,17 +135,17 @@ impl FrameReader {
 
     /// Returns the number of reads off the stream. If it does not change, the next frame arrived together with the one
     /// before.
-    pub fn reads(&self) -> u64 {
+    pub(crate) fn reads(&self) -> u64 {
         self.reads
     }
 
     /// Returns the number of bytes that were copied since the last call.
-    pub fn take_copied(&mut self) -> usize {
+    pub(crate) fn take_copied(&mut self) -> usize {
         std::mem::take(&mut self.copied)
     }
 
     /// Returns true if the next frame has been read completely.
-    pub fn has_frame(&self) -> bool {
+    pub(crate) fn has_frame(&self) -> bool {
         matches!(self.next_size(), Ok(Some(size)) if self.buf.len() >= SIZE_LEN + size)
     }
 
@@ -154,7 +154,7 @@ impl FrameReader {
     /// # Errors
     /// The client closed the connection, announced an invalid size, or stopped while others waited for memory; or the
     /// socket failed.
-    pub async fn next<R: Runtime, S: Stream>(&mut self, peer: Peer<'_, R, S>) -> Result<Frame, FrameError> {
+    pub(crate) async fn next<R: Runtime, S: Stream>(&mut self, peer: Peer<'_, R, S>) -> Result<Frame, FrameError> {
         let stream = peer.stream;
         let size = loop {
             if let Some(size) = self.next_size()? {
@@ -184,7 +184,7 @@ impl FrameReader {
 
     /// Waits until the client has closed the connection after its last frame, or the connection breaks. If another frame
     /// comes first, only its beginning is read, and the call waits for ever.
-    pub async fn ended<S: Stream>(&mut self, stream: &S) -> FrameError {
+    pub(crate) async fn ended<S: Stream>(&mut self, stream: &S) -> FrameError {
         if self.buf.is_empty() {
             match self.fill(stream).await {
                 Ok(0) => return FrameError::Closed,
@@ -200,7 +200,7 @@ impl FrameReader {
     ///
     /// # Errors
     /// The socket failed.
-    pub async fn read_to_end<S: Stream>(&mut self, stream: &S) -> Result<(), FrameError> {
+    pub(crate) async fn read_to_end<S: Stream>(&mut self, stream: &S) -> Result<(), FrameError> {
         while self.buf.len() <= LARGE_FRAME {
             if self.fill(stream).await? == 0 {
                 return Ok(());

@@ -52,7 +52,7 @@ const IDLE_SEARCH_MIN: Duration = Duration::from_millis(100);
 
 /// A socket on which one shard accepts connections.
 #[derive(Debug)]
-pub struct OpenListener<L> {
+pub(crate) struct OpenListener<L> {
     /// The socket.
     pub socket: L,
     /// The listener in the configuration.
@@ -63,7 +63,7 @@ pub struct OpenListener<L> {
 
 /// The settings of all listeners.
 #[derive(Clone, Debug)]
-pub struct ListenerOptions {
+pub(crate) struct ListenerOptions {
     /// The limits of each connection.
     pub limits: ConnectionLimits,
     /// `connections.max.idle.ms`. With `None`, idle connections stay open.
@@ -169,7 +169,7 @@ struct MovingState<T> {
 ///
 /// # Panics
 /// If there is no listener.
-pub async fn serve<R: Runtime, V: Service>(
+pub(crate) async fn serve<R: Runtime, V: Service>(
     runtime: R,
     listeners: Vec<OpenListener<R::Listener>>,
     service: Rc<V>,

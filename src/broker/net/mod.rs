@@ -15,20 +15,20 @@
 //! | `max_connections` | how many connections the node accepts, from one address, and of clients that have not authenticated |
 //! | `timeline` | the latency stages of the request that is being handled |
 
-pub mod connection;
+pub(crate) mod connection;
 mod disconnect_detection;
-pub mod frames;
-pub mod listener;
+pub(crate) mod frames;
+pub(crate) mod listener;
 mod max_connections;
 pub mod on_behalf;
-pub mod recent_refusals;
-pub mod request_memory;
-pub mod response_order;
+pub(crate) mod recent_refusals;
+pub(crate) mod request_memory;
+pub(crate) mod response_order;
 mod service;
 mod session;
 #[cfg(test)]
 mod tests;
-pub mod timeline;
+pub(crate) mod timeline;
 
 pub use disconnect_detection::Presence;
 pub use max_connections::{ConnectionSlot, ConnectionSlots};

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const REQUESTS_BEHIND_MAX: u64 = 4;
 
 /// A partition as a request names it: by the name or the id of its topic, and its index.
-pub type NamedPartition = (String, TopicId, i32);
+pub(crate) type NamedPartition = (String, TopicId, i32);
 
 /// See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct RecentRefusals {
 
 impl RecentRefusals {
     /// Returns the number of a Produce request that has just arrived.
-    pub const fn next_request(&mut self) -> u64 {
+    pub(crate) const fn next_request(&mut self) -> u64 {
         self.requests += 1;
         self.requests
     }
@@ -34,7 +34,7 @@ impl RecentRefusals {
     }
 
     /// Forgets the refusals that cannot have been under way together with this request or later ones.
-    pub fn forget_before(&mut self, request: u64) {
+    pub(crate) fn forget_before(&mut self, request: u64) {
         self.refused.retain(|_, (refused, _)| *refused + REQUESTS_BEHIND_MAX >= request);
     }
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 /// Requests up to this size are counted whole, because the allocator may give them memory that was in use before. A
 /// larger request gets fresh address space, which takes no memory until bytes arrive.
-pub const COUNTED_WHOLE: usize = 2 << 20;
+pub(crate) const COUNTED_WHOLE: usize = 2 << 20;
 
 /// How long to wait at most between two attempts to take the [`OverLimit`] permit: a shard that returns it does not
 /// notify the others.
@@ -38,7 +38,7 @@ const PERMIT_POLL: Duration = Duration::from_millis(10);
 /// Lets one request of the process grow beyond the limit, up to `socket.request.max.bytes`. All shards share the permit;
 /// only requests that find no room touch it.
 #[derive(Clone, Debug, Default)]
-pub struct OverLimit(Arc<AtomicBool>);
+pub(crate) struct OverLimit(Arc<AtomicBool>);
 
 impl OverLimit {
     fn try_take(&self) -> Option<OverLimitPermit> {
@@ -59,7 +59,7 @@ impl Drop for OverLimitPermit {
 
 /// The memory for the requests of one shard.
 #[derive(Clone, Debug)]
-pub struct RequestMemory(Rc<Counts>);
+pub(crate) struct RequestMemory(Rc<Counts>);
 
 #[derive(Debug)]
 struct Counts {
@@ -87,12 +87,13 @@ struct Counts {
 
 impl RequestMemory {
     /// Creates a limit of `total` bytes.
-    pub fn new(total: usize) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(total: usize) -> Self {
         Self::sharing(total, OverLimit::default())
     }
 
-    /// As [`RequestMemory::new`], with a permit that the shards of a process share.
-    pub fn sharing(total: usize, over_limit: OverLimit) -> Self {
+    /// Creates a limit of `total` bytes, with a permit that the shards of a process share.
+    pub(crate) fn sharing(total: usize, over_limit: OverLimit) -> Self {
         let reserve = (total / 4).max(COUNTED_WHOLE).min(total);
         Self(Rc::new(Counts {
             total,
@@ -110,31 +111,32 @@ impl RequestMemory {
     }
 
     /// Returns the number of free bytes.
-    pub fn available(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn available(&self) -> usize {
         self.0.total.saturating_sub(self.0.used())
     }
 
     /// Returns true if each connection should handle only one request at a time.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.0.used() >= self.0.total
     }
 
     /// Counts a request of `bytes` that is in its connection's buffer.
     #[must_use]
-    pub fn reserve_small(&self, bytes: usize) -> Reservation {
+    pub(crate) fn reserve_small(&self, bytes: usize) -> Reservation {
         self.0.small.set(self.0.small.get() + bytes);
         Reservation { memory: Rc::clone(&self.0), bytes, kind: Kind::Small }
     }
 
     /// Creates a reservation of 0 bytes for a request that gets a buffer of its own.
     #[must_use]
-    pub fn begin_large(&self) -> Reservation {
+    pub(crate) fn begin_large(&self) -> Reservation {
         Reservation { memory: Rc::clone(&self.0), bytes: 0, kind: Kind::Large }
     }
 
     /// Counts a response with records until it is sent. Responses use none of the requests' memory: a client that reads
     /// slowly must not keep others from writing.
-    pub fn count_response(&self, bytes: usize) -> CountedResponse {
+    pub(crate) fn count_response(&self, bytes: usize) -> CountedResponse {
         self.0.responses.set(self.0.responses.get() + bytes);
         CountedResponse { memory: Rc::clone(&self.0), bytes }
     }
@@ -145,12 +147,12 @@ impl RequestMemory {
     }
 
     /// Returns true if a request waits for memory that another request may hold.
-    pub fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         self.0.waiting.get() > 0
     }
 
     /// Waits until [`RequestMemory::is_wanted`] becomes true.
-    pub async fn wanted(&self) {
+    pub(crate) async fn wanted(&self) {
         self.0.wanted.notified().await;
     }
 }
@@ -178,7 +180,7 @@ impl Drop for Waiting<'_> {
 
 /// Counts a response until this value is dropped.
 #[derive(Debug)]
-pub struct CountedResponse {
+pub(crate) struct CountedResponse {
     memory: Rc<Counts>,
     bytes: usize,
 }
@@ -213,12 +215,12 @@ impl Reservation {
 
     /// Returns true while the records that are being sent to clients take as much memory as requests may use. Further
     /// responses must then be small.
-    pub fn must_respond_small(&self) -> bool {
+    pub(crate) fn must_respond_small(&self) -> bool {
         self.memory.responses.get() >= self.memory.total
     }
 
     /// Returns true if the request exceeds the limit. Such a request must not make others wait for its client.
-    pub fn is_over_limit(&self) -> bool {
+    pub(crate) fn is_over_limit(&self) -> bool {
         matches!(self.kind, Kind::OverLimit(_))
     }
 
@@ -246,7 +248,7 @@ impl Reservation {
     }
 
     /// Reserves `more` bytes for a half-read request if there is room for half-read requests.
-    pub fn try_grow(&mut self, more: usize) -> bool {
+    pub(crate) fn try_grow(&mut self, more: usize) -> bool {
         if more == 0 || self.is_over_limit() {
             return true;
         }
@@ -259,7 +261,7 @@ impl Reservation {
 
     /// Reserves the rest of a request that its client has sent completely, as soon as there is room. If no other large
     /// request has memory, the reservation is made whatever the limit is.
-    pub async fn grow_complete(&mut self, more: usize) {
+    pub(crate) async fn grow_complete(&mut self, more: usize) {
         let memory = Rc::clone(&self.memory);
         let _waiting = memory.wait();
         let _first = memory.complete_queue.acquire(1).await;
@@ -270,7 +272,7 @@ impl Reservation {
     }
 
     /// Reserves `more` bytes for a half-read request as soon as there is room, or takes the permit to exceed the limit.
-    pub async fn grow_half_read(&mut self, clock: &impl Clock, more: usize) {
+    pub(crate) async fn grow_half_read(&mut self, clock: &impl Clock, more: usize) {
         let memory = Rc::clone(&self.memory);
         let _waiting = memory.wait();
         let _first = memory.half_read_queue.acquire(1).await;

@@ -15,13 +15,13 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
 /// The maximum number of responses of one connection that may be pending.
-pub const PIPELINE_MAX: usize = 256;
+pub(crate) const PIPELINE_MAX: usize = 256;
 /// Bytes of ready responses that one write gathers.
 const WRITE_GATHER: usize = 1 << 20;
 
 /// A response that was written.
 #[derive(Debug)]
-pub struct Sent {
+pub(crate) struct Sent {
     /// The request.
     pub info: RequestInfo,
     /// All latency stages.
@@ -40,7 +40,7 @@ struct Pending {
 
 /// The pending responses of one connection. One task pushes, one task writes.
 #[derive(Default)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     queue: RefCell<VecDeque<Pending>>,
     /// Responses in the queue, and those that the writer has taken off it and not written yet.
     unfinished: Cell<usize>,
@@ -60,7 +60,7 @@ impl std::fmt::Debug for Pipeline {
 
 impl Pipeline {
     /// Queues a response. Waits first while the pipeline is full. Returns false if the connection is closed.
-    pub async fn push(&self, response: PendingResponse, info: RequestInfo, memory: Reservation) -> bool {
+    pub(crate) async fn push(&self, response: PendingResponse, info: RequestInfo, memory: Reservation) -> bool {
         while self.unfinished.get() >= PIPELINE_MAX && !self.closed.get() {
             self.finished.notified().await;
         }
@@ -89,7 +89,7 @@ impl Pipeline {
     }
 
     /// Waits until every response is written. Returns false if the connection is closed.
-    pub async fn drained(&self) -> bool {
+    pub(crate) async fn drained(&self) -> bool {
         while self.unfinished.get() > 0 && !self.closed.get() {
             self.finished.notified().await;
         }
@@ -97,19 +97,19 @@ impl Pipeline {
     }
 
     /// Waits until the connection is closed.
-    pub async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         while !self.closed.get() {
             self.finished.notified().await;
         }
     }
 
     /// Returns the number of responses that are not written yet.
-    pub fn unfinished(&self) -> usize {
+    pub(crate) fn unfinished(&self) -> usize {
         self.unfinished.get()
     }
 
     /// Accepts no more responses and ends the writer.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closed.set(true);
         [&self.writer, &self.waits_for_response].into_iter().filter_map(Cell::take).for_each(Waker::wake);
         self.finished.notify_all();
@@ -121,7 +121,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// The stream has failed. The inner error is that of a response which says that the connection must be closed.
-    pub async fn write<S: Stream>(
+    pub(crate) async fn write<S: Stream>(
         &self,
         stream: &S,
         now: impl Fn() -> Monotonic,
@@ -162,7 +162,7 @@ impl Pipeline {
 
     /// Takes the responses that nobody will write. The future does not need the connection. It waits until they are
     /// ready: until then the records of their requests may be in memory, and must count.
-    pub fn abandon(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn abandon(&self) -> impl Future<Output = ()> + use<> {
         let unwritten = self.queue.take();
         async move {
             for Pending { response, memory, .. } in unwritten {

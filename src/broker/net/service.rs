@@ -26,7 +26,7 @@ impl Close {
 
     /// Adds the request to the reason.
     #[must_use]
-    pub fn of_request(&self, info: &RequestInfo) -> Self {
+    pub(crate) fn of_request(&self, info: &RequestInfo) -> Self {
         let client = info.client_id.as_deref().unwrap_or("");
         Self(format!("{} version {} of client {client:?}: {self}", info.key.name(), info.version))
     }
@@ -46,7 +46,7 @@ impl TimedResponse {
     ///
     /// # Errors
     /// The response is too large to be sent.
-    pub fn checked_len(&self, info: &RequestInfo) -> Result<usize, Close> {
+    pub(crate) fn checked_len(&self, info: &RequestInfo) -> Result<usize, Close> {
         self.frame.checked_len().map_err(|too_large| Close::because(too_large).of_request(info))
     }
 }

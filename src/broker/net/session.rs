@@ -128,7 +128,7 @@ impl Session {
     }
 
     /// Remembers the fetch session of a Fetch response. The id 0 means that there is no session.
-    pub fn remember_fetch_session(&mut self, id: i32) {
+    pub(crate) fn remember_fetch_session(&mut self, id: i32) {
         if id == 0 || self.fetch_sessions.last() == Some(&id) {
             return;
         }
@@ -140,7 +140,7 @@ impl Session {
     }
 
     /// Forgets the fetch session of a Fetch request whose epoch ends the session: an epoch of 0 or less.
-    pub fn forget_ended_fetch_session(&mut self, epoch: i32, id: i32) {
+    pub(crate) fn forget_ended_fetch_session(&mut self, epoch: i32, id: i32) {
         if epoch <= 0 {
             self.fetch_sessions.retain(|other| *other != id);
         }
@@ -176,7 +176,7 @@ pub struct RequestContext {
 impl RequestContext {
     /// Has the connection watch for its end until the handler returns. Call this in the handler's own task. A
     /// [pending](super::Handled::Pending) response is not watched.
-    pub fn watch_client(&self) -> Presence {
+    pub(crate) fn watch_client(&self) -> Presence {
         self.presence.set_watched(true);
         self.presence.clone()
     }
@@ -215,7 +215,7 @@ impl RequestContext {
 
     /// Returns true if responses to this client list what `shard` owns. A client that connected to a core's own port
     /// sees only what that core owns.
-    pub fn covers(&self, shard: ShardId) -> bool {
+    pub(crate) fn covers(&self, shard: ShardId) -> bool {
         self.session.borrow().core.is_none_or(|core| core == shard)
     }
 }

@@ -165,17 +165,17 @@ impl<R: Runtime> Connection<R> {
     }
 
     /// Returns the versions of a broker of another cluster. A node of this cluster is not asked, and seems to have none.
-    pub fn source_versions(&self) -> Rc<SourceVersions> {
+    pub(crate) fn source_versions(&self) -> Rc<SourceVersions> {
         self.source_versions.clone().unwrap_or_default()
     }
 
     /// Closes the connection at a response that announces more than `bytes`, before any memory is taken for it.
-    pub fn limit_responses(&self, bytes: usize) {
+    pub(crate) fn limit_responses(&self, bytes: usize) {
         self.shared.bytes_max.set(bytes);
     }
 
     /// Returns true if a response was above the limit.
-    pub fn had_oversize_response(&self) -> bool {
+    pub(crate) fn had_oversize_response(&self) -> bool {
         self.shared.oversize.get().is_some()
     }
 
@@ -186,12 +186,12 @@ impl<R: Runtime> Connection<R> {
 
     /// Returns true if the next request should go on another connection: this one is closed, or the other node wants
     /// another login soon. Calls that are under way can finish.
-    pub fn is_used_up(&self) -> bool {
+    pub(crate) fn is_used_up(&self) -> bool {
         self.is_closed() || self.until.is_some_and(|until| self.runtime.now() >= until)
     }
 
     /// Returns a cell that holds when the other node has last sent something; zero before its first byte.
-    pub fn heard(&self) -> Rc<Cell<Monotonic>> {
+    pub(crate) fn heard(&self) -> Rc<Cell<Monotonic>> {
         Rc::clone(&self.shared.heard)
     }
 

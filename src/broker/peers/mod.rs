@@ -187,12 +187,12 @@ impl<R: Runtime> Peers<R> {
 
     /// Limits the number of connections, so that they cannot take the descriptors that are planned for segments. Call this
     /// before the first one is opened.
-    pub fn limit_connections(&self, connections: usize) {
+    pub(crate) fn limit_connections(&self, connections: usize) {
         self.limits.replace(Limits::new(connections));
     }
 
     /// Returns how many bytes the leaders of partitions have sent to this shard, which follows them.
-    pub fn fetched_bytes(&self) -> u64 {
+    pub(crate) fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes.get()
     }
 
@@ -220,7 +220,11 @@ impl<R: Runtime> Peers<R> {
     ///
     /// # Errors
     /// See [`PeerError`].
-    pub async fn source_versions(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<SourceVersions>, PeerError> {
+    pub(crate) async fn source_versions(
+        &self,
+        to: &Endpoint,
+        timeout: Duration,
+    ) -> Result<Rc<SourceVersions>, PeerError> {
         Ok(self.connection(to, timeout).await?.source_versions())
     }
 
@@ -246,7 +250,7 @@ impl<R: Runtime> Peers<R> {
     ///
     /// # Errors
     /// See [`PeerError`].
-    pub async fn call_alone<Q: Request>(
+    pub(crate) async fn call_alone<Q: Request>(
         &self,
         to: &Endpoint,
         version: i16,

@@ -42,7 +42,7 @@ mod stuck_followers;
 mod stuck_reassignments;
 mod throttles;
 
-pub use serve_follower_fetches::{News, Served};
+pub(crate) use serve_follower_fetches::Served;
 
 use crate::Shard;
 use common::{FetchSettings, LeaderCore, own_partitions, spawn};
@@ -78,7 +78,7 @@ use stuck_reassignments::Reassignments;
 use throttles::Throttles;
 
 /// The replication of one shard. Lives as long as the shard.
-pub struct Replication<R: Runtime> {
+pub(crate) struct Replication<R: Runtime> {
     shard: Rc<Shard<R>>,
     throttles: Rc<RefCell<Throttles>>,
     renewals: Rc<EpochRenewals>,
@@ -104,7 +104,7 @@ impl<R: Runtime> std::fmt::Debug for Replication<R> {
 
 impl<R: Runtime> Replication<R> {
     /// Starts the replication of a shard. Call this once per shard: it subscribes to events of the store.
-    pub fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
+    pub(crate) fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
         let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
@@ -166,7 +166,7 @@ impl<R: Runtime> Replication<R> {
 
     /// Notes that a request of `peer` has arrived, and ends the wait of the one before. The returned future answers it;
     /// the caller completes the futures of a connection in order. `streams` applies to a new session.
-    pub fn serve(
+    pub(crate) fn serve(
         &self,
         request: ReplicaFetchRequest,
         streams: bool,
@@ -177,7 +177,7 @@ impl<R: Runtime> Replication<R> {
 
     /// Takes over the node's lease, if it has one yet, and returns what this shard has measured since the last check for stalls.
     /// `usual_write` is how long a slow write takes on the other nodes.
-    pub fn check(&self, lease: Option<Monotonic>, usual_write: Duration) -> CoreSample {
+    pub(crate) fn check(&self, lease: Option<Monotonic>, usual_write: Duration) -> CoreSample {
         let (shard, now) = (&self.shard, self.shard.runtime.now());
         if self.missed_checks.borrow_mut().checked(now.since_start()) {
             // Whatever has stopped core 0 here may have stopped it on the leaders, too, and may be over there.
@@ -217,12 +217,12 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
-    pub fn may_be_replaced(&self) -> bool {
+    pub(crate) fn may_be_replaced(&self) -> bool {
         self.leader.may_be_replaced()
     }
 
     /// Returns how far the followers of this shard's partitions are behind. Calls `pause` after each short step.
-    pub async fn report(&self, pause: &impl AsyncFn()) -> Lags {
+    pub(crate) async fn report(&self, pause: &impl AsyncFn()) -> Lags {
         self.leader.report(pause).await
     }
 
@@ -239,7 +239,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Returns the shard.
-    pub fn shard(&self) -> &Rc<Shard<R>> {
+    pub(crate) fn shard(&self) -> &Rc<Shard<R>> {
         &self.shard
     }
 

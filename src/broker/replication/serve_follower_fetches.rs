@@ -32,10 +32,10 @@ const LOADED_WITHIN: Duration = Duration::from_millis(20);
 const LIGHT_BYTES_MAX: usize = 2 * LIGHT_REQUEST_BYTES;
 
 /// What is new in a partition, and its records.
-pub type News = (ReplicaNews, Vec<Bytes>);
+pub(super) type News = (ReplicaNews, Vec<Bytes>);
 
 /// The answer to a follower: the news, or an error for the whole request.
-pub type Served = Result<Vec<News>, ErrorCode>;
+pub(crate) type Served = Result<Vec<News>, ErrorCode>;
 
 /// How much an answer may have.
 #[derive(Clone, Copy)]

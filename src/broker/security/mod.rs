@@ -26,18 +26,18 @@ pub mod issuer_keys;
 pub(super) mod kerberos;
 pub mod limited_log;
 pub mod missing_claim_log;
-pub mod outgoing;
+pub(crate) mod outgoing;
 pub mod own_login;
 pub mod password_guard;
 mod peer_login;
 pub mod provider_request;
-pub mod quota_ledger;
-pub mod quota_usage;
-pub mod sasl_gate;
+pub(crate) mod quota_ledger;
+pub(crate) mod quota_usage;
+pub(crate) mod sasl_gate;
 pub mod secret_files;
 mod shared_authentication_state;
 pub mod tls;
-pub mod transport;
+pub(crate) mod transport;
 
 use coreline_config::ListenerId;
 use coreline_io::{Clock, IoResult, Monotonic, Runtime};
@@ -122,7 +122,7 @@ impl ServerSecurity {
     ///
     /// # Panics
     /// If the guard is shared already.
-    pub fn with_quota_windows(mut self: Arc<Self>, windows: QuotaWindows) -> Arc<Self> {
+    pub(crate) fn with_quota_windows(mut self: Arc<Self>, windows: QuotaWindows) -> Arc<Self> {
         Arc::get_mut(&mut self).expect("nobody shares it yet").ledger = Arc::new(Ledger::new(windows));
         self
     }
@@ -131,7 +131,7 @@ impl ServerSecurity {
     ///
     /// # Panics
     /// If the guard is shared already.
-    pub fn counting_with(mut self: Arc<Self>, other: &Self) -> Arc<Self> {
+    pub(crate) fn counting_with(mut self: Arc<Self>, other: &Self) -> Arc<Self> {
         Arc::get_mut(&mut self).expect("nobody shares it yet").ledger = Arc::clone(&other.ledger);
         self
     }
@@ -165,17 +165,17 @@ impl ServerSecurity {
 
     /// Returns a sentence with the cause and the next step while a listener has no keys of its identity provider, and
     /// therefore cannot authenticate OAUTHBEARER clients. It has no secret, so health checks may show it.
-    pub fn missing_provider_keys(&self) -> Option<String> {
+    pub(crate) fn missing_provider_keys(&self) -> Option<String> {
         self.loaded.get()?.issuers.iter().flatten().find_map(|issuer| issuer.missing())
     }
 
     /// Includes the HTTP side in [`Self::password_counts`].
-    pub fn count_http_passwords(&self, guard: &PasswordGuard) {
+    pub(crate) fn count_http_passwords(&self, guard: &PasswordGuard) {
         self.http_passwords.get_or_init(|| guard.clone());
     }
 
     /// Returns the numbers of wrong passwords at these listeners, and at the HTTP side.
-    pub fn password_counts(&self) -> [PasswordCounts; 2] {
+    pub(crate) fn password_counts(&self) -> [PasswordCounts; 2] {
         [PasswordGuard::counts(&self.passwords), PasswordGuard::counts(self.http_passwords.get())]
     }
 
@@ -194,13 +194,13 @@ impl ServerSecurity {
     }
 
     /// Returns true if a client of the listener begins with a TLS handshake.
-    pub fn uses_tls(&self, listener: ListenerId) -> bool {
+    pub(crate) fn uses_tls(&self, listener: ListenerId) -> bool {
         self.of(listener).is_some_and(|settings| settings.tls.is_some())
     }
 
     /// Returns true while no further handshake may begin at a listener: new connections should wait in the kernel's
     /// backlog.
-    pub fn has_no_place(&self, listener: ListenerId) -> bool {
+    pub(crate) fn has_no_place(&self, listener: ListenerId) -> bool {
         let tls = self.loaded.get().and_then(|loaded| loaded.tls.get(listener.0)?.as_ref());
         tls.is_some_and(TlsServer::has_no_place)
     }
@@ -231,7 +231,7 @@ impl ServerSecurity {
 
     /// Returns the gate of a connection; `None` if the listener does not use SASL. `before` is what the client has proved
     /// on another core.
-    pub fn gate(&self, listener: ListenerId, before: Option<LoggedIn>) -> Option<Gate> {
+    pub(crate) fn gate(&self, listener: ListenerId, before: Option<LoggedIn>) -> Option<Gate> {
         let settings = self.of(listener).filter(|settings| settings.sasl.is_some())?;
         let issuer = self.loaded.get().and_then(|loaded| loaded.issuers.get(listener.0)?.clone());
         let tickets = self.loaded.get().and_then(|loaded| loaded.tickets.get(listener.0)?.clone());
@@ -262,7 +262,7 @@ impl ServerSecurity {
     ///
     /// # Errors
     /// The address has opened too many in the last seconds. The connection must be closed after this time.
-    pub fn count_connection(&self, quotas: &Quotas, address: IpAddr, now: Monotonic) -> Result<(), Duration> {
+    pub(crate) fn count_connection(&self, quotas: &Quotas, address: IpAddr, now: Monotonic) -> Result<(), Duration> {
         let limit = if quotas.is_empty() { None } else { quotas.of_address(address) };
         let Some(limit) = limit else { return Ok(()) };
         let owner = self.ledger.owner(QuotaKey::ConnectionCreationRate, limit, address);
@@ -270,12 +270,13 @@ impl ServerSecurity {
     }
 
     /// Logs why the connection of a client was closed that had authenticated, or need not.
-    pub fn log_closed<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
+    pub(crate) fn log_closed<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
         self.closed.log(runtime, peer, why);
     }
 
     /// Returns the number of clients that have used something of a quota lately.
-    pub fn accounts(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn accounts(&self) -> usize {
         self.ledger.len()
     }
 }

@@ -88,12 +88,12 @@ impl Outgoing {
     }
 
     /// Notes that the node at an address has answered: it trusts this one.
-    pub fn note_trust(&self, address: SocketAddr) {
+    pub(crate) fn note_trust(&self, address: SocketAddr) {
         self.distrust.borrow_mut().remove(&address);
     }
 
     /// Notes that a connection did not become secure. Each reason is logged once, until the node answers.
-    pub fn note_distrust(&self, address: SocketAddr, at: Monotonic, why: &str) {
+    pub(crate) fn note_distrust(&self, address: SocketAddr, at: Monotonic, why: &str) {
         let before = self.distrust.borrow_mut().insert(address, Distrust { at, why: why.to_owned() });
         if before.is_none_or(|before| before.why != why) {
             tracing::warn!(%address, "failed to establish a secure connection to another node: {why}");
@@ -195,7 +195,7 @@ impl Outgoing {
 /// Returns why another node does not accept the certificate of this one; `None` if the error is another one. With TLS
 /// 1.3, that comes in the place of the first answer: this side of the handshake is complete before the other node looks
 /// at the certificate. It has read no request then.
-pub fn refused_certificate(error: &IoError) -> Option<String> {
+pub(crate) fn refused_certificate(error: &IoError) -> Option<String> {
     let cause = tls_errors::cause(&error.cause)?;
     matches!(cause, Error::AlertReceived(alert) if is_about_certificate(*alert)).then(|| tls_errors::in_words(cause))
 }

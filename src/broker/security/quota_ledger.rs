@@ -20,7 +20,7 @@ const SEARCH_AGAIN: Duration = Duration::from_millis(100);
 
 /// Whose account is counted, and how fast it may be used.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Owner {
+pub(crate) struct Owner {
     id: u64,
     /// The account that the client shares with others if there is no room for its own.
     shared: u64,
@@ -29,7 +29,7 @@ pub struct Owner {
 
 impl Owner {
     /// Returns how much may be used at once.
-    pub fn at_once(&self) -> f64 {
+    pub(crate) fn at_once(&self) -> f64 {
         self.rate.at_once()
     }
 }
@@ -57,7 +57,7 @@ impl Part {
 
 /// See the [module](self).
 #[derive(Debug)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     windows: QuotaWindows,
     parts: [Mutex<Part>; PARTS],
     /// Accounts are known by a hash of their owner: a client id may have 32 KB. The hash function is another one in
@@ -73,20 +73,20 @@ impl Default for Ledger {
 
 impl Ledger {
     /// Creates a ledger without accounts.
-    pub fn new(windows: QuotaWindows) -> Self {
+    pub(crate) fn new(windows: QuotaWindows) -> Self {
         Self { windows, parts: std::array::from_fn(|_| Mutex::default()), names: RandomState::new() }
     }
 
     /// Returns the owner of an account. Clients with the same `name` share the account. After a change of the limit,
     /// they get a new one.
-    pub fn owner(&self, key: QuotaKey, limit: QuotaLimit, name: impl Hash) -> Owner {
+    pub(crate) fn owner(&self, key: QuotaKey, limit: QuotaLimit, name: impl Hash) -> Owner {
         let quota = (key.name(), limit.get().to_bits());
         let (id, shared) = (self.names.hash_one((quota, name)), self.names.hash_one(quota));
         Owner { id, shared, rate: self.windows.rate(key, limit) }
     }
 
     /// Counts what was used. Returns how long the client must wait.
-    pub fn spend(&self, owner: &Owner, now: Monotonic, amount: f64) -> Duration {
+    pub(crate) fn spend(&self, owner: &Owner, now: Monotonic, amount: f64) -> Duration {
         self.change(owner, now, |account| owner.rate.spend(account, now.nanos, amount))
     }
 
@@ -94,7 +94,7 @@ impl Ledger {
     ///
     /// # Errors
     /// How long the client must wait. Nothing was counted.
-    pub fn try_spend(&self, owner: &Owner, now: Monotonic, amount: f64, needed: f64) -> Result<(), Duration> {
+    pub(crate) fn try_spend(&self, owner: &Owner, now: Monotonic, amount: f64, needed: f64) -> Result<(), Duration> {
         self.change(owner, now, |account| owner.rate.try_spend(account, now.nanos, amount, needed))
     }
 
@@ -105,13 +105,9 @@ impl Ledger {
     }
 
     /// Returns the number of accounts.
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
         self.parts.iter().map(|part| lock(part).accounts.len()).sum()
-    }
-
-    /// Returns true if there are none.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

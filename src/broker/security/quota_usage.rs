@@ -112,11 +112,17 @@ impl Known {
 #[derive(Debug)]
 struct Account(Arc<Ledger>, Owner);
 
-impl TimeAccount for Account {}
+impl TimeAccount for Account {
+    /// If it is too much, the client learns it with the next response whose own time is counted.
+    fn spend(&self, now: u64, held: u64) {
+        let Self(ledger, owner) = self;
+        ledger.spend(owner, Monotonic { nanos: now }, held as f64);
+    }
+}
 
 impl KnownQuotas {
     /// Returns true if the time of the client's requests is limited, as far as the connection knows.
-    pub fn limit_time(&self) -> bool {
+    pub(crate) fn limit_time(&self) -> bool {
         self.0.borrow().as_ref().is_some_and(|known| known.limits_time())
     }
 
@@ -226,15 +232,8 @@ impl Usage {
         Self(Some(Rc::new(counted)))
     }
 
-    /// Counts an amount whatever the quota is. The client waits afterwards if it exceeds the quota.
-    pub(crate) fn spend(&self, key: QuotaKey, now: Monotonic, amount: f64) {
-        if let Some(counted) = &self.0 {
-            counted.spend(key, now, amount);
-        }
-    }
-
     /// Returns true if the client has a quota.
-    pub fn is_counted(&self) -> bool {
+    pub(crate) fn is_counted(&self) -> bool {
         self.0.is_some()
     }
 
@@ -405,7 +404,7 @@ mod tests {
             assert!(!usage.holds_back(1 << 30, Monotonic::default()));
             assert_eq!((usage.wait(), usage.fetch_bytes_max()), (None, usize::MAX));
         }
-        assert!(connection.ledger.is_empty());
+        assert_eq!(connection.ledger.len(), 0);
     }
 
     #[test]

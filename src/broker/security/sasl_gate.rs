@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a client may take until it has authenticated. Kafka waits for `connections.max.idle.ms`, ten minutes.
-pub const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(30);
+pub(crate) const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(30);
 /// A client may authenticate again once within this time, as in Kafka.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The first version of ApiVersions in which clients name their software.
@@ -52,7 +52,7 @@ pub struct LoggedIn {
 
 /// A message of a client that has not authenticated yet, or authenticates again.
 #[derive(Debug)]
-pub enum Message<'a> {
+pub(crate) enum Message<'a> {
     /// A request with its body, and what [`Gate::turn`] has said of it.
     Request(&'a Request, Turn, Bytes),
     /// A token without the header of a request.
@@ -61,7 +61,7 @@ pub enum Message<'a> {
 
 /// The answer to a [`Message`].
 #[derive(Debug)]
-pub struct Answer {
+pub(crate) struct Answer {
     /// The response; it has no parts if there is none.
     pub frame: ResponseFrame,
     /// Who the client is, once it has authenticated.
@@ -94,7 +94,7 @@ struct Progress {
 
 /// See the [module](self). Each connection of a listener with SASL has one.
 #[derive(Debug)]
-pub struct Gate {
+pub(crate) struct Gate {
     listener: Arc<ListenerSecurity>,
     /// Shared by all connections of the node.
     logins: Arc<Logins>,
@@ -228,7 +228,7 @@ impl Gate {
 
     /// Sets the address to which wrong passwords are charged.
     #[must_use]
-    pub fn of_client(self, source: IpAddr) -> Self {
+    pub(crate) fn of_client(self, source: IpAddr) -> Self {
         Self { source, ..self }
     }
 
@@ -237,17 +237,17 @@ impl Gate {
     }
 
     /// Returns what the client must send next.
-    pub fn expected(&self) -> Expected {
+    pub(crate) fn expected(&self) -> Expected {
         self.login.borrow().expected()
     }
 
     /// Returns the largest message that the client may send now; `None` for the limit of authenticated clients.
-    pub fn request_bytes_max(&self) -> Option<usize> {
+    pub(crate) fn request_bytes_max(&self) -> Option<usize> {
         (self.expected() != Expected::Requests).then(|| self.sasl().receive_bytes_max)
     }
 
     /// Returns how long the client may still take for its first login; `None` once it has authenticated.
-    pub fn time_left<R: Runtime>(&self, runtime: &R) -> Option<Duration> {
+    pub(crate) fn time_left<R: Runtime>(&self, runtime: &R) -> Option<Duration> {
         if self.login.borrow().proved().is_some() {
             return None;
         }
@@ -259,7 +259,7 @@ impl Gate {
 
     /// Returns what becomes of a request: unless its handler answers it, [`Gate::answer`] must. `is_known` says that
     /// the client has named its software.
-    pub fn turn(&self, request: &Request, is_known: bool, now: Monotonic) -> Turn {
+    pub(crate) fn turn(&self, request: &Request, is_known: bool, now: Monotonic) -> Turn {
         let asked = match request.api.key {
             ApiKey::ApiVersions => Asked::Versions { again: is_known || self.knows_versions.get() },
             ApiKey::SaslHandshake => {
@@ -286,7 +286,7 @@ impl Gate {
 
     /// Answers a message. `client` is who the client is so far. A client that is refused waits for
     /// `connection.failed.authentication.delay.ms`; nothing else is held meanwhile.
-    pub async fn answer<R: Runtime>(
+    pub(crate) async fn answer<R: Runtime>(
         &self,
         runtime: &R,
         message: Message<'_>,
@@ -331,7 +331,7 @@ impl Gate {
     }
 
     /// Logs why the connection of a client that has not authenticated was closed.
-    pub fn log_failure<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
+    pub(crate) fn log_failure<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
         self.logins.failures.log(runtime, peer, why);
     }
 

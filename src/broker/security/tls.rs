@@ -33,7 +33,7 @@ pub(crate) use expiry_watch::{ExpiryWatch, expiry_warnings};
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
 pub(super) use handshake::HandshakePlaces;
 pub use session::TlsSession;
-pub use store_change::{StoreState, check_stores};
+pub(crate) use store_change::{StoreState, check_stores};
 pub use stream::TlsStream;
 
 use super::limited_log::LimitedLog;
@@ -81,7 +81,7 @@ fn listener_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<Ser
 
 /// The certificate of a listener, and whom it trusts.
 #[derive(Debug)]
-pub struct TlsServer {
+pub(crate) struct TlsServer {
     files: CertificateFiles<ServerConfig>,
     mapping: PrincipalMapping,
     failures: LimitedLog,
@@ -95,7 +95,7 @@ impl TlsServer {
     ///
     /// # Errors
     /// Says what is wrong with a file, and what to do.
-    pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
+    pub(crate) async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
         let mapping = PrincipalMapping::parse(&settings.mapping_rules).map_err(|error| error.to_string())?;
         warn_of_ignored_settings(settings);
         let files = CertificateFiles::load(settings, listener_config, helpers).await?;
@@ -117,7 +117,7 @@ impl TlsServer {
     ///
     /// # Errors
     /// The handshake has failed or takes too long. The kind is `PermissionDenied` unless the client has hung up.
-    pub async fn accept<R: Runtime>(
+    pub(crate) async fn accept<R: Runtime>(
         &self,
         runtime: &R,
         helpers: &Blocking,

@@ -29,7 +29,7 @@ impl<S: Stream> Transport<S> {
     }
 
     /// Puts the parts of a connection together again.
-    pub fn from_parts(stream: S, session: Option<Box<TlsSession>>) -> Self {
+    pub(crate) fn from_parts(stream: S, session: Option<Box<TlsSession>>) -> Self {
         match session {
             None => Self::Plain(stream),
             Some(session) => Self::Tls(Box::new(TlsStream::from_parts(stream, session))),

@@ -17,7 +17,7 @@ use std::time::Duration;
 ///
 /// The Describe permission on the cluster is required, and Alter for changes.
 #[derive(Debug, clap::Args)]
-pub struct BrokerArgs {
+pub(crate) struct BrokerArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -82,7 +82,7 @@ enum Switch {
 ///
 /// # Errors
 /// Returns a message for the user if the cluster cannot be reached or refuses the command.
-pub fn run(args: &BrokerArgs) -> Result<String, String> {
+pub(crate) fn run(args: &BrokerArgs) -> Result<String, String> {
     let balancer = &mut connect(&args.common)?;
     let report = match &args.command {
         Command::List => Report {

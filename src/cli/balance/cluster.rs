@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Set up a production cluster, add nodes to it, and balance it.
 #[derive(Debug, clap::Args)]
-pub struct ClusterArgs {
+pub(crate) struct ClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -46,7 +46,7 @@ enum Command {
 ///
 /// # Errors
 /// Returns a message for the user if the cluster cannot be reached, refuses the command or is unhealthy.
-pub fn run(args: &ClusterArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ClusterArgs) -> Result<String, String> {
     let (task, cancel) = match &args.command {
         Command::Init(own) => return init::run(own, args.common.json),
         Command::Balance { task, cancel } => (task, cancel),

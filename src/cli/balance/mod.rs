@@ -7,8 +7,8 @@
 //! | `follow` | waits for a task, and shows its progress |
 //! | `output` | tables and JSON |
 
-pub mod broker;
-pub mod cluster;
+pub(crate) mod broker;
+pub(crate) mod cluster;
 mod follow;
 pub(crate) mod output;
 

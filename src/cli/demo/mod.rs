@@ -29,7 +29,7 @@ const SIGNAL_MAX: Duration = Duration::from_secs(1);
 ///
 /// The workload is a small shop: orders with a schema, consumer groups, a queue, transactions and tiered storage. Press Ctrl-C to stop it.
 #[derive(Debug, clap::Args)]
-pub struct DemoArgs {
+pub(crate) struct DemoArgs {
     /// Keep the broker's data directory, and print its path on exit.
     #[arg(long)]
     keep: bool,
@@ -53,7 +53,7 @@ enum Event {
 ///
 /// # Errors
 /// Returns a message for the user if the broker or the shop does not work.
-pub fn run(args: &DemoArgs) -> Result<String, String> {
+pub(crate) fn run(args: &DemoArgs) -> Result<String, String> {
     let (events, received) = channel();
     let stop = events.clone();
     let stopping = signals::on_terminate(move || {

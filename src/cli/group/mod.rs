@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// List, describe and delete consumer groups, reset their offsets, and redrive dead letters.
 #[derive(Debug, clap::Args)]
-pub struct GroupArgs {
+pub(crate) struct GroupArgs {
     #[command(flatten)]
     common: CommonArgs,
     #[command(subcommand)]
@@ -96,7 +96,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub fn run(args: &GroupArgs) -> Result<String, String> {
+pub(crate) fn run(args: &GroupArgs) -> Result<String, String> {
     let mut groups = Groups::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let done = match &args.action {
         Action::List { state, kind, verbose } => list(&mut groups, (state, kind), *verbose, args.common.json),

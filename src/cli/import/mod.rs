@@ -65,7 +65,7 @@ use uuid::Builder;
 /// Offsets, groups, settings, users and ACLs are included. Kafka's directories are not modified. If the command is
 /// interrupted, run it again to resume.
 #[derive(Debug, clap::Args)]
-pub struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// Kafka's data directories: all of log.dirs and metadata.log.dir. If no single broker has all partitions, specify
     /// those of several brokers.
     #[arg(required = true, value_name = "DIR")]
@@ -106,7 +106,7 @@ impl ImportArgs {
 /// # Errors
 /// Returns a message for the user if Kafka runs, if something is lost that the user has not accepted, or if a directory
 /// cannot be read or written.
-pub fn run(args: &ImportArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ImportArgs) -> Result<String, String> {
     let _locks: Vec<_> = args.directories.iter().map(|path| keep_kafka_out(path)).collect::<Result<_, _>>()?;
     let directories: Vec<KafkaDirectory> =
         args.directories.iter().map(|path| KafkaDirectory::read(path)).collect::<Result<_, _>>()?;

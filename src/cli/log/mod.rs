@@ -34,7 +34,7 @@ use std::process::ExitCode;
 
 /// Dump, verify and repair the files of a data directory, and compact topics.
 #[derive(Debug, clap::Args)]
-pub struct LogArgs {
+pub(crate) struct LogArgs {
     #[command(subcommand)]
     action: Action,
 }
@@ -138,7 +138,7 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
 }
 
 /// Runs the command. The exit code is 0, 1 if something is damaged, or 2 if the command failed.
-pub fn run(args: &LogArgs) -> ExitCode {
+pub(crate) fn run(args: &LogArgs) -> ExitCode {
     let done = match &args.action {
         Action::Compact(args) => compact::run(args),
         Action::Scrub(args) => scrub::run(args),

@@ -53,7 +53,7 @@ const CHANGES: [&str; 15] = [
 
 /// Mirror topics from Kafka or another Coreline cluster with the same offsets, and take them over.
 #[derive(Debug, clap::Args)]
-pub struct MirrorArgs {
+pub(crate) struct MirrorArgs {
     #[command(subcommand)]
     command: Command,
     #[command(flatten)]
@@ -364,7 +364,7 @@ impl LinkArgs {
 ///
 /// # Errors
 /// Returns a message for the user if a cluster cannot be reached or refuses the command, or if `verify` finds a difference.
-pub fn run(args: &MirrorArgs) -> Result<String, String> {
+pub(crate) fn run(args: &MirrorArgs) -> Result<String, String> {
     let lacks_source_config = match &args.command {
         Command::Plan(link) | Command::Create { link, .. } | Command::Reverse { link, .. } => {
             link.source_config.is_none()

@@ -30,7 +30,7 @@ const BUSY_RECORDS_PER_SECOND: f64 = 100.0;
 ///
 /// The exit code is 1 if a measurement fails or is an outlier.
 #[derive(Debug, clap::Args)]
-pub struct SelfTestArgs {
+pub(crate) struct SelfTestArgs {
     #[command(flatten)]
     common: CommonArgs,
     /// The time for all measurements together; seconds if it has no unit. Each takes at least 0.1 and at most 3 seconds.
@@ -56,7 +56,7 @@ enum Part {
 }
 
 /// Runs the command. The exit code is 0 if everything was measured, and nothing is an outlier.
-pub fn run(args: &SelfTestArgs) -> ExitCode {
+pub(crate) fn run(args: &SelfTestArgs) -> ExitCode {
     crate::finish(terminal::with_clock(None, || test(args)))
 }
 

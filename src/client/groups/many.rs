@@ -70,7 +70,7 @@ impl Groups {
     }
 
     /// Returns how far groups are behind these ends of partitions.
-    pub fn lags_behind<'a>(
+    pub(crate) fn lags_behind<'a>(
         &mut self,
         ends: impl IntoIterator<Item = (&'a TopicPartition, i64)>,
         groups: &[Listed],

@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of cores of a broker whose journals may be those of other cores than the metadata say, until its next
 /// start has emptied them: metadata were lost, or the broker has another directory. No node has as many.
-pub const CORES_UNKNOWN: u16 = u16::MAX;
+pub(crate) const CORES_UNKNOWN: u16 = u16::MAX;
 
 /// The number of slots for partitions with several replicas.
 const SLOTS: usize = 1024;
@@ -46,7 +46,7 @@ pub fn spares_first_core(image: &ClusterImage, broker: BrokerId, cores: usize) -
 
 /// Chooses cores for new partitions, one after the other.
 #[derive(Clone, Debug)]
-pub struct Placer<'a> {
+pub(crate) struct Placer<'a> {
     image: &'a ClusterImage,
     /// Number of partitions on each core of the brokers that have got one; at least one core each.
     loads: BTreeMap<BrokerId, Vec<u32>>,
@@ -54,21 +54,16 @@ pub struct Placer<'a> {
 
 impl<'a> Placer<'a> {
     /// Starts with the partitions of the image.
-    pub fn new(image: &'a ClusterImage) -> Self {
+    pub(crate) fn new(image: &'a ClusterImage) -> Self {
         Self { image, loads: BTreeMap::new() }
     }
 
     /// Sets the cores of new partitions of a topic, whose leaders and replicas are known. `existing` are the topic's
-    /// other partitions.
+    /// other partitions, and `limit` is the limit on its cores.
     ///
     /// # Panics
     /// If a partition is led by a broker that has no replica.
-    pub fn place(&mut self, topic: TopicId, existing: &[PartitionImage], new: &mut [PartitionImage]) {
-        self.place_within(None, topic, existing, new);
-    }
-
-    /// As [`place`](Self::place), for a topic that may have a limit on its cores.
-    pub(super) fn place_within(
+    pub(super) fn place(
         &mut self,
         limit: Option<usize>,
         topic: TopicId,
@@ -127,7 +122,7 @@ fn slot_on(core: usize, cores: usize, turn: u64) -> u16 {
 }
 
 /// Returns the slot of a partition that is about to get further replicas. The brokers that have it keep it on their cores.
-pub fn slot_of_shared(image: &ClusterImage, id: PartitionId, partition: &PartitionImage) -> u16 {
+pub(crate) fn slot_of_shared(image: &ClusterImage, id: PartitionId, partition: &PartitionImage) -> u16 {
     // A slot that all replicas have left may date from an earlier limit of the topic, also if that has none now. The new replicas
     // follow those of the largest broker.
     if partition.replicas.iter().all(|broker| partition.moved.of(*broker).is_some())
@@ -222,7 +217,7 @@ pub(super) fn hash_id(topic: TopicId) -> u64 {
 ///
 /// Partitions with several replicas stay: they keep their slots, and moved replicas their cores, modulo the number of cores.
 /// A broker with more cores than before is told to spread the topics that have a limit, because they have few slots.
-pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u16) -> Vec<MetadataRecord> {
+pub(crate) fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u16) -> Vec<MetadataRecord> {
     let before = broker.map_or(image.shards, |broker| image.shards_of(broker));
     if before == cores {
         return Vec::new();
@@ -299,7 +294,7 @@ mod tests {
     /// Creates a topic whose partitions have these replicas, and places them.
     fn create_replicated<'p>(image: &mut ClusterImage, id: u128, replicas: impl IntoIterator<Item = &'p [BrokerId]>) {
         let mut partitions = unplaced(replicas);
-        Placer::new(image).place(topic(id), &[], &mut partitions);
+        Placer::new(image).place(None, topic(id), &[], &mut partitions);
         image.apply(&MetadataRecord::TopicCreated { id: topic(id), name: format!("t{id}") });
         image.apply(&MetadataRecord::PartitionsCreated { topic: topic(id), first: PartitionIndex(0), partitions });
     }
@@ -353,7 +348,7 @@ mod tests {
             let mut partitions: Vec<PartitionImage> = Vec::new();
             for step in steps {
                 let mut more = unplaced(vec![&[ALONE][..]; step]);
-                Placer::new(&image).place(topic(id), &partitions, &mut more);
+                Placer::new(&image).place(None, topic(id), &partitions, &mut more);
                 partitions.extend(more);
                 prop_assert!(within_one(&count(places_on(&partitions, ALONE), cores)));
             }
@@ -411,7 +406,7 @@ mod tests {
         let image = image(4, &[]);
         let first = |n| {
             let mut partitions = unplaced([&[ALONE][..]]);
-            Placer::new(&image).place(topic(n), &[], &mut partitions);
+            Placer::new(&image).place(None, topic(n), &[], &mut partitions);
             partitions[0].shard
         };
         let counts = count((0..4000).map(first), 4);

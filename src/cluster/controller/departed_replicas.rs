@@ -186,7 +186,7 @@ impl fmt::Display for Kept {
 }
 
 /// Returns true if all replicas of a partition serve and are in sync, and none is about to leave.
-pub fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> bool {
+pub(crate) fn is_fully_in_sync(image: &ClusterImage, partition: &PartitionImage) -> bool {
     let is_in_sync = |broker: &BrokerId| partition.isr.contains(broker) && image.is_active(*broker);
     image.leader_of(partition).is_some() && !partition.is_reassigning() && partition.replicas.iter().all(is_in_sync)
 }

@@ -34,7 +34,8 @@
 //! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison). It also has none while only
 //! incomplete replicas run, if there are several or the topic allows unclean elections, so that such an election loses least.
 
-pub use super::leaders_to_replace::{displaced, led_in_maintenance, successor_with_room, without_room};
+pub(crate) use super::leaders_to_replace::successor_with_room;
+pub use super::leaders_to_replace::{displaced, led_in_maintenance, without_room};
 
 use super::broker_list::BrokerList;
 use super::features::{FORMAT_VERSION, REPLICATION_VERSION};
@@ -106,7 +107,7 @@ impl ElectionSettings {
     }
 
     /// Returns true if a record changes a setting that decides which replicas may lead.
-    pub fn is_changed_by(record: &MetadataRecord) -> bool {
+    pub(crate) fn is_changed_by(record: &MetadataRecord) -> bool {
         let keys = [MIN_IN_SYNC, MIN_RACKS, MIN_RACKS_CAP, UNCLEAN];
         matches!(record, MetadataRecord::ConfigChanged { name, .. } if keys.contains(&name.as_str()))
     }
@@ -114,7 +115,7 @@ impl ElectionSettings {
 
 /// What the leaders of a topic's partitions follow from.
 #[derive(Clone, Copy)]
-pub struct ElectionRules<'a> {
+pub(crate) struct ElectionRules<'a> {
     /// The brokers' registrations.
     pub image: &'a ClusterImage,
     /// Returns true if a broker can lead: clients are sent to it.
@@ -173,7 +174,7 @@ impl ElectionRules<'_> {
 
     /// Returns the in-sync replicas of a partition after a broker has `restarted`. That broker is only eligible then, even if
     /// the ISR becomes empty: its disk may have come back with less than it had.
-    pub fn isr_after(&self, partition: &PartitionImage, restarted: Option<BrokerId>) -> BrokerList {
+    pub(crate) fn isr_after(&self, partition: &PartitionImage, restarted: Option<BrokerId>) -> BrokerList {
         let mut isr = partition.isr.clone();
         if let Some(restarted) = restarted.filter(|id| isr.contains(id))
             && self.must_compare(&isr.iter().chain(&partition.eligible).copied().collect::<BrokerList>())
@@ -185,7 +186,7 @@ impl ElectionRules<'_> {
 
     /// Returns true if the partition is nearly certain to stay as it is. Cheap: a change of one broker looks at all
     /// partitions.
-    pub fn is_settled(&self, partition: &PartitionImage) -> bool {
+    pub(crate) fn is_settled(&self, partition: &PartitionImage) -> bool {
         let is_emptied = |id: &BrokerId| Some(*id) == self.emptied;
         let PartitionImage { leader, isr, eligible, .. } = partition;
         isr.contains(leader)
@@ -199,7 +200,7 @@ impl ElectionRules<'_> {
 
     /// Returns what becomes of the partition `before`, or `None` if it stays as it is. `isr` are its in-sync replicas, or
     /// those that its leader asks for.
-    pub fn settle(&self, before: &PartitionImage, isr: &[BrokerId]) -> Option<PartitionImage> {
+    pub(crate) fn settle(&self, before: &PartitionImage, isr: &[BrokerId]) -> Option<PartitionImage> {
         let has_records = |id: &BrokerId| Some(*id) != self.emptied;
         let mut after = PartitionImage { isr: isr.iter().copied().filter(has_records).collect(), ..before.clone() };
         let has_all = |id: &BrokerId| isr.contains(id) || before.isr.contains(id) || before.eligible.contains(id);

@@ -25,7 +25,7 @@ pub const GROUP_VERSION: &str = "group.version";
 /// [`feature_level`](super::ClusterImage::feature_level).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// The feature with which Kafka enables eligible leader replicas (KIP-966). Coreline uses them at every level.
-pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
+pub(crate) const ELR_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The feature with which share groups are available (KIP-932): from level 1 on, and with dead-letter topics (KIP-1191) from
 /// level 2 on.

@@ -27,7 +27,7 @@ pub const SNAPSHOT: &str = "snapshot";
 pub const FIRST_USERS: &str = "first-users";
 
 /// Index of the snapshot with which a cluster of several controllers begins.
-pub const FIRST_INDEX: u64 = 1;
+pub(crate) const FIRST_INDEX: u64 = 1;
 
 /// A file of a data directory: its path there, and its contents.
 pub type NewFile = (String, Bytes);

@@ -338,7 +338,7 @@ impl ClusterImage {
     }
 
     /// Returns the number of partitions on each core of a broker. Cores after the end of the list have none.
-    pub fn core_loads(&self, broker: BrokerId) -> &[u32] {
+    pub(crate) fn core_loads(&self, broker: BrokerId) -> &[u32] {
         self.core_loads.of(broker)
     }
 
@@ -381,7 +381,7 @@ impl ClusterImage {
     }
 
     /// Returns the existing topic whose name differs from `name` only in `.` and `_`.
-    pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
+    pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         self.collisions.get(&collision_key(name)?).filter(|other| &***other != name)
     }
 

@@ -60,7 +60,7 @@ impl<'a> LeaderRacks<'a> {
     }
 
     /// Returns the [rank](Self::rank) of a broker's rack.
-    pub fn rank_of(self, image: &ClusterImage, broker: BrokerId) -> usize {
+    pub(crate) fn rank_of(self, image: &ClusterImage, broker: BrokerId) -> usize {
         if self.0.is_empty() {
             return Self::UNLISTED;
         }

@@ -55,7 +55,7 @@ pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskStat
 
 /// Returns who should lead a partition because the disk of its leader is full: the first in-sync replica with room. If the
 /// disks of all are full, the leader stays: another one could not do more, and each election takes up room for metadata.
-pub fn successor_with_room(
+pub(crate) fn successor_with_room(
     image: &ClusterImage,
     partition: &PartitionImage,
     racks: LeaderRacks<'_>,

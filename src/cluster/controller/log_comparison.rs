@@ -35,7 +35,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 /// The longest wait for a candidate that serves clients and has not reported: it may have a million logs to load.
-pub const LOADING_MAX: Duration = Duration::from_secs(300);
+pub(crate) const LOADING_MAX: Duration = Duration::from_secs(300);
 
 /// An automatic unclean election waits this many times as long as others: machines take their time to boot.
 const UNCLEAN_WAITS: u32 = 10;
@@ -216,7 +216,7 @@ impl Comparison<'_> {
     ///
     /// # Errors
     /// The broker for whose log the election waits.
-    pub fn choose_unclean(&self, image: &ClusterImage, id: PartitionId) -> Result<Option<BrokerId>, BrokerId> {
+    pub(crate) fn choose_unclean(&self, image: &ClusterImage, id: PartitionId) -> Result<Option<BrokerId>, BrokerId> {
         let Some((topic, partition)) = image.topic_by_id(id.topic).zip(image.partition(id)) else { return Ok(None) };
         let order = LeaderRacks::of_topic(image, topic).in_order(image, partition);
         let running = || order.iter().copied().filter(|broker| image.is_active(*broker));

@@ -26,7 +26,7 @@ use std::path::Path;
 ///
 /// A new level is needed where an older program would misread something in the directory instead of refusing it by
 /// name. Level 1 is that of the first release, and is not written down.
-pub const FORMAT_LEVEL: u32 = 1;
+pub(crate) const FORMAT_LEVEL: u32 = 1;
 
 const VERSION: &str = "version";
 const NODE_ID: &str = "node.id";

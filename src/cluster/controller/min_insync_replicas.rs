@@ -23,7 +23,7 @@ use coreline_formats::ids::BrokerId;
 use std::fmt;
 
 /// The fewest in-sync replicas after an early eviction, whatever `min.insync.replicas` says: the leader may fail next.
-pub const AFTER_EVICTION_MIN: usize = 2;
+pub(crate) const AFTER_EVICTION_MIN: usize = 2;
 
 /// Why a set of in-sync replicas is not enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ impl InSyncRule {
 
     /// Returns true if records that are on the replicas `before` would be in fewer racks on the replicas `after`, and in fewer
     /// than `min.insync.racks`.
-    pub fn loses_racks(&self, before: &[BrokerId], after: &[BrokerId]) -> bool {
+    pub(crate) fn loses_racks(&self, before: &[BrokerId], after: &[BrokerId]) -> bool {
         self.min_racks > 1 && self.racks_of(after) < self.racks_of(before).min(self.min_racks)
     }
 }

@@ -173,7 +173,7 @@ pub struct Link {
 
 impl Link {
     /// Returns true if it has settings that need `coreline.format.version` 1, because release 0.3.0 would ignore them.
-    pub fn has_later_settings(&self) -> bool {
+    pub(crate) fn has_later_settings(&self) -> bool {
         self.tiers || !self.filters.is_empty()
     }
 

@@ -97,7 +97,7 @@ pub use broker_list::BrokerList;
 pub use commands::{Command, CommandError, Context, NewTopic, Outcome, TopicOutcome, evaluate};
 pub use encoding::DecodeError;
 pub use image::{ClusterImage, Member, NamedAddress, PartitionImage, Registration, TopicImage};
-pub use min_insync_replicas::{AFTER_EVICTION_MIN, InSyncRule, Shortfall};
+pub use min_insync_replicas::{InSyncRule, Shortfall};
 pub use moved_replicas::MovedReplicas;
 pub use rack_settings::RackSettings;
 pub use records::{ConfigResource, MetadataRecord};

@@ -68,7 +68,7 @@ impl RackSettings {
     ///
     /// # Errors
     /// They are in fewer. The message names the brokers and their racks.
-    pub fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), String> {
+    pub(crate) fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), String> {
         self.check_placement_by(replicas, |id| rack_of(image, id))
     }
 

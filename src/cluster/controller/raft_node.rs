@@ -33,7 +33,7 @@ pub use term_history::TermHistory;
 /// A voter without a leader starts an election after one to two times this number of ticks.
 pub const ELECTION_TICKS: usize = 10;
 /// Ticks between two heartbeats of a leader.
-pub const HEARTBEAT_TICKS: usize = 2;
+pub(crate) const HEARTBEAT_TICKS: usize = 2;
 /// Maximum size of the entries in one message, in bytes.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// When more answers than this wait for the disk, this node answers neither heartbeats nor those who want to lead.

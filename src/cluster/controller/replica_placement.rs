@@ -60,7 +60,7 @@ pub fn place_replicas(
 ///
 /// # Errors
 /// There are too few brokers for `factor` replicas, in Kafka's words.
-pub fn place_preferring(
+pub(crate) fn place_preferring(
     brokers: &[Candidate<'_>],
     (topic, racks): (&str, LeaderRacks<'_>),
     existing: &[PartitionImage],

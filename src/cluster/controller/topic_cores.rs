@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const MAX_CORES: &str = "coreline.max.cores";
 /// The brokers that have yet to spread a topic, separated by commas. It is stored with the topic's settings. Only the
 /// controller sets it, and clients do not see it.
-pub const SPREADING: &str = "coreline.max.cores.spreading";
+pub(crate) const SPREADING: &str = "coreline.max.cores.spreading";
 
 type Settings = BTreeMap<String, String>;
 

@@ -49,7 +49,7 @@ impl Fetched {
 }
 
 /// Returns the number of the request after the one with this number. Only the first one of a session has number 0.
-pub fn number_after(number: i32) -> i32 {
+pub(crate) fn number_after(number: i32) -> i32 {
     number.checked_add(1).unwrap_or(1)
 }
 

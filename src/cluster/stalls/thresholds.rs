@@ -21,7 +21,7 @@ impl Thresholds {
     }
 
     /// A single write that takes this long costs its broker the leadership of its partitions: 750 ms.
-    pub fn very_slow(self) -> Duration {
+    pub(crate) fn very_slow(self) -> Duration {
         self.0 * 3
     }
 

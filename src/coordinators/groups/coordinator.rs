@@ -82,7 +82,7 @@ impl<'a> Context<'a> {
 
     /// Returns true if the log would refuse the records of this step, and removes those after the first `count` then: the
     /// request is refused, and must change nothing.
-    pub fn remove_if_too_large(&mut self, group: &str, count: usize) -> bool {
+    pub(crate) fn remove_if_too_large(&mut self, group: &str, count: usize) -> bool {
         if self.effects.fit() {
             return false;
         }
@@ -92,17 +92,17 @@ impl<'a> Context<'a> {
     }
 
     /// The settings of one group.
-    pub fn group_config(&self, group: &str) -> GroupConfig {
+    pub(crate) fn group_config(&self, group: &str) -> GroupConfig {
         self.group_configs.get(group).cloned().unwrap_or_default()
     }
 
     /// The session timeout and the heartbeat interval of a share group.
-    pub fn share_settings(&self, group: &str) -> SessionSettings {
+    pub(crate) fn share_settings(&self, group: &str) -> SessionSettings {
         self.group_configs.get(group).and_then(|own| own.share).unwrap_or(self.config.share_sessions)
     }
 
     /// The effective settings of a Streams group.
-    pub fn streams_settings(&self, group: &str) -> &'a StreamsSettings {
+    pub(crate) fn streams_settings(&self, group: &str) -> &'a StreamsSettings {
         self.group_configs.get(group).and_then(|own| own.streams.as_ref()).unwrap_or(&self.config.streams)
     }
 
@@ -139,7 +139,7 @@ impl Group {
     }
 
     /// Number of members.
-    pub fn members_len(&self) -> usize {
+    pub(crate) fn members_len(&self) -> usize {
         match self {
             Self::Classic(group) => group.members().len(),
             Self::Consumer(group) => group.members_len(),
@@ -154,7 +154,7 @@ impl Group {
     }
 
     /// Kafka's name of the group's state.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         match self {
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state_name(),
@@ -184,7 +184,7 @@ impl Group {
     }
 
     /// True if a member is subscribed to the topic, and so needs its committed offsets.
-    pub fn is_subscribed(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
             Self::Consumer(group) => group.is_subscribed(topic),

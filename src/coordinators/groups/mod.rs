@@ -28,10 +28,10 @@
 //! | `config` | settings |
 //! | `group_metrics`, `positions` | numbers of groups and their offsets, for metrics; what groups read, for their lag |
 
-pub mod assignor;
-pub mod classic;
+pub(crate) mod assignor;
+pub(crate) mod classic;
 pub mod config;
-pub mod consumer;
+pub(crate) mod consumer;
 pub mod coordinator;
 pub mod copied_offsets;
 mod delete_groups;
@@ -40,7 +40,7 @@ mod long_steps;
 mod offset_delete;
 mod offset_expiration;
 mod offset_fetch;
-pub mod offsets;
+pub(crate) mod offsets;
 mod positions;
 pub mod records;
 pub mod records_consumer;
@@ -52,7 +52,7 @@ pub mod share;
 pub mod streams;
 #[cfg(test)]
 mod tests;
-pub mod timers;
+pub(crate) mod timers;
 mod transactional_offsets;
 
 pub use crate::coordinator::{Client, Now, Record, Token};

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Offsets of a group, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupOffsets {
+pub(crate) struct GroupOffsets {
     pub(super) topics: BTreeMap<Arc<str>, BTreeMap<i32, OffsetCommitValue>>,
     /// Offsets of ongoing transactions.
     pub(super) pending: Pending,
@@ -27,12 +27,12 @@ pub struct GroupOffsets {
 
 impl GroupOffsets {
     /// True if the group has neither committed nor pending offsets.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty() && self.pending.is_empty()
     }
 
     /// The committed offset of a partition.
-    pub fn get(&self, topic: &str, partition: i32) -> Option<&OffsetCommitValue> {
+    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&OffsetCommitValue> {
         self.topics.get(topic)?.get(&partition)
     }
 
@@ -42,12 +42,12 @@ impl GroupOffsets {
     }
 
     /// All committed offsets, ordered by topic and partition.
-    pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &BTreeMap<i32, OffsetCommitValue>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &BTreeMap<i32, OffsetCommitValue>)> {
         self.topics.iter()
     }
 
     /// Sets the committed offset of a partition. It supersedes all pending offsets of the partition.
-    pub fn insert(&mut self, topic: &str, partition: i32, value: OffsetCommitValue) {
+    pub(crate) fn insert(&mut self, topic: &str, partition: i32, value: OffsetCommitValue) {
         self.pending.supersede((topic, value.topic_id), partition, u64::MAX);
         self.set_committed(topic, partition, value);
     }
@@ -66,7 +66,7 @@ impl GroupOffsets {
 
     /// Removes the committed and pending offsets of a partition. Its tombstone deletes both, because the tombstone is
     /// the last record in the log. Returns true if there were any.
-    pub fn remove(&mut self, topic: &str, partition: i32) -> bool {
+    pub(crate) fn remove(&mut self, topic: &str, partition: i32) -> bool {
         let had_pending = self.pending.remove(topic, partition);
         let Some(partitions) = self.topics.get_mut(topic) else { return had_pending };
         let removed = partitions.remove(&partition).is_some();

@@ -184,7 +184,7 @@ fn key_bytes(kind: i16, group: &str, second: Option<&str>) -> Bytes {
 }
 
 /// Encodes the key of a committed offset. Commits are frequent, so this avoids the allocations of a [`Key`].
-pub fn offset_commit_key(group: &str, topic: &str, partition: i32) -> Bytes {
+pub(crate) fn offset_commit_key(group: &str, topic: &str, partition: i32) -> Bytes {
     let mut buf = BytesMut::with_capacity(10 + group.len() + topic.len());
     buf.put_i16(1);
     put_string(&mut buf, false, group);

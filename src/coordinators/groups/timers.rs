@@ -46,7 +46,7 @@ pub struct Timers {
 /// One deadline, stored with the object it belongs to. Invariant: while it is set, the queue has an entry for it that
 /// is not later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Deadline {
+pub(crate) struct Deadline {
     deadline_ms: Option<i64>,
     /// Time and number of its entry in the queue.
     queued: Option<(i64, u64)>,
@@ -87,7 +87,7 @@ impl Timers {
 impl Deadline {
     /// Sets the deadline, earlier or later than before. `timer` identifies it, and is only called if the queue needs a
     /// new entry.
-    pub fn set(&mut self, timers: &mut Timers, deadline_ms: i64, timer: impl FnOnce() -> Timer) {
+    pub(crate) fn set(&mut self, timers: &mut Timers, deadline_ms: i64, timer: impl FnOnce() -> Timer) {
         self.deadline_ms = Some(deadline_ms);
         if self.queued.is_none_or(|(at, _)| at > deadline_ms) {
             self.queued = Some((deadline_ms, timers.push(deadline_ms, timer())));
@@ -95,18 +95,18 @@ impl Deadline {
     }
 
     /// Unsets the deadline.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.deadline_ms = None;
     }
 
     /// True if the deadline is set.
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.deadline_ms.is_some()
     }
 
     /// Handles an entry that was removed from the queue. Returns true, and unsets the deadline, if it is due. Returns
     /// false for entries that were replaced by an earlier one, or that belong to an older deadline with the same name.
-    pub fn take_due(&mut self, timers: &mut Timers, now_ms: i64, timer: &Timer, number: u64) -> bool {
+    pub(crate) fn take_due(&mut self, timers: &mut Timers, now_ms: i64, timer: &Timer, number: u64) -> bool {
         if self.queued.is_none_or(|(_, queued)| queued != number) {
             return false;
         }

@@ -24,7 +24,7 @@ use coreline_formats::protocol::wire::{DecodeError, Reader};
 use std::collections::BTreeMap;
 
 /// The type of the records. Kafka counts its own from 0, and skips those that it does not know.
-pub const RECORD_TYPE: i16 = 10_000;
+pub(crate) const RECORD_TYPE: i16 = 10_000;
 
 /// A request about the share-partitions of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,14 +129,14 @@ impl std::fmt::Debug for Surroundings<'_> {
 
 /// The stored share-partitions of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupProgress(BTreeMap<PartitionId, Stored>);
+pub(crate) struct GroupProgress(BTreeMap<PartitionId, Stored>);
 
 impl GroupProgress {
     /// Applies a record of the log; `None` is a tombstone.
     ///
     /// # Errors
     /// The value cannot be decoded.
-    pub fn replay(&mut self, partition: PartitionId, value: Option<&[u8]>) -> Result<(), DecodeError> {
+    pub(crate) fn replay(&mut self, partition: PartitionId, value: Option<&[u8]>) -> Result<(), DecodeError> {
         match value {
             Some(value) => self.0.insert(partition, Stored::decode(value)?),
             None => self.0.remove(&partition),
@@ -145,24 +145,24 @@ impl GroupProgress {
     }
 
     /// Returns the partitions that have a record.
-    pub fn partitions(&self) -> impl ExactSizeIterator<Item = PartitionId> {
+    pub(crate) fn partitions(&self) -> impl ExactSizeIterator<Item = PartitionId> {
         self.0.keys().copied()
     }
 
     /// Returns the encoded snapshot of each.
-    pub fn snapshots(&self) -> impl Iterator<Item = (PartitionId, Bytes)> {
+    pub(crate) fn snapshots(&self) -> impl Iterator<Item = (PartitionId, Bytes)> {
         self.0.iter().map(|(id, stored)| (*id, stored.snapshot.clone()))
     }
 
     /// Removes the share-partitions of the topics that `select` chooses, and returns them. Each needs a tombstone.
-    pub fn remove_topics(&mut self, select: impl Fn(TopicId) -> bool) -> Vec<PartitionId> {
+    pub(crate) fn remove_topics(&mut self, select: impl Fn(TopicId) -> bool) -> Vec<PartitionId> {
         let removed: Vec<PartitionId> = self.partitions().filter(|id| select(id.topic)).collect();
         removed.iter().for_each(|id| drop(self.0.remove(id)));
         removed
     }
 
     /// Lets a share-partition without a start offset begin at offset 0. Returns the value of the record to write, if any.
-    pub fn begin_at_zero(&mut self, partition: PartitionId, wall_ms: i64) -> Option<Bytes> {
+    pub(crate) fn begin_at_zero(&mut self, partition: PartitionId, wall_ms: i64) -> Option<Bytes> {
         let stored = Some(self.0.entry(partition).or_default()).filter(|stored| stored.snapshot.is_empty())?;
         stored.next_owner(wall_ms);
         stored.snapshot = Snapshot::at(0).encode();
@@ -173,7 +173,7 @@ impl GroupProgress {
     ///
     /// # Errors
     /// Nothing has changed then. `FENCED_LEADER_EPOCH` and `FENCED_STATE_EPOCH` mean that the sender is not the owner.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         around: Surroundings<'_>,
         request: ProgressRequest,

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The largest number of spans of one share-partition. Each snapshot has them all, at about 10 bytes each.
-pub const SPANS_MAX: usize = 1000;
+pub(crate) const SPANS_MAX: usize = 1000;
 
 /// Spans of positions, by partition of a dead-letter topic. They ascend, are not empty, and do not touch each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 
 impl Transaction {
     /// True if clients cannot get a higher epoch with this producer id.
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.producer.epoch >= LAST_EPOCH
     }
 
@@ -74,7 +74,7 @@ impl Transaction {
     ///
     /// During a transaction, only the producer that has started it may. Kafka differs here: it aborts the transaction
     /// for a fenced producer, too, and refuses that producer afterwards.
-    pub fn may_continue_as(&self, expected: Producer) -> bool {
+    pub(crate) fn may_continue_as(&self, expected: Producer) -> bool {
         if self.state == State::Ongoing {
             return expected == self.producer;
         }
@@ -86,7 +86,7 @@ impl Transaction {
     /// Restores the epoch before the last transaction's end, if that end has increased it. Called for each loaded
     /// record. After an InitProducerId there is nothing to restore: it may have come from a new instance, which fences
     /// all older epochs.
-    pub fn restore_last_epoch(&mut self) {
+    pub(crate) fn restore_last_epoch(&mut self) {
         let has_ended = self.state.is_prepared() || matches!(self.state, State::CompleteCommit | State::CompleteAbort);
         if has_ended && self.client_version >= 2 {
             // Epoch 0 means that the previous producer id was used up.
@@ -96,7 +96,7 @@ impl Transaction {
     }
 
     /// The producer's id and epoch after the decided end of the transaction.
-    pub fn after_end(&self) -> Producer {
+    pub(crate) fn after_end(&self) -> Producer {
         match self.next_id {
             NO_ID => self.producer,
             id => Producer { id, epoch: ProducerEpoch(0) },

@@ -49,7 +49,7 @@ pub fn key(id: &str) -> Bytes {
 }
 
 /// Decodes a key. Returns `None` for unknown versions, which Kafka skips, too.
-pub fn decode_key(bytes: &[u8]) -> Result<Option<Arc<str>>, ReplayError> {
+pub(crate) fn decode_key(bytes: &[u8]) -> Result<Option<Arc<str>>, ReplayError> {
     let mut reader = Reader::new(bytes);
     let error = |source| ReplayError::Decode { record: "key", source };
     match reader.i16("version").map_err(error)? {

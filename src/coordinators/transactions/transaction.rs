@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Stands for no producer id.
-pub const NO_ID: ProducerId = ProducerId(-1);
+pub(crate) const NO_ID: ProducerId = ProducerId(-1);
 
 /// State of a transaction. Names and numbers are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ impl State {
     }
 
     /// The state with this number.
-    pub fn from_status(status: i8) -> Option<Self> {
+    pub(crate) fn from_status(status: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.status() == status)
     }
 
@@ -81,7 +81,7 @@ impl State {
 
 /// The result of checking an EndTxn request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EndCheck {
+pub(crate) enum EndCheck {
     /// The transaction, which may have no partitions, can be ended now.
     Prepare,
     /// The transaction has ended this way already: the previous response was lost.
@@ -162,7 +162,7 @@ impl Transaction {
     ///
     /// # Errors
     /// `INVALID_PRODUCER_ID_MAPPING`, `PRODUCER_FENCED`, `INVALID_TXN_STATE`.
-    pub fn check_end(&self, producer: Producer, commit: bool) -> Result<EndCheck, ErrorCode> {
+    pub(crate) fn check_end(&self, producer: Producer, commit: bool) -> Result<EndCheck, ErrorCode> {
         if producer.id != self.producer.id {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
@@ -182,7 +182,7 @@ impl Transaction {
     ///
     /// # Errors
     /// Same as [`Transaction::check_end`].
-    pub fn check_end_v2(&self, producer: Producer, commit: bool) -> Result<EndCheck, ErrorCode> {
+    pub(crate) fn check_end_v2(&self, producer: Producer, commit: bool) -> Result<EndCheck, ErrorCode> {
         if self.state.is_prepared() {
             // This is a repeated request, or an abort of the next transaction, which has no partitions yet. Which one
             // is known only after the completion.
@@ -248,7 +248,7 @@ impl Transaction {
     }
 
     /// The order to write the markers.
-    pub fn marker_order(&self, id: &Arc<str>, coordinator_epoch: i32) -> Order {
+    pub(crate) fn marker_order(&self, id: &Arc<str>, coordinator_epoch: i32) -> Order {
         assert!(self.state.is_prepared(), "only prepared transactions need markers");
         let partitions = self.partitions.iter();
         Order {

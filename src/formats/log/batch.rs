@@ -18,7 +18,8 @@ use std::ops::Range;
 
 pub use builder::BatchBuilder;
 pub(super) use builder::put_varint;
-pub use header_checks::{validate, validate_own};
+pub use header_checks::validate;
+pub(crate) use header_checks::validate_own;
 pub use header_timestamps::set_max_timestamp;
 pub(super) use header_timestamps::{clear_delete_horizon, clear_log_append_time};
 pub use records::varint;

@@ -29,7 +29,7 @@ pub fn decompress(codec: Compression, bytes: &[u8], max: usize) -> io::Result<Ve
 }
 
 /// Decompresses a stream in pieces. Snappy without framing comes in one piece: its format allows no other way.
-pub struct Decompressor<'a>(Box<dyn Read + 'a>);
+pub(crate) struct Decompressor<'a>(Box<dyn Read + 'a>);
 
 impl std::fmt::Debug for Decompressor<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -42,7 +42,7 @@ impl<'a> Decompressor<'a> {
     ///
     /// # Errors
     /// An invalid header.
-    pub fn new(codec: Compression, bytes: &'a [u8], max: usize) -> io::Result<Self> {
+    pub(crate) fn new(codec: Compression, bytes: &'a [u8], max: usize) -> io::Result<Self> {
         let reader: Box<dyn Read + 'a> = match codec {
             Compression::None => Box::new(bytes),
             Compression::Gzip => Box::new(flate2::read::MultiGzDecoder::new(bytes)),
@@ -151,7 +151,7 @@ impl Compressor {
     ///
     /// # Errors
     /// As [`Compressor::new`].
-    pub fn with_level(codec: Compression, level: Option<i32>, mut out: Vec<u8>) -> io::Result<Self> {
+    pub(crate) fn with_level(codec: Compression, level: Option<i32>, mut out: Vec<u8>) -> io::Result<Self> {
         Ok(Self(match codec {
             Compression::None => Sink::Plain(out),
             Compression::Gzip => {
@@ -180,7 +180,7 @@ impl Compressor {
     ///
     /// # Errors
     /// Some bytes have been written already.
-    pub fn expect_bytes(&mut self, bytes: usize) -> io::Result<()> {
+    pub(crate) fn expect_bytes(&mut self, bytes: usize) -> io::Result<()> {
         if let Sink::Zstd(encoder) = &mut self.0 {
             encoder.set_pledged_src_size(Some(bytes as u64))?;
         }

@@ -137,7 +137,7 @@ impl LogConfig {
 }
 
 /// The default of `max.decompressed.message.bytes`, which stands for no limit.
-pub const MAX_DECOMPRESSED_DEFAULT: usize = 2_147_483_639;
+pub(crate) const MAX_DECOMPRESSED_DEFAULT: usize = 2_147_483_639;
 
 impl Default for LogConfig {
     fn default() -> Self {

@@ -17,7 +17,7 @@ use crate::ids::{LeaderEpoch, Offset};
 use bytes::{Buf, BufMut};
 
 /// Limit on segments and on snapshots. A partition with more has no summary; a load reads its directory.
-pub const PARTS_MAX: usize = 64;
+pub(crate) const PARTS_MAX: usize = 64;
 /// Limit on leader epochs. It is higher, because every start of the node begins one in each partition that is written
 /// to.
 pub const EPOCHS_MAX: usize = 1024;

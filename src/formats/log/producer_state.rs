@@ -14,7 +14,7 @@ pub use epoch_and_sequence_checks::{Check, ProducerError};
 pub use snapshot_file::{SnapshotEntry, snapshot_entries};
 
 /// Batches remembered for each producer: an idempotent client has at most this many requests in flight.
-pub const BATCHES_REMEMBERED: usize = 5;
+pub(crate) const BATCHES_REMEMBERED: usize = 5;
 
 /// The fields of a batch that the duplicate check compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

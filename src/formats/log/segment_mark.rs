@@ -11,7 +11,7 @@ use super::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN, TimeEntry};
 use bytes::{Buf, BufMut};
 
 /// Limit on the entries of each index in a mark: enough for a short scan from the nearest entry.
-pub const ENTRIES_MAX: usize = 16;
+pub(crate) const ENTRIES_MAX: usize = 16;
 const FIXED_LEN: usize = 60;
 /// The longest encoded mark.
 pub const MARK_LEN_MAX: usize = FIXED_LEN + ENTRIES_MAX * (OFFSET_ENTRY_LEN + TIME_ENTRY_LEN);

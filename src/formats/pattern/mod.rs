@@ -24,7 +24,7 @@ use automaton::{Automaton, Scratch};
 /// The longest pattern, in bytes. It is the longest string in a key of `__consumer_offsets`.
 pub const BYTES_MAX: usize = i16::MAX as usize;
 /// The most states of a pattern: about one for each character and operator, after `{n,m}` is written out.
-pub const STATES_MAX: usize = 65_536;
+pub(crate) const STATES_MAX: usize = 65_536;
 /// The most steps of one match. A step, the visit of one state, takes a few nanoseconds.
 pub const STEPS_MAX: usize = 2_000_000;
 /// A pattern is refused if an ASCII text of this length could take more than [`STEPS_MAX`]. No topic name is longer.

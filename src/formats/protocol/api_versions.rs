@@ -307,7 +307,7 @@ impl ApiKey {
 
     /// Returns true for ApiVersions: a client that does not know the broker's versions yet must get an answer
     /// (KIP-511).
-    pub const fn answers_any_version(self) -> bool {
+    pub(crate) const fn answers_any_version(self) -> bool {
         matches!(self, Self::ApiVersions)
     }
 }

@@ -6,7 +6,7 @@ use super::own_api_codec::{encoded_as_fields, own_api};
 pub use super::own_api_codec::Appended;
 
 /// The most moves in each list of a response. The totals count all.
-pub const LISTED_MOVES_MAX: usize = 10_000;
+pub(crate) const LISTED_MOVES_MAX: usize = 10_000;
 
 /// Which plan a [`DescribeBalanceRequest`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -45,7 +45,7 @@ pub fn encode<T: Encodable>(request: &Request, response: &T) -> ResponseFrame {
 ///
 /// # Panics
 /// As [`encode`].
-pub fn encode_as<T: Encodable>(api: &Api, version: i16, correlation_id: i32, response: &T) -> ResponseFrame {
+pub(crate) fn encode_as<T: Encodable>(api: &Api, version: i16, correlation_id: i32, response: &T) -> ResponseFrame {
     let size = response.compute_size(version).unwrap_or(0);
     encode_sized(api, version, correlation_id, response, size)
 }

@@ -190,7 +190,7 @@ pub fn finish_response(buf: &mut BytesMut, elsewhere: usize) {
 }
 
 /// Puts buffers of records into an encoded response, without a copy. Each has its position in `buf`, in order.
-pub fn insert_records(buf: BytesMut, records: Vec<(usize, Bytes)>) -> ResponseFrame {
+pub(crate) fn insert_records(buf: BytesMut, records: Vec<(usize, Bytes)>) -> ResponseFrame {
     let mut parts = Vec::with_capacity(records.len() * 2 + 1);
     let mut rest = buf.freeze();
     let mut cut = 0;

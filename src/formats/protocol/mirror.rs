@@ -1,10 +1,6 @@
 //! DescribeMirror and AlterMirror, APIs of Coreline's own: what `coreline mirror` sends. Each message consists of its
 //! fields in the order in which they are declared here.
 
-mod source_responses;
-
-pub use source_responses::{check_source_response, source_version};
-
 use super::own_api_codec::{self, Field, encoded_as_fields, own_api};
 use bytes::Bytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};

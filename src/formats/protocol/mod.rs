@@ -3,7 +3,7 @@
 //! The crate `kafka_protocol` decodes and encodes most messages, see [`codec`]. Produce requests ([`produce`]) and
 //! Fetch responses ([`fetch`]) are handled here, so that their records are never copied, and so are Coreline's own APIs.
 
-pub mod api_versions;
+pub(crate) mod api_versions;
 pub mod backup;
 pub mod balance;
 pub mod client_frame;

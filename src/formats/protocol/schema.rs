@@ -16,7 +16,7 @@ pub(super) mod telemetry;
 use super::wire::{DecodeError, Reader};
 
 /// Limit on array elements and tagged fields in one request. It bounds a decoded request to about 100 MB of memory.
-pub const ELEMENTS_MAX: usize = 1 << 20;
+pub(crate) const ELEMENTS_MAX: usize = 1 << 20;
 
 /// The fields of a structure, in the order of the wire.
 pub type Schema = &'static [Field];

@@ -225,7 +225,7 @@ impl<'a> Reader<'a> {
     }
 
     /// As [`Self::structs`], for an array that may be null.
-    pub fn nullable_structs<T>(
+    pub(crate) fn nullable_structs<T>(
         &mut self,
         what: &'static str,
         mut each: impl FnMut(&mut Self) -> Result<T, DecodeError>,

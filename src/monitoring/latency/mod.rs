@@ -15,7 +15,7 @@ mod slowest;
 
 pub use distribution::Distribution;
 pub use histograms::{LatencyHistograms, Row, Snapshot, Span, Summary, Totals};
-pub use slowest::{Slow, SlowRequest, SlowestRing, Stall};
+pub use slowest::{Slow, SlowRequest, Stall};
 
 /// A stage of a request. The numbers are part of the DescribeLatency API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

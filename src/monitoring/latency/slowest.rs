@@ -47,7 +47,7 @@ impl Slow {
 
 /// Keeps the slowest requests of the current window and of the previous one. Intended waiting does not count.
 #[derive(Debug)]
-pub struct SlowestRing {
+pub(crate) struct SlowestRing {
     capacity: usize,
     window: u64,
     /// Slowest first.
@@ -57,12 +57,12 @@ pub struct SlowestRing {
 
 impl SlowestRing {
     /// Keeps at most `capacity` requests of each window.
-    pub fn new(capacity: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         Self { capacity, window: 0, current: Vec::new(), last: Vec::new() }
     }
 
     /// Begins the window with this number. Drops requests older than the window before it.
-    pub fn roll(&mut self, window: u64) {
+    pub(crate) fn roll(&mut self, window: u64) {
         if window <= self.window {
             return;
         }
@@ -75,12 +75,12 @@ impl SlowestRing {
     }
 
     /// Returns true if a request with this timeline is slow enough to be kept.
-    pub fn wants(&self, timeline: &Timeline) -> bool {
+    pub(crate) fn wants(&self, timeline: &Timeline) -> bool {
         self.current.len() < self.capacity || self.current.last().is_some_and(|s| s.weight() < timeline.busy())
     }
 
     /// Adds a request if it is slow enough.
-    pub fn push(&mut self, slow: Slow) {
+    pub(crate) fn push(&mut self, slow: Slow) {
         if !self.wants(&slow.timeline) {
             return;
         }
@@ -90,7 +90,7 @@ impl SlowestRing {
     }
 
     /// Returns the `count` slowest requests of both windows, slowest first.
-    pub fn slowest(&self, count: usize) -> Vec<Slow> {
+    pub(crate) fn slowest(&self, count: usize) -> Vec<Slow> {
         slowest_of(self.current.iter().chain(&self.last).cloned().collect(), count)
     }
 }

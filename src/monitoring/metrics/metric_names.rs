@@ -45,7 +45,7 @@ macro_rules! families {
 
 impl Family {
     /// Returns true if the family exists only for Kafka's dashboards and alert rules.
-    pub const fn is_for_kafka_dashboards(self) -> bool {
+    pub(crate) const fn is_for_kafka_dashboards(self) -> bool {
         self as usize >= Self::BrokerState as usize
     }
 }

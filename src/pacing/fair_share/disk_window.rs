@@ -21,9 +21,9 @@
 use std::time::Duration;
 
 /// The smallest window. Half of it is the smallest direct write.
-pub const WINDOW_BYTES_MIN: usize = 256 << 10;
+pub(crate) const WINDOW_BYTES_MIN: usize = 256 << 10;
 /// The largest window.
-pub const WINDOW_BYTES_MAX: usize = 16 << 20;
+pub(crate) const WINDOW_BYTES_MAX: usize = 16 << 20;
 /// The window before anything is known about the device.
 const WINDOW_BYTES_FIRST: usize = 1 << 20;
 

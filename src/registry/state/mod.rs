@@ -103,7 +103,7 @@ impl Registry {
     ///
     /// # Errors
     /// See [`Self::apply`].
-    pub fn apply_record(
+    pub(crate) fn apply_record(
         &mut self,
         key: Option<&[u8]>,
         value: Option<&[u8]>,

@@ -28,7 +28,7 @@ pub struct RefreshTimes {
 
 impl RefreshTimes {
     /// For keys in a file, which costs little to read.
-    pub const OF_FILES: Self = Self {
+    pub(crate) const OF_FILES: Self = Self {
         every: Duration::from_secs(10),
         retry_after: Duration::from_secs(1),
         retry_after_max: Duration::from_secs(10),

@@ -21,7 +21,7 @@ mod signed_token;
 #[doc(hidden)] // For the tests of other crates.
 pub mod test_provider;
 pub mod token_request;
-pub mod unsecured_login;
+pub(crate) mod unsecured_login;
 
 pub use claims::{AccessToken, TokenRefusal};
 pub use key_set::KeySet;

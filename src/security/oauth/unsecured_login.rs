@@ -11,7 +11,7 @@ use serde_json::{Number, Value, json};
 use std::collections::BTreeMap;
 
 /// All options begin with it.
-pub const OPTIONS: &str = "unsecuredLogin";
+pub(crate) const OPTIONS: &str = "unsecuredLogin";
 /// The lifetime of a token.
 const SECONDS: i64 = 3600;
 

@@ -70,24 +70,12 @@ impl<R: Runtime> PartitionLog<'_, R> {
 
     /// Answers ListOffsets. Returns `None` if no record qualifies. A search by timestamp finds the exact record, also
     /// in compressed batches. For a batch whose records cannot be read, it returns the first offset and the largest
-    /// timestamp.
+    /// timestamp. The search leaves out the records before `start`.
     ///
     /// # Errors
     /// As [`Self::read_local`]; `OFFSET_NOT_AVAILABLE` while a new leader does not know how far its predecessor's high
     /// watermark was.
     pub async fn list_local_offset(
-        self,
-        query: OffsetQuery,
-        current_leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<Option<OffsetFound>, ReadError> {
-        self.list_local_offset_from(query, current_leader_epoch, Offset(0)).await
-    }
-
-    /// As [`Self::list_local_offset`]. A search by timestamp leaves out the records before `start`.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn list_local_offset_from(
         self,
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,

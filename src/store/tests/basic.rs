@@ -166,7 +166,7 @@ fn offsets_by_time_and_epoch() {
         }
         store.assign(spec(0, 7, small_config()));
         store.append(id(0), batch_of(&[600], 10), LOCAL).await.expect("acked");
-        let ask = async |query| store.log(id(0)).list_local_offset(query, None).await.expect("loaded");
+        let ask = async |query| store.log(id(0)).list_local_offset(query, None, Offset(0)).await.expect("loaded");
         // Record `number` has the timestamp NOW + `number`. Batch n holds the records 10n and 10n + 5.
         for (time, offset) in [(0, 0), (3, 1), (5, 1), (6, 2), (10, 2), (111, 23), (595, 119), (600, 120)] {
             let found = ask(OffsetQuery::Timestamp(NOW + time)).await.expect("a record");
@@ -177,7 +177,7 @@ fn offsets_by_time_and_epoch() {
         for (query, start, expected) in
             [(OffsetQuery::Timestamp(0), 77, Some(77)), (OffsetQuery::MaxTimestamp, 121, None)]
         {
-            let found = store.log(id(0)).list_local_offset_from(query, None, Offset(start)).await.expect("loaded");
+            let found = store.log(id(0)).list_local_offset(query, None, Offset(start)).await.expect("loaded");
             assert_eq!(found.map(|found| found.offset.0), expected);
         }
         let max = ask(OffsetQuery::MaxTimestamp).await.expect("a record");
@@ -251,7 +251,7 @@ fn times_before_a_start_within_a_batch_are_not_found() {
         store.append(id(0), batch_of(&[40], 10), LOCAL).await.expect("acked");
         store.log(id(0)).delete_local_records(Offset(2)).await.expect("moved");
         let ask = async |query| {
-            let found = store.log(id(0)).list_local_offset(query, None).await.expect("loaded");
+            let found = store.log(id(0)).list_local_offset(query, None, Offset(0)).await.expect("loaded");
             found.map(|f| (f.offset.0, f.timestamp - NOW))
         };
         assert_eq!(ask(OffsetQuery::Timestamp(NOW + 5)).await, Some((2, 20)));
@@ -275,7 +275,8 @@ fn log_append_time_is_stamped_and_the_batch_stays_valid() {
         let appended = store.append(id(0), batch_of(&[1], 10), origin).await.expect("acked");
         assert_eq!(appended.log_append_time_ms, NOW + 999);
         assert_eq!(read_all(&store, id(0), 0, 100).await, [(0, 1)]);
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 5), None).await.expect("loaded");
+        let found =
+            store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 5), None, Offset(0)).await.expect("loaded");
         assert_eq!(found.map(|f| f.timestamp), Some(NOW + 999));
     });
 }

@@ -226,7 +226,7 @@ impl Run {
         let last = found.iter().rev().find(|f| f.1.1.is_some() && found.iter().all(|l| l.1.0 != f.1.0 || l.0 <= f.0));
         let Some((offset, _)) = last else { return };
         let query = OffsetQuery::Timestamp(NOW + *offset);
-        let answer = store.log(id(n)).list_local_offset(query, None).await.expect("an answer");
+        let answer = store.log(id(n)).list_local_offset(query, None, Offset(0)).await.expect("an answer");
         assert_eq!(answer.map(|a| (a.offset.0, a.timestamp)), Some((*offset, NOW + *offset)));
     }
 }

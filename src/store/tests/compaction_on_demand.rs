@@ -168,8 +168,11 @@ fn a_search_during_a_swap_leaves_no_old_index_behind() {
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         until(&node, || partition.with(|log| log.is_renaming()) == Some(true)).await;
         for when in ["during", "after"] {
-            let found =
-                store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 10), None).await.expect("an answer");
+            let found = store
+                .log(id(0))
+                .list_local_offset(OffsetQuery::Timestamp(NOW + 10), None, Offset(0))
+                .await
+                .expect("an answer");
             assert_eq!(found.map(|found| found.offset), Some(Offset(1)), "{when} the swap");
             done(&world, &store).await;
         }

@@ -47,11 +47,13 @@ fn indexes_of_large_segments_are_made_while_the_partition_is_read() {
         let began = rt.now();
         let expected: Vec<_> = (0..60).map(|n| (n as i64, n)).collect();
         assert_eq!(read_all(&store, id(0), 0, 9000).await, expected, "reads do not wait for it");
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
+        let found =
+            store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None, Offset(0)).await.expect("found");
         assert_eq!(found.map(|f| f.offset.0), Some(7), "nor does a search by time");
         assert!(rt.now().since(began) < Duration::from_secs(10), "it was not made yet");
         // A query for the largest timestamp waits until the index is rebuilt.
-        let largest = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found");
+        let largest =
+            store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0)).await.expect("found");
         assert_eq!(largest.map(|f| f.offset.0), Some(59));
         assert!(rt.now().since(began) >= Duration::from_secs(10));
         node.disk_faults(|f| f.clear());
@@ -170,8 +172,11 @@ fn indexes_are_made_of_what_follows_a_damaged_batch_too() {
         assert_eq!(store.log(id(0)).read_local(read).await.expect("readable").aborted.len(), 1);
         // The second search uses what a wrong index is replaced with.
         for _ in 0..2 {
-            let found =
-                store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 8), None).await.expect("an answer");
+            let found = store
+                .log(id(0))
+                .list_local_offset(OffsetQuery::Timestamp(NOW + 8), None, Offset(0))
+                .await
+                .expect("an answer");
             assert_eq!(found.map(|found| found.offset), Some(Offset(15)));
             until_rebuilt(&node, &store).await;
         }
@@ -238,12 +243,17 @@ fn the_largest_timestamp_is_found_as_soon_as_its_segment_is_readable_again() {
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         let has_failed = || partition.with(|log| log.segments[0].failed_rebuilds() > 0).expect("loaded");
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0/00000000000000000000."));
-        let error = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect_err("unreadable");
+        let error = store
+            .log(id(0))
+            .list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0))
+            .await
+            .expect_err("unreadable");
         assert!(error.message.contains("00000000000000000000.log"), "{error}");
         until(&node, has_failed).await;
 
         node.disk_faults(|f| f.clear());
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("readable");
+        let found =
+            store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0)).await.expect("readable");
         assert_eq!(found.map(|found| found.offset), Some(Offset(5)));
         assert!(has_failed(), "the indexes are not rebuilt yet");
     });
@@ -297,7 +307,8 @@ fn a_truncation_keeps_the_indexes_of_what_stays() {
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
         assert_eq!(store.log(id(0)).truncate(Offset(10)).await.expect("cut").log_end, Offset(10));
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
+        let found =
+            store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None, Offset(0)).await.expect("found");
         assert_eq!(found.map(|found| found.offset), Some(Offset(7)));
         assert_eq!(read_all(&store, id(0), 8, 10_000).await, [(8, 8), (9, 9)]);
     });
@@ -336,7 +347,7 @@ fn a_damaged_time_index_of_the_last_segment_is_made_again() {
         world.block_on(async {
             let store = open(&node, &fatals, 1, 0).await;
             for query in [OffsetQuery::MaxTimestamp, OffsetQuery::Timestamp(NOW + 50)] {
-                let found = store.log(id(0)).list_local_offset(query, None).await.expect("an answer");
+                let found = store.log(id(0)).list_local_offset(query, None, Offset(0)).await.expect("an answer");
                 assert_eq!(found.map(|found| found.offset), Some(Offset(2)), "{query:?}");
             }
         });

@@ -61,10 +61,18 @@ fn what_a_mark_knows_is_not_read_again() {
             assert_eq!(ends.log_end, Offset(BATCHES as i64 + 2), "records of {size} bytes");
             let found = read_all(&store, id(0), 2, 10_000).await;
             assert_eq!(found, (2..BATCHES + 2).map(|n| (n as i64, n)).collect::<Vec<_>>());
-            let newest =
-                store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found").expect("one");
+            let newest = store
+                .log(id(0))
+                .list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0))
+                .await
+                .expect("found")
+                .expect("one");
             assert_eq!(newest.offset, Offset(BATCHES as i64 + 1));
-            let at = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 20), None).await.expect("found");
+            let at = store
+                .log(id(0))
+                .list_local_offset(OffsetQuery::Timestamp(NOW + 20), None, Offset(0))
+                .await
+                .expect("found");
             assert_eq!(at.expect("one").offset, Offset(20));
         });
     }
@@ -88,8 +96,12 @@ fn a_mark_of_what_was_cut_is_not_believed() {
     });
     die(&node);
     with_store(&world, &node, async |store| {
-        let newest =
-            store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found").expect("one");
+        let newest = store
+            .log(id(0))
+            .list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0))
+            .await
+            .expect("found")
+            .expect("one");
         assert_eq!((newest.offset, newest.timestamp), (Offset(1), NOW + 9));
         assert_eq!(read_all(&store, id(0), 0, 10_000).await, [(0, 0), (1, 9), (2, 4)]);
     });
@@ -234,7 +246,7 @@ fn the_time_index_of_a_large_segment_is_right_after_a_restart() {
             for n in (0..COUNT).step_by(7) {
                 let found = store
                     .log(id(0))
-                    .list_local_offset(OffsetQuery::Timestamp(FIRST + n), None)
+                    .list_local_offset(OffsetQuery::Timestamp(FIRST + n), None, Offset(0))
                     .await
                     .expect("it reads");
                 assert_eq!(found.map(|found| found.offset), Some(Offset(n)), "clean: {is_clean}");

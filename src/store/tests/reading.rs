@@ -121,7 +121,7 @@ fn a_search_for_a_time_after_all_records_reads_none() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = cold(&node, &fatals).await;
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None).await;
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None, Offset(0)).await;
         assert_eq!((found, store.stats().cold_bytes), (Ok(None), 0));
     });
 }
@@ -133,7 +133,8 @@ fn a_search_by_time_reads_the_index_of_an_earlier_segment_once() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = cold(&node, &fatals).await;
-        let search = async || store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None).await;
+        let search =
+            async || store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None, Offset(0)).await;
         assert_eq!(search().await, Ok(None));
         // Others need the room in the cache.
         store.files.forget_dir(&store.files.dir(&store.partitions.get_active(id(0)).expect("assigned")));

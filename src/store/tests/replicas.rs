@@ -238,7 +238,7 @@ fn consumers_see_what_all_replicas_have() {
             assert_eq!(decode(&store.log(id(0)).read_local(follower).await.expect("a read")), [(2, 2), (3, 3)]);
 
             let find = async |query| {
-                let found = store.log(id(0)).list_local_offset(query, None).await;
+                let found = store.log(id(0)).list_local_offset(query, None, Offset(0)).await;
                 found.map(|found| found.map(|found| found.offset.0)).map_err(|error| error.code)
             };
             let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
@@ -269,9 +269,9 @@ fn a_search_by_time_skips_nothing_while_the_high_watermark_advances() {
         flush(&store, id(0)).await;
         store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(20));
         // Offset 21 is in the first of 3 segments. This loads its index, and not that of the second one.
-        store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW), None).await.expect("it reads");
+        store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW), None, Offset(0)).await.expect("it reads");
         node.disk_faults(|faults| faults.slow(DiskOp::Read, ".timeindex", Duration::from_secs(1)));
-        let mut search = pin!(store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 21), None));
+        let mut search = pin!(store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 21), None, Offset(0)));
         let meanwhile = pin!(node.runtime().sleep(Duration::from_millis(500)));
         assert!(matches!(select(search.as_mut(), meanwhile).await, Either::Right(_)), "it loads the second index");
         store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(40));

@@ -86,13 +86,19 @@ async fn ask(store: &Store, rng: &SimRng) {
             }
             1 => {
                 let n = rng.below(RECORDS) as i64;
-                let found =
-                    store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + n), None).await.expect("an answer");
+                let found = store
+                    .log(id(0))
+                    .list_local_offset(OffsetQuery::Timestamp(NOW + n), None, Offset(0))
+                    .await
+                    .expect("an answer");
                 assert_eq!(found.map(|f| f.offset.0), Some(n), "the record of that time");
             }
             _ => {
-                let found =
-                    store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("an answer");
+                let found = store
+                    .log(id(0))
+                    .list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0))
+                    .await
+                    .expect("an answer");
                 assert_eq!(found.map(|f| f.offset.0), Some(RECORDS as i64 - 1), "the latest record");
             }
         }
@@ -129,8 +135,11 @@ fn damage_indexes(seed: u64) -> usize {
         let all: Vec<_> = (0..RECORDS).map(|n| (n as i64, n)).collect();
         assert_eq!(read_all(&store, id(0), 0, 5000).await, all, "{what}");
         for n in 0..RECORDS as i64 {
-            let found =
-                store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + n), None).await.expect("an answer");
+            let found = store
+                .log(id(0))
+                .list_local_offset(OffsetQuery::Timestamp(NOW + n), None, Offset(0))
+                .await
+                .expect("an answer");
             assert_eq!(found.map(|f| f.offset.0), Some(n), "{what}: the record of that time");
             let read = store.log(id(0)).read_local(request(n, 1)).await.expect("readable");
             assert!(decode(&read).iter().any(|r| r.0 == n), "{what}: the batch with {n}");
@@ -235,7 +244,8 @@ fn an_index_that_cannot_be_read_is_made_anew() {
         let read = store.log(id(0)).read_local(request(10, 1)).await.expect("readable");
         assert!(decode(&read).iter().any(|r| r.0 == 10));
         let began = node.runtime().now();
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("an answer");
+        let found =
+            store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0)).await.expect("an answer");
         assert_eq!(found.map(|f| f.offset.0), Some(RECORDS as i64 - 1));
         assert!(node.runtime().now().since(began) < Duration::from_secs(9), "it was made at the first attempt");
     });
@@ -258,7 +268,8 @@ fn an_index_of_records_at_time_zero_is_whole() {
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         let index = store.indexes.sealed_index(&partition, 0, FileKind::TimeIndex).await.expect("readable");
         assert_eq!(index.len(), 12, "its only entry");
-        let found = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("an answer");
+        let found =
+            store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0)).await.expect("an answer");
         assert_eq!(found.map(|f| (f.offset, f.timestamp)), Some((Offset(0), 0)));
     });
     assert!(fatals.borrow().is_empty());

@@ -431,7 +431,7 @@ fn a_sealed_segment_without_its_last_batches_is_not_served_as_a_gap() {
             let index_path = first_segment().replace(".log", ".index");
             let index = node.file_contents(&index_path);
             // The time index does not match the segment either, so this has the indexes rebuilt.
-            let _ = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 4), None).await;
+            let _ = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 4), None, Offset(0)).await;
             for _ in 0..2 {
                 for offset in 0..12 {
                     let is_lost = (batches_left as i64..5).contains(&offset);

@@ -9,7 +9,8 @@ pytestmark = pytest.mark.computing
 
 @pytest.mark.long(minutes=8)
 def test_documents_of_the_code(programs):
-    programs.run("cargo", "doc", "-q", "--no-deps", env={"RUSTDOCFLAGS": "-D warnings"})
+    flags = {"RUSTDOCFLAGS": "-D warnings -A rustdoc::private_intra_doc_links"}
+    programs.run("cargo", "doc", "-q", "--no-deps", "--document-private-items", env=flags)
     programs.run("cargo", "test", "-q", "--profile", "long", "--doc")
 
 

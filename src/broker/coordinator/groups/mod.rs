@@ -6,7 +6,7 @@
 //! | `topics`, `settings` | topics and configuration as the state machine sees them |
 //! | `rebalance_log` | a line in the log for each rebalance |
 
-pub mod offsets_topic;
+pub(crate) mod offsets_topic;
 mod rebalance_log;
 mod settings;
 mod topics;

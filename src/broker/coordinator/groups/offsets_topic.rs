@@ -1,10 +1,10 @@
 //! `__consumer_offsets`, the topic that holds groups and their offsets.
 
 use crate::coordinator::internal_topic::InternalTopic;
-pub use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
+pub(crate) use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
 /// The topic and its settings.
-pub const OFFSETS: InternalTopic = InternalTopic {
+pub(crate) const OFFSETS: InternalTopic = InternalTopic {
     name: OFFSETS_TOPIC,
     partitions_key: "offsets.topic.num.partitions",
     replication_key: "offsets.topic.replication.factor",

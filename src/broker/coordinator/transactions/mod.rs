@@ -19,7 +19,7 @@
 mod kind;
 mod marker_writer;
 mod other_brokers;
-pub mod state_topic;
+pub(crate) mod state_topic;
 pub(crate) mod trashed_topics;
 mod verify;
 

@@ -1,10 +1,10 @@
 //! `__transaction_state`, the topic that holds transactional ids.
 
 use crate::coordinator::internal_topic::InternalTopic;
-pub use coreline_formats::protocol::topic_name::STATE_TOPIC;
+pub(crate) use coreline_formats::protocol::topic_name::STATE_TOPIC;
 
 /// The topic and its settings.
-pub const STATE: InternalTopic = InternalTopic {
+pub(crate) const STATE: InternalTopic = InternalTopic {
     name: STATE_TOPIC,
     partitions_key: "transaction.state.log.num.partitions",
     replication_key: "transaction.state.log.replication.factor",

@@ -12,7 +12,7 @@ pub use partitions::{
     AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply, PartitionRequest,
     ShardRead,
 };
-pub use telemetry::{TelemetryCall, TelemetryReply};
+pub(crate) use telemetry::{TelemetryCall, TelemetryReply};
 
 use crate::fatal::ExitReason;
 use crate::metrics::{CoreLoad, CoreTraffic, Disconnect, ShardReport};

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// A request to the collector.
 #[derive(Debug)]
-pub enum TelemetryCall {
+pub(crate) enum TelemetryCall {
     /// GetTelemetrySubscriptions for this instance, or for a new one if the id is nil.
     Subscribe(Uuid, Sender),
     /// PushTelemetry.
@@ -30,7 +30,7 @@ impl ShardCall for TelemetryCall {
 
 /// The response to a [`TelemetryCall`].
 #[derive(Debug)]
-pub enum TelemetryReply {
+pub(crate) enum TelemetryReply {
     /// To `Subscribe`.
     Subscribed(GetTelemetrySubscriptionsResponse),
     /// To `Describe`.
@@ -41,7 +41,7 @@ pub enum TelemetryReply {
 
 impl TelemetryReply {
     /// Returns the error code of the response.
-    pub const fn code(&self) -> i16 {
+    pub(crate) const fn code(&self) -> i16 {
         if let Self::Code(code) = self { code.code() } else { 0 }
     }
 }

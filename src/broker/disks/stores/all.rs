@@ -19,13 +19,13 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::forget_low_watermark`]. A store that the partition has left may have it, too.
-    pub fn forget_low_watermark(&self, id: PartitionId) {
+    pub(crate) fn forget_low_watermark(&self, id: PartitionId) {
         self.all().for_each(|(store, _)| store.forget_low_watermark(id));
     }
 
     /// See [`LogStore::low_watermarks`].
     #[cfg(test)]
-    pub fn low_watermarks(&self) -> usize {
+    pub(crate) fn low_watermarks(&self) -> usize {
         self.all().map(|(store, _)| store.low_watermarks()).sum()
     }
 
@@ -35,7 +35,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::damage_found`]. It also ends when the shard may have another store.
-    pub fn damage_found(&self) -> LocalBoxFuture<'_, ()> {
+    pub(crate) fn damage_found(&self) -> LocalBoxFuture<'_, ()> {
         let found = self.all().map(|(store, _)| store.damage_found());
         select_all(found.chain(self.several().map(|shard| shard.changed.notified()))).map(drop).boxed_local()
     }
@@ -44,7 +44,7 @@ impl<R: Runtime> Stores<R> {
     ///
     /// # Errors
     /// As there.
-    pub async fn set_damaged_aside(
+    pub(crate) async fn set_damaged_aside(
         &self,
         id: PartitionId,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
@@ -54,7 +54,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::look_into_failed_read`].
-    pub async fn look_into_failed_read(
+    pub(crate) async fn look_into_failed_read(
         &self,
         can_spare: impl Fn(PartitionId) -> bool,
         is_in_sync: impl Fn(&str, i32) -> bool,
@@ -68,7 +68,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::find_stuck_follower`].
-    pub async fn find_stuck_follower(&self, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
+    pub(crate) async fn find_stuck_follower(&self, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
         for (store, alarm) in self.all() {
             if let Some(Some(id)) = patiently(alarm, Patience::UntilOffline, store.find_stuck_follower(&can_lead)).await
             {
@@ -121,27 +121,27 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::partition_count`].
-    pub fn partition_count(&self) -> usize {
+    pub(crate) fn partition_count(&self) -> usize {
         self.all().map(|(store, _)| store.partition_count()).sum()
     }
 
     /// See [`LogStore::take_activity`].
-    pub fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
+    pub(crate) fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
         self.all().flat_map(|(store, _)| store.take_activity()).collect()
     }
 
     /// See [`LogStore::stats`].
-    pub fn stats(&self) -> StoreStats {
+    pub(crate) fn stats(&self) -> StoreStats {
         self.all().map(|(store, _)| store.stats()).fold(StoreStats::default(), StoreStats::plus)
     }
 
     /// Returns the times of the writes by which the whole node is judged; `None` if each disk is judged by itself.
-    pub fn write_times(&self) -> Option<&WriteTimes> {
+    pub(crate) fn write_times(&self) -> Option<&WriteTimes> {
         if let Layout::One(store) = &self.0 { Some(store.write_times()) } else { None }
     }
 
     /// Returns true if some disk of the shard [is full](LogStore::disk_is_full).
-    pub fn disk_is_full(&self) -> bool {
+    pub(crate) fn disk_is_full(&self) -> bool {
         self.all().any(|(store, _)| store.disk_is_full())
     }
 
@@ -166,7 +166,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns the model of the node's disk; of several, that of the one whose writes take longest.
-    pub fn disk_model(&self) -> DeviceModel {
+    pub(crate) fn disk_model(&self) -> DeviceModel {
         match &self.0 {
             Layout::One(store) => store.disk().model(),
             Layout::Several(shard) => {
@@ -188,7 +188,7 @@ impl<R: Runtime> Stores<R> {
     ///
     /// # Errors
     /// As there.
-    pub async fn shutdown_within(&self, time: Duration) -> Result<(), StoreError> {
+    pub(crate) async fn shutdown_within(&self, time: Duration) -> Result<(), StoreError> {
         self.several().into_iter().for_each(|shard| shard.is_closed.set(true));
         let close = async |(store, alarm): (&Rc<LogStore<R>>, _)| {
             patiently(alarm, Patience::UntilOffline, store.shutdown_within(time)).await.unwrap_or(Ok(()))

@@ -19,7 +19,7 @@ async fn in_turn<T>(writes: Vec<impl Future<Output = T>>) -> Vec<T> {
 
 impl<R: Runtime> Stores<R> {
     /// See [`LogStore::append_each`].
-    pub fn append_each<I: ExactSizeIterator<Item = (PartitionId, BytesMut, TxnAppend)>>(
+    pub(crate) fn append_each<I: ExactSizeIterator<Item = (PartitionId, BytesMut, TxnAppend)>>(
         &self,
         appends: I,
         origin: AppendOrigin,
@@ -33,14 +33,14 @@ impl<R: Runtime> Stores<R> {
 
     /// See [`LogStore::prefetch`].
     #[inline]
-    pub fn prefetch(&self, done: usize, next: impl ExactSizeIterator<Item = PartitionId>) {
+    pub(crate) fn prefetch(&self, done: usize, next: impl ExactSizeIterator<Item = PartitionId>) {
         if let Layout::One(store) = &self.0 {
             store.prefetch(done, next);
         }
     }
 
     /// See [`LogStore::write_txn_markers`].
-    pub fn write_txn_markers(
+    pub(crate) fn write_txn_markers(
         &self,
         markers: Vec<TxnMarker>,
         now_ms: i64,
@@ -75,7 +75,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::can_join`].
-    pub fn can_join(&self, ids: &[PartitionId], bytes: usize) -> bool {
+    pub(crate) fn can_join(&self, ids: &[PartitionId], bytes: usize) -> bool {
         self.common(ids.iter().copied()).is_some_and(|store| store.can_join(ids, bytes))
     }
 
@@ -85,13 +85,13 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::append_markers`].
-    pub fn append_markers(&self, markers: Vec<TxnMarker>, now_ms: i64) -> bool {
+    pub(crate) fn append_markers(&self, markers: Vec<TxnMarker>, now_ms: i64) -> bool {
         let store = self.common(markers.iter().map(|marker| marker.partition));
         store.is_some_and(|store| store.append_markers(markers, now_ms))
     }
 
     /// Returns true if new batches would wait for a group commit on this disk.
-    pub fn is_committing(&self, disk: u16) -> bool {
+    pub(crate) fn is_committing(&self, disk: u16) -> bool {
         match &self.0 {
             Layout::One(store) => store.is_committing(),
             Layout::Several(shard) => shard.live(disk).is_some_and(|store| store.is_committing()),

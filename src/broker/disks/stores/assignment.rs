@@ -53,18 +53,18 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::reconfigure`].
-    pub fn reconfigure(&self, id: PartitionId, config: Arc<LogConfig>) {
+    pub(crate) fn reconfigure(&self, id: PartitionId, config: Arc<LogConfig>) {
         config.tiering.inspect(|_| self.1.begins());
         self.change(id, |store| store.reconfigure(id, Arc::clone(&config)), |spec| spec.config = Arc::clone(&config));
     }
 
     /// See [`LogStore::set_all_in_sync`].
-    pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
+    pub(crate) fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
         self.change(id, |store| store.set_all_in_sync(id, all_in_sync), |spec| spec.all_in_sync = all_in_sync);
     }
 
     /// See [`LogStore::returns_from_trash`].
-    pub fn returns_from_trash(&self, id: PartitionId, epoch: LeaderEpoch) {
+    pub(crate) fn returns_from_trash(&self, id: PartitionId, epoch: LeaderEpoch) {
         self.change(id, |store| store.returns_from_trash(id, epoch), |_| {});
     }
 
@@ -78,14 +78,14 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::continues_first_copy`]. Call this after [`Self::assign`], which finds the replica's store.
-    pub fn continues_first_copy(&self, id: PartitionId) {
+    pub(crate) fn continues_first_copy(&self, id: PartitionId) {
         if let Some((store, _)) = self.of(id) {
             store.continues_first_copy(id);
         }
     }
 
     /// See [`LogStore::keep_directory`]. During a move between disks, two stores have the partition.
-    pub fn keep_directory(&self, id: PartitionId) {
+    pub(crate) fn keep_directory(&self, id: PartitionId) {
         self.all().for_each(|(store, _)| store.keep_directory(id));
     }
 
@@ -101,7 +101,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::topics_deleted`].
-    pub fn topics_deleted(&self, topics: &[TopicId]) {
+    pub(crate) fn topics_deleted(&self, topics: &[TopicId]) {
         self.all().for_each(|(store, _)| store.topics_deleted(topics.iter().copied()));
         if let Some(shard) = self.several().filter(|shard| !topics.is_empty() && shard.disks.has_moves()) {
             let topics: std::collections::BTreeSet<_> = topics.iter().collect();
@@ -136,7 +136,7 @@ impl<R: Runtime> Stores<R> {
     ///
     /// # Errors
     /// As [`LogStore::disown`]. One of several disks goes offline instead.
-    pub async fn complete_assignments(&self, is_here: impl Fn(&PartitionId) -> bool) -> Result<(), StoreError> {
+    pub(crate) async fn complete_assignments(&self, is_here: impl Fn(&PartitionId) -> bool) -> Result<(), StoreError> {
         let shard = match &self.0 {
             Layout::One(store) => return store.disown(store.assignments_complete().into_iter().filter(is_here)).await,
             Layout::Several(shard) => shard,
@@ -154,19 +154,19 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::unassigned_with_records`].
-    pub fn unassigned_with_records(&self) -> Vec<PartitionId> {
+    pub(crate) fn unassigned_with_records(&self) -> Vec<PartitionId> {
         self.all().flat_map(|(store, _)| store.unassigned_with_records()).collect()
     }
 
     /// See [`LogStore::remove_kept_aside`].
-    pub async fn remove_kept_aside(&self, is_known: impl Fn(PartitionId) -> bool) {
+    pub(crate) async fn remove_kept_aside(&self, is_known: impl Fn(PartitionId) -> bool) {
         for (store, alarm) in self.all() {
             patiently(alarm, Patience::UntilOffline, store.remove_kept_aside(&is_known)).await;
         }
     }
 
     /// See [`LogStore::configure_cleaner`].
-    pub fn configure_cleaner(&self, options: CleanerOptions) {
+    pub(crate) fn configure_cleaner(&self, options: CleanerOptions) {
         self.all().for_each(|(store, _)| store.configure_cleaner(options.clone()));
         if let Some(shard) = self.several() {
             shard.cleaner.replace(Some(options.clone()));
@@ -174,7 +174,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Takes over the settings about log directories.
-    pub fn configure_disks(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>) {
+    pub(crate) fn configure_disks(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>) {
         let Some(shard) = self.several() else { return };
         shard.disks.move_rate.set_rate(shard.rt.now().since_start(), config.move_rate(dynamic));
         for (_, dir) in shard.disks.configured() {
@@ -183,7 +183,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::withdraw`]. Also returns `None` at the end of a move between disks.
-    pub fn withdraw(&self, id: PartitionId) -> Option<Withdrawn> {
+    pub(crate) fn withdraw(&self, id: PartitionId) -> Option<Withdrawn> {
         let is_switching = self.several().and_then(|shard| shard.switch.get()).is_some_and(|switch| switch.id == id);
         self.of(id).filter(|_| !is_switching)?.0.withdraw(id)
     }
@@ -194,12 +194,12 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::put_back`].
-    pub fn put_back(&self, withdrawn: Withdrawn) {
+    pub(crate) fn put_back(&self, withdrawn: Withdrawn) {
         self.holder_of(&withdrawn).into_iter().zip([withdrawn]).for_each(|((store, _), it)| store.put_back(it));
     }
 
     /// See [`LogStore::is_handed_over`].
-    pub async fn is_handed_over(&self, id: PartitionId) -> bool {
+    pub(crate) async fn is_handed_over(&self, id: PartitionId) -> bool {
         let is_switching = self.several().and_then(|shard| shard.switch.get()).is_some_and(|switch| switch.id == id);
         let Some((store, alarm)) = self.of(id).filter(|_| !is_switching) else { return false };
         patiently(alarm, Patience::UntilOffline, store.is_handed_over(id)).await == Some(true)
@@ -230,7 +230,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::move_is_over`].
-    pub fn move_is_over(&self, id: PartitionId) {
+    pub(crate) fn move_is_over(&self, id: PartitionId) {
         let Some(shard) = self.several() else { return self.all().for_each(|(store, _)| store.move_is_over(id)) };
         let is_switching = shard.switch.get().is_some_and(|switch| switch.id == id);
         if let Some(store) = shard.route(id).filter(|_| !is_switching).and_then(|disk| shard.slot(disk).store.get()) {

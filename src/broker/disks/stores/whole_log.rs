@@ -157,7 +157,7 @@ impl<R: Runtime> WholeLog<'_, R> {
 
     /// See [`PartitionLog::local_end_offsets`]. The log start offset of a tiered log is 0 while it is not known.
     #[inline]
-    pub fn end_offsets(self) -> Option<EndOffsets> {
+    pub(crate) fn end_offsets(self) -> Option<EndOffsets> {
         let (store, _) = self.local.store()?;
         Some(self.tiering.whole(store, self.id, store.log(self.id).local_end_offsets()?))
     }
@@ -166,7 +166,7 @@ impl<R: Runtime> WholeLog<'_, R> {
     ///
     /// # Errors
     /// As [`PartitionLog::load_local_offsets`]; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
-    pub async fn load_end_offsets(self) -> Result<EndOffsets, ReadError> {
+    pub(crate) async fn load_end_offsets(self) -> Result<EndOffsets, ReadError> {
         let ends = self.ask_local(|| self.local.load_local_offsets()).await.0?;
         Ok(self.tiering.whole(self.local.store().ok_or_else(|| self.local.refusal())?.0, self.id, ends))
     }
@@ -355,7 +355,7 @@ impl<R: Runtime> WholeLog<'_, R> {
         let mut from = Offset(0);
         loop {
             let (local, spec) =
-                self.ask_local(|| self.local.list_local_offset_from(query, current_leader_epoch, from)).await;
+                self.ask_local(|| self.local.list_local_offset(query, current_leader_epoch, from)).await;
             let local = local?;
             let Some(spec) = spec.filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal))
             else {
@@ -416,7 +416,7 @@ impl<R: Runtime> WholeLog<'_, R> {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub async fn offset_for_leader_epoch(
+    pub(crate) async fn offset_for_leader_epoch(
         self,
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -482,7 +482,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// See [`LogStore::on_high_watermark`]. The hook gets offsets as from [`WholeLog::end_offsets`].
-    pub fn on_high_watermark(&self, hook: HighWatermarkHook) {
+    pub(crate) fn on_high_watermark(&self, hook: HighWatermarkHook) {
         let tiering = Rc::clone(&self.1);
         self.set_up(move |store| {
             let (tiering, hook, own) = (Rc::clone(&tiering), Rc::clone(&hook), Rc::downgrade(store));

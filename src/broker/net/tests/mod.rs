@@ -25,9 +25,11 @@ use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, TaskGroup, Tasks};
 use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_shards::ShardId;
+use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +102,7 @@ impl Service for Echo {
         if let Some(client) = client {
             let (sender, receiver) = oneshot();
             self.pending.borrow_mut().push_back(sender);
-            let is_abandoned = client.unless_gone(receiver).await.is_none();
+            let is_abandoned = matches!(select(pin!(client.gone()), receiver).await, Either::Left(_));
             self.abandoned.set(self.abandoned.get() + usize::from(is_abandoned));
         }
         let body = if self.short_responses.get() { body.slice(..body.len().min(10)) } else { body };

@@ -16,7 +16,11 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// What is wrong, and what to do.
-pub fn check_stores(config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Result<(), String> {
+pub(crate) fn check_stores(
+    config: &BrokerConfig,
+    listener: &str,
+    own: &BTreeMap<String, String>,
+) -> Result<(), String> {
     let uses = uses_of(config, listener);
     let stores = config.dynamic_stores(listener, own)?;
     if uses.is_empty() && stores.is_some() {
@@ -61,7 +65,7 @@ fn load(uses: &[StoreUse<'_>], stores: Option<&Stores>) -> Result<(), String> {
 
 /// Whether the dynamic stores of one listener can be loaded. The listener itself finds that out only at a handshake.
 #[derive(Debug, Default)]
-pub struct StoreState {
+pub(crate) struct StoreState {
     /// The stores and their files, as they were loaded.
     loaded: (Option<Stores>, Vec<Versions>),
     /// Why that has failed.
@@ -71,7 +75,7 @@ pub struct StoreState {
 impl StoreState {
     /// Loads the stores again if they or their files have changed. Call it on a helper thread.
     #[must_use]
-    pub fn renewed(self, config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn renewed(self, config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Self {
         let uses = uses_of(config, listener);
         let stores = match config.dynamic_stores(listener, own) {
             Ok(stores) => stores,

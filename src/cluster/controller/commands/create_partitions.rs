@@ -134,6 +134,6 @@ pub(super) fn place_partitions(
         PartitionImage { leader, leader_epoch, replicas: replicas.into(), isr, ..PartitionImage::default() }
     };
     let mut partitions: Vec<PartitionImage> = replicas.into_iter().map(new).collect();
-    placer.place_within(topic_cores::limit(settings), topic, existing, &mut partitions);
+    placer.place(topic_cores::limit(settings), topic, existing, &mut partitions);
     partitions
 }

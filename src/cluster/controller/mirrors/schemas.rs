@@ -21,7 +21,7 @@ pub fn own_log(image: &ClusterImage) -> Option<LocalLog> {
 
 /// Returns the mirror that copies `_schemas`, or that keeps the name free because its source may get that topic. Otherwise, both
 /// clusters would assign the same ids.
-pub fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
+pub(crate) fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
     match image.topic(TOPIC) {
         Some(topic) => image.mirrors.read_only(topic.id).map(|mirrored| &mirrored.link),
         None => {
@@ -32,7 +32,7 @@ pub fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
 }
 
 /// Returns the change that keeps the origin of `_schemas` beyond the deletion of its link, if that topic stays a copy.
-pub fn origin_to_keep(image: &ClusterImage, link: &str, source_cluster_id: &str) -> Option<MirrorChange> {
+pub(crate) fn origin_to_keep(image: &ClusterImage, link: &str, source_cluster_id: &str) -> Option<MirrorChange> {
     let id = image.topic(TOPIC)?.id;
     let copy = image.mirrors.topic(id).filter(|topic| topic.link == link && topic.stays_a_copy)?;
     Some(MirrorChange::Topic(id, Box::new(MirroredTopic { link: moved_from(source_cluster_id), ..(**copy).clone() })))

@@ -5,16 +5,16 @@ use coreline_formats::ids::TopicId;
 /// A set of partitions, grouped by topic. Topics are ordered by id, partitions ascend, and every topic has at least one
 /// partition. Sorted lists take less memory than trees: the coordinator keeps several of these sets for each member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Assignment {
+pub(crate) struct Assignment {
     topics: Vec<(TopicId, Vec<i32>)>,
 }
 
 impl Assignment {
     /// The empty set.
-    pub const EMPTY: Self = Self { topics: Vec::new() };
+    pub(crate) const EMPTY: Self = Self { topics: Vec::new() };
 
     /// Creates a set from topics and partitions in any order, with or without duplicates.
-    pub fn from_parts(parts: impl IntoIterator<Item = (TopicId, Vec<i32>)>) -> Self {
+    pub(crate) fn from_parts(parts: impl IntoIterator<Item = (TopicId, Vec<i32>)>) -> Self {
         let mut topics: Vec<(TopicId, Vec<i32>)> = parts.into_iter().collect();
         topics.sort_by_key(|(topic, _)| *topic);
         topics.dedup_by(|(later, more), (earlier, partitions)| {
@@ -35,7 +35,7 @@ impl Assignment {
     }
 
     /// Creates a set from single partitions in any order, with or without duplicates.
-    pub fn from_pairs(pairs: impl IntoIterator<Item = (TopicId, i32)>) -> Self {
+    pub(crate) fn from_pairs(pairs: impl IntoIterator<Item = (TopicId, i32)>) -> Self {
         let mut pairs: Vec<(TopicId, i32)> = pairs.into_iter().collect();
         pairs.sort_unstable();
         pairs.dedup();
@@ -58,48 +58,48 @@ impl Assignment {
     }
 
     /// True if the set has no partitions.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
 
     /// Number of partitions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.topics.iter().map(|(_, partitions)| partitions.len()).sum()
     }
 
     /// The topics and their partitions, ascending.
-    pub fn topics(&self) -> impl Iterator<Item = (TopicId, &[i32])> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = (TopicId, &[i32])> {
         self.topics.iter().map(|(topic, partitions)| (*topic, partitions.as_slice()))
     }
 
     /// The single partitions, ascending.
-    pub fn pairs(&self) -> impl Iterator<Item = (TopicId, i32)> + '_ {
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (TopicId, i32)> + '_ {
         self.topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(|p| (*topic, *p)))
     }
 
     /// The partitions of a topic.
-    pub fn of(&self, topic: TopicId) -> &[i32] {
+    pub(crate) fn of(&self, topic: TopicId) -> &[i32] {
         self.topics.binary_search_by_key(&topic, |(t, _)| *t).map_or(&[], |at| &self.topics[at].1)
     }
 
     /// True if the set contains the partition.
-    pub fn contains(&self, topic: TopicId, partition: i32) -> bool {
+    pub(crate) fn contains(&self, topic: TopicId, partition: i32) -> bool {
         self.of(topic).binary_search(&partition).is_ok()
     }
 
     /// True if `other` contains all partitions of this set.
-    pub fn is_subset(&self, other: &Self) -> bool {
+    pub(crate) fn is_subset(&self, other: &Self) -> bool {
         self.pairs().all(|(topic, partition)| other.contains(topic, partition))
     }
 
     /// True if both sets have a partition in common.
-    pub fn intersects(&self, other: &Self) -> bool {
+    pub(crate) fn intersects(&self, other: &Self) -> bool {
         self.pairs().any(|(topic, partition)| other.contains(topic, partition))
     }
 
     /// The partitions for which `keep` returns true.
     #[must_use]
-    pub fn filter(&self, mut keep: impl FnMut(TopicId, i32) -> bool) -> Self {
+    pub(crate) fn filter(&self, mut keep: impl FnMut(TopicId, i32) -> bool) -> Self {
         let mut topics = Vec::with_capacity(self.topics.len());
         for (topic, partitions) in &self.topics {
             let kept: Vec<i32> = partitions.iter().copied().filter(|p| keep(*topic, *p)).collect();
@@ -112,7 +112,7 @@ impl Assignment {
 
     /// The partitions of both sets.
     #[must_use]
-    pub fn union(&self, other: &Self) -> Self {
+    pub(crate) fn union(&self, other: &Self) -> Self {
         match (self.is_empty(), other.is_empty()) {
             (_, true) => self.clone(),
             (true, _) => other.clone(),

@@ -8,7 +8,7 @@ mod range;
 mod tests;
 mod uniform;
 
-pub use assignment::Assignment;
+pub(crate) use assignment::Assignment;
 
 use super::Topic;
 use coreline_formats::ids::TopicId;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Strategy for assigning partitions to members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Assignor {
+pub(crate) enum Assignor {
     /// Balances over all topics together, and moves as few partitions as possible.
     Uniform,
     /// Assigns consecutive partitions of each topic. A member gets the same partitions of all topics: for joins over
@@ -27,10 +27,10 @@ pub enum Assignor {
 impl Assignor {
     /// All assignors, in the order of Kafka's default for `group.consumer.assignors`. The first is the default of a
     /// group.
-    pub const ALL: &'static [Self] = &[Self::Uniform, Self::Range];
+    pub(crate) const ALL: &'static [Self] = &[Self::Uniform, Self::Range];
 
     /// The name in requests and in `group.consumer.assignors`.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Range => "range",
@@ -38,7 +38,7 @@ impl Assignor {
     }
 
     /// The assignor of this name.
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|a| a.name() == name)
     }
 
@@ -50,7 +50,7 @@ impl Assignor {
     ///
     /// The work grows as n log n in the number of partitions plus the size of the subscriptions. Members that share one
     /// list of topics count it once.
-    pub fn assign(self, members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
+    pub(crate) fn assign(self, members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
         match self {
             Self::Uniform => uniform::assign(members, topics),
             Self::Range => range::assign(members, topics),
@@ -60,7 +60,7 @@ impl Assignor {
 
 /// A member, as an assignor needs it.
 #[derive(Clone, Copy, Debug)]
-pub struct Member<'a> {
+pub(crate) struct Member<'a> {
     /// Member id, unique.
     pub id: &'a str,
     /// `group.instance.id` of a static member, unique.

@@ -15,8 +15,8 @@ mod sessions;
 mod subscribed_topics;
 mod sync;
 
-pub use member::Member;
-pub use rebalance::join_error;
+pub(crate) use member::Member;
+pub(crate) use rebalance::join_error;
 
 use super::coordinator::Context;
 use super::records::{GroupMetadataValue, Key, MemberMetadata};
@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Protocol type of groups of consumers.
-pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// State of a group. Kafka has a fifth one, `Dead`, for groups that do not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl ClassicGroup {
     }
 
     /// The group of a record.
-    pub fn from_record(id: Arc<str>, value: GroupMetadataValue) -> Self {
+    pub(crate) fn from_record(id: Arc<str>, value: GroupMetadataValue) -> Self {
         let mut group = Self::new(id, 0);
         group.state = if value.members.is_empty() { State::Empty } else { State::Stable };
         group.state_since_ms = (value.current_state_timestamp_ms != -1).then_some(value.current_state_timestamp_ms);
@@ -143,7 +143,7 @@ impl ClassicGroup {
     }
 
     /// The record of the group's current state.
-    pub fn to_record(&self) -> GroupMetadataValue {
+    pub(crate) fn to_record(&self) -> GroupMetadataValue {
         GroupMetadataValue {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             generation: self.generation,
@@ -348,7 +348,7 @@ impl ClassicGroup {
 
     /// Checks whether a commit is allowed. A negative generation comes from a consumer without group management or from
     /// an admin client. These may commit only while the group has no members.
-    pub fn validate_offset_commit(
+    pub(crate) fn validate_offset_commit(
         &self,
         member: &str,
         instance: Option<&str>,

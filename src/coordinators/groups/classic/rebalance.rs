@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// An error response to JoinGroup.
-pub fn join_error(code: ErrorCode, member: StrBytes) -> codec::JoinGroupResponse {
+pub(crate) fn join_error(code: ErrorCode, member: StrBytes) -> codec::JoinGroupResponse {
     codec::JoinGroupResponse::default()
         .with_error_code(code as i16)
         .with_generation_id(-1)
@@ -28,7 +28,7 @@ pub(super) fn sync_error(code: ErrorCode) -> codec::SyncGroupResponse {
 
 impl ClassicGroup {
     /// Handles an expired timer of the group.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
         let now = cx.now.monotonic_ms;
         match &timer.kind {
             TimerKind::Session(id) => self.on_session_timer(cx, timer, number, &id.clone()),

@@ -29,7 +29,7 @@ impl ClassicGroup {
     }
 
     /// Restarts the session of a member that commits offsets.
-    pub fn restart_session_on_commit(&mut self, cx: &mut Context<'_>, member: &str) {
+    pub(crate) fn restart_session_on_commit(&mut self, cx: &mut Context<'_>, member: &str) {
         if matches!(self.state, State::Stable | State::PreparingRebalance) {
             self.restart_session(cx, member);
         }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 impl ClassicGroup {
     /// Checks whether offsets may be deleted. In a group of consumers, offsets of topics without subscribed members may
     /// be; in other groups, none while there are members.
-    pub fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
+    pub(crate) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         if self.is_empty() || self.has_consumers() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
     /// True if a member may be subscribed to the topic.
-    pub fn is_subscribed(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         self.subscribed.as_ref().map_or(self.has_consumers(), |topics| topics.contains(topic))
     }
 
@@ -25,7 +25,7 @@ impl ClassicGroup {
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds. `None` if no offset may expire
     /// now.
-    pub fn retention_start(&self) -> Option<i64> {
+    pub(crate) fn retention_start(&self) -> Option<i64> {
         if self.protocol_type.is_none() {
             return Some(0);
         }

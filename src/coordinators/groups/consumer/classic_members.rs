@@ -25,7 +25,7 @@ const MEMBER_ID_REQUIRED: i16 = 4;
 
 impl ConsumerGroup {
     /// Handles JoinGroup.
-    pub fn classic_join(
+    pub(crate) fn classic_join(
         &mut self,
         cx: &mut Context<'_>,
         client: &Client,
@@ -102,7 +102,7 @@ impl ConsumerGroup {
     }
 
     /// Handles Heartbeat. This also checks the topics, because the group may have no other members.
-    pub fn classic_heartbeat(&mut self, cx: &mut Context<'_>, request: &codec::HeartbeatRequest) -> ErrorCode {
+    pub(crate) fn classic_heartbeat(&mut self, cx: &mut Context<'_>, request: &codec::HeartbeatRequest) -> ErrorCode {
         let id: Arc<str> = Arc::from(request.member_id.as_str());
         let checked = self.classic_member(&id, request.group_instance_id.as_deref(), request.generation_id);
         if let Err(code) = checked {
@@ -122,7 +122,7 @@ impl ConsumerGroup {
     }
 
     /// Handles SyncGroup.
-    pub fn classic_sync(
+    pub(crate) fn classic_sync(
         &mut self,
         cx: &mut Context<'_>,
         request: &codec::SyncGroupRequest,
@@ -166,7 +166,7 @@ impl ConsumerGroup {
     }
 
     /// Handles LeaveGroup. The request may name members of both protocols, for example from an admin client.
-    pub fn classic_leave(
+    pub(crate) fn classic_leave(
         &mut self,
         cx: &mut Context<'_>,
         request: &codec::LeaveGroupRequest,

@@ -17,7 +17,7 @@ type Names = BTreeMap<TopicId, StrBytes>;
 
 impl ConsumerGroup {
     /// Kafka's name of the group's state. Kafka has another one, `Dead`, for groups that do not exist.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
         } else if self.epoch > self.assignment_epoch {

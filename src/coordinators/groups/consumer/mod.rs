@@ -49,6 +49,6 @@ mod tests_simulation;
 mod validate;
 
 pub(super) use member::{from_record, to_record};
-pub use state::ConsumerGroup;
+pub(crate) use state::ConsumerGroup;
 pub(super) use subscription::{group_hash, topic_hash};
-pub use validate::validate_heartbeat;
+pub(crate) use validate::validate_heartbeat;

@@ -16,7 +16,11 @@ use std::sync::Arc;
 impl ConsumerGroup {
     /// Upgrades a classic group with members. This writes the records and leaves `classic` unchanged. The members keep
     /// their partitions and their generation until they are asked to rejoin.
-    pub fn from_classic(cx: &mut Context<'_>, id: &Arc<str>, classic: &ClassicGroup) -> Result<Self, CommandError> {
+    pub(crate) fn from_classic(
+        cx: &mut Context<'_>,
+        id: &Arc<str>,
+        classic: &ClassicGroup,
+    ) -> Result<Self, CommandError> {
         let refused = |why: &str| {
             let message = format!("Cannot upgrade classic group {id} to consumer group because {why}.");
             CommandError::new(ErrorCode::GroupIdNotFound, message)
@@ -99,7 +103,7 @@ impl ConsumerGroup {
     }
 
     /// True if all remaining members use the classic protocol, and the settings allow the downgrade.
-    pub fn should_downgrade(&self, config: &GroupsConfig) -> bool {
+    pub(crate) fn should_downgrade(&self, config: &GroupsConfig) -> bool {
         let allowed =
             matches!(config.consumer_migration_policy, MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade);
         allowed

@@ -50,7 +50,7 @@ impl ConsumerGroup {
     }
 
     /// Handles an expired timer of the group.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
         if timer.kind == TimerKind::Resolution {
             return self.on_resolution_timer(cx, timer, number);
         }

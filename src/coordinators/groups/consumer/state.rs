@@ -79,7 +79,7 @@ impl ConsumerGroup {
     }
 
     /// Number of members.
-    pub fn members_len(&self) -> usize {
+    pub(crate) fn members_len(&self) -> usize {
         self.members.len()
     }
 
@@ -95,7 +95,7 @@ impl ConsumerGroup {
     }
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds.
-    pub fn retention_start(&self) -> i64 {
+    pub(crate) fn retention_start(&self) -> i64 {
         if self.is_empty() { self.epoch_since_ms } else { 0 }
     }
 

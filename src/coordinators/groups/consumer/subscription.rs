@@ -75,7 +75,7 @@ impl ConsumerGroup {
     }
 
     /// True if a member is subscribed to the topic.
-    pub fn is_subscribed(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         self.members.values().any(|m| m.info.topics.binary_search_by(|name| (**name).cmp(topic)).is_ok())
             || self.regexes.values().any(|topics| topics.binary_search_by(|name| (**name).cmp(topic)).is_ok())
     }

@@ -19,7 +19,7 @@ const TEXT_MAX: usize = i16::MAX as usize;
 const COMMIT_WITH_EPOCH: i16 = 9;
 
 /// Checks everything that does not depend on the group.
-pub fn validate_heartbeat(
+pub(crate) fn validate_heartbeat(
     config: &GroupsConfig,
     api_version: i16,
     request: &codec::ConsumerGroupHeartbeatRequest,
@@ -143,7 +143,7 @@ impl ConsumerGroup {
 
     /// Checks whether a member may commit offsets. A negative epoch comes from an admin client, which may commit only
     /// while the group has no members.
-    pub fn validate_offset_commit(&self, member: &str, epoch: i32, api_version: i16) -> Result<(), ErrorCode> {
+    pub(crate) fn validate_offset_commit(&self, member: &str, epoch: i32, api_version: i16) -> Result<(), ErrorCode> {
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
@@ -156,7 +156,7 @@ impl ConsumerGroup {
 
     /// Checks whether a member may fetch offsets. A request without member id and with epoch -1 comes from an admin
     /// client.
-    pub fn validate_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+    pub(crate) fn validate_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member.is_none() && epoch < 0 {
             return Ok(());
         }

@@ -201,7 +201,7 @@ impl ShareGroup {
     }
 
     /// Handles an expired timer of the group.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
         if let TimerKind::Session(id) = &timer.kind
             && let Some(member) = self.members.get_mut(id)
             && member.session.take_due(cx.timers, cx.now.monotonic_ms, timer, number)

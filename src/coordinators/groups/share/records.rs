@@ -87,7 +87,7 @@ fn end(mut buf: BytesMut) -> Bytes {
 
 /// The group's metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ShareGroupMetadataValue {
+pub(crate) struct ShareGroupMetadataValue {
     /// Epoch of the group.
     pub epoch: i32,
     /// Hash of the subscribed topics' metadata.
@@ -96,7 +96,7 @@ pub struct ShareGroupMetadataValue {
 
 impl ShareGroupMetadataValue {
     /// Decodes version 0.
-    pub fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
         decode(bytes, "ShareGroupMetadataValue", 0, |r, _| {
             let value = Self { epoch: r.i32("epoch")?, metadata_hash: r.i64("metadata hash")? };
             r.skip_tags(true)?;
@@ -105,7 +105,7 @@ impl ShareGroupMetadataValue {
     }
 
     /// Encodes version 0.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut buf = begin();
         buf.put_i32(self.epoch);
         buf.put_i64(self.metadata_hash);
@@ -116,7 +116,7 @@ impl ShareGroupMetadataValue {
 /// A member's metadata and subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "Kafka's own names")]
-pub struct ShareGroupMemberMetadataValue {
+pub(crate) struct ShareGroupMemberMetadataValue {
     pub rack_id: Option<Arc<str>>,
     pub client_id: Arc<str>,
     pub client_host: Arc<str>,
@@ -125,7 +125,7 @@ pub struct ShareGroupMemberMetadataValue {
 
 impl ShareGroupMemberMetadataValue {
     /// Decodes version 0.
-    pub fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
         decode(bytes, "ShareGroupMemberMetadataValue", 0, |r, _| {
             let value = Self {
                 rack_id: r.nullable_string(true, "rack id")?.map(Arc::from),
@@ -139,7 +139,7 @@ impl ShareGroupMemberMetadataValue {
     }
 
     /// Encodes version 0.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut buf = begin();
         put_nullable_string(&mut buf, true, self.rack_id.as_deref());
         put_string(&mut buf, true, &self.client_id);
@@ -152,7 +152,7 @@ impl ShareGroupMemberMetadataValue {
 /// Current assignment of a member. Its state is always 0, stable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "Kafka's own names")]
-pub struct ShareGroupCurrentMemberAssignmentValue {
+pub(crate) struct ShareGroupCurrentMemberAssignmentValue {
     pub member_epoch: i32,
     pub previous_member_epoch: i32,
     pub assigned_partitions: Vec<TopicPartitions>,
@@ -160,7 +160,7 @@ pub struct ShareGroupCurrentMemberAssignmentValue {
 
 impl ShareGroupCurrentMemberAssignmentValue {
     /// Decodes version 0.
-    pub fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
         decode(bytes, "ShareGroupCurrentMemberAssignmentValue", 0, |r, _| {
             let (member_epoch, previous_member_epoch) = (r.i32("member epoch")?, r.i32("previous member epoch")?);
             r.i8("state")?;
@@ -171,7 +171,7 @@ impl ShareGroupCurrentMemberAssignmentValue {
     }
 
     /// Encodes version 0.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut buf = begin();
         buf.put_i32(self.member_epoch);
         buf.put_i32(self.previous_member_epoch);
@@ -196,13 +196,13 @@ pub struct TopicPartitionsInfo {
 /// first are read as initialized, the second are skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "Kafka's own names")]
-pub struct ShareGroupStatePartitionMetadataValue {
+pub(crate) struct ShareGroupStatePartitionMetadataValue {
     pub initialized_topics: Vec<TopicPartitionsInfo>,
 }
 
 impl ShareGroupStatePartitionMetadataValue {
     /// Decodes version 0.
-    pub fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ReplayError> {
         decode(bytes, "ShareGroupStatePartitionMetadataValue", 0, |r, _| {
             let topic = |r: &mut Reader<'_>| {
                 let (id, name) = (TopicId(r.uuid("topic id")?), Arc::from(r.string(true, "topic name")?));
@@ -218,7 +218,7 @@ impl ShareGroupStatePartitionMetadataValue {
     }
 
     /// Encodes version 0.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut buf = begin();
         put_length(&mut buf, true, 0);
         put_length(&mut buf, true, self.initialized_topics.len());

@@ -67,7 +67,7 @@ impl ShareGroup {
     }
 
     /// Number of members.
-    pub fn members_len(&self) -> usize {
+    pub(crate) fn members_len(&self) -> usize {
         self.members.len()
     }
 
@@ -83,7 +83,7 @@ impl ShareGroup {
     }
 
     /// Kafka's name of the group's state.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 

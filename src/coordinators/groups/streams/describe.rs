@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 impl StreamsGroup {
     /// Kafka's name of the group's state.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         let topology_epoch = self.topology.as_ref().map(|topology| topology.value.epoch);
         if self.members.is_empty() {
             "Empty"

@@ -12,7 +12,7 @@ impl StreamsGroup {
     ///
     /// A commit may be on its way while a heartbeat raises the member's epoch, and a refusal would abort a transaction. So
     /// an earlier epoch is accepted if the member has had the tasks of all partitions since then.
-    pub fn validate_offset_commit<'a>(
+    pub(crate) fn validate_offset_commit<'a>(
         &self,
         member: &str,
         epoch: i32,
@@ -37,7 +37,7 @@ impl StreamsGroup {
 
     /// Checks whether a member may fetch offsets. A request without member id and with epoch -1 comes from an admin
     /// client.
-    pub fn validate_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+    pub(crate) fn validate_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member.is_none() && epoch < 0 {
             return Ok(());
         }

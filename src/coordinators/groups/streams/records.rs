@@ -133,7 +133,7 @@ impl Field for MetadataValue {
 /// Tasks of one subtopology. Active tasks have the member epochs in which they were assigned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "Kafka's own names")]
-pub struct AssignedTasks {
+pub(crate) struct AssignedTasks {
     pub subtopology_id: Arc<str>,
     pub partitions: Vec<i32>,
     pub assignment_epochs: Option<Vec<i32>>,

@@ -37,7 +37,7 @@ impl StreamsGroup {
     }
 
     /// Handles an expired timer of the group.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
+    pub(crate) fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
         let (deadline, id) = match &timer.kind {
             TimerKind::Session(id) => (self.members.get_mut(id).map(|member| &mut member.session), Some(id)),
             TimerKind::Rebalance(id) => (self.members.get_mut(id).map(|member| &mut member.rebalance), Some(id)),

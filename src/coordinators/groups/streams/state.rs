@@ -137,17 +137,17 @@ impl StreamsGroup {
     }
 
     /// Number of members.
-    pub fn members_len(&self) -> usize {
+    pub(crate) fn members_len(&self) -> usize {
         self.members.len()
     }
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds.
-    pub fn retention_start(&self) -> i64 {
+    pub(crate) fn retention_start(&self) -> i64 {
         if self.members.is_empty() { self.epoch_since_ms } else { 0 }
     }
 
     /// True if the group has members, and its topology reads the topic.
-    pub fn is_subscribed(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         !self.members.is_empty() && self.topology.as_ref().is_some_and(|topology| topology.readers.contains_key(topic))
     }
 

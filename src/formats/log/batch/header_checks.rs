@@ -53,7 +53,7 @@ pub fn validate(bytes: &[u8], max_bytes: usize) -> Result<RecordBatchHeader, Bat
 ///
 /// # Errors
 /// The first check that fails.
-pub fn validate_own(bytes: &[u8], max_bytes: usize) -> Result<RecordBatchHeader, BatchError> {
+pub(crate) fn validate_own(bytes: &[u8], max_bytes: usize) -> Result<RecordBatchHeader, BatchError> {
     let header = parse_header(bytes)?;
     check_crc(&header, bytes)?;
     if header.size_in_bytes() > max_bytes {

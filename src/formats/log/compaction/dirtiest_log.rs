@@ -68,7 +68,7 @@ pub struct Assessment {
 
 impl Assessment {
     /// The ratio of dirty bytes to all bytes, 0 to 1.
-    pub fn dirty_ratio(&self) -> f64 {
+    pub(crate) fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.dirty_bytes;
         if total == 0 { 0.0 } else { self.dirty_bytes as f64 / total as f64 }
     }

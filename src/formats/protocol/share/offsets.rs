@@ -14,7 +14,7 @@ use kafka_protocol::messages::describe_share_group_offsets_response::DescribeSha
 pub const WITH_LAG: i16 = 1;
 
 /// The tag of the backlog. Kafka counts its own tags from 0.
-pub const BACKLOG_TAG: i32 = 10_000;
+pub(crate) const BACKLOG_TAG: i32 = 10_000;
 
 /// Asks for all share-partitions of a group.
 pub fn offsets_of(group: &str) -> DescribeShareGroupOffsetsRequest {
