@@ -1,8 +1,8 @@
 //! CloseConnections, an API of Coreline: closes the connections of a user to this broker.
 
 use crate::Shard;
-use crate::cores::messages::{Reply, Request};
-use crate::metrics::{Disconnect, disconnect_on_core};
+use crate::cores::messages::{Disconnect, Reply, Request};
+use crate::metrics::disconnect_on_core;
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::close_connections::{CloseConnectionsRequest, CloseConnectionsResponse};

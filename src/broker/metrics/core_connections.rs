@@ -2,6 +2,7 @@
 
 use super::steps::Steps;
 use crate::Shard;
+use crate::cores::messages::Disconnect;
 use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsResponse, LISTED_MAX};
 use coreline_io::Runtime;
 use coreline_security::Principal;
@@ -31,15 +32,6 @@ pub(crate) async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str)
         }
         steps.pause().await;
     }
-}
-
-/// Which connections to close.
-#[derive(Clone, Debug)]
-pub struct Disconnect {
-    pub(crate) principal: Principal,
-    /// The client that has asked, and waits for the response.
-    pub(crate) spared: SocketAddr,
-    pub(crate) only_counts: bool,
 }
 
 /// Closes connections of a core, in short steps. Returns their number.

@@ -15,7 +15,7 @@ pub use partitions::{
 pub(crate) use telemetry::{TelemetryCall, TelemetryReply};
 
 use crate::fatal::ExitReason;
-use crate::metrics::{CoreLoad, CoreTraffic, Disconnect, ShardReport};
+use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
 use bytes::Bytes;
 use coreline_cluster::controller::core_balancing::LoadSummary;
 use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
@@ -26,10 +26,12 @@ use coreline_formats::protocol::describe_connections::DescribeConnectionsRespons
 use coreline_formats::protocol::self_test::{Measurement, Step};
 use coreline_io::Monotonic;
 use coreline_monitoring::latency::{Snapshot, Span};
+use coreline_security::Principal;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::activity::Activity;
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
 use coreline_store::{Handed, Isolation};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -129,6 +131,15 @@ pub enum Request {
     },
     /// A request about partitions that the receiver owns, and the quota for its time.
     Partitions(PartitionRequest, TimeQuota),
+}
+
+/// Which connections to close.
+#[derive(Clone, Debug)]
+pub struct Disconnect {
+    pub(crate) principal: Principal,
+    /// The client that has asked, and waits for the response.
+    pub(crate) spared: SocketAddr,
+    pub(crate) only_counts: bool,
 }
 
 /// The answer to a [`Request`].
