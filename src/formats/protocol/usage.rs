@@ -296,8 +296,8 @@ mod tests {
             let times = vec![(Uuid::max(), UseTimes { polled_ms: number, ..UseTimes::default() })];
             let request = UsageRequest { operation: MEASURE, group, core: 1, topics: vec![name], positions: vec![position], times };
             let bytes = encoded(&request);
-            prop_assert!(schema::check(schema::DESCRIBE_TRAFFIC, VERSION, false, &bytes).is_ok());
-            prop_assert!(schema::check(schema::DESCRIBE_TRAFFIC, VERSION, false, &bytes[..bytes.len() - 1]).is_err());
+            prop_assert!(schema::check(schema::DESCRIBE_USAGE, VERSION, false, &bytes).is_ok());
+            prop_assert!(schema::check(schema::DESCRIBE_USAGE, VERSION, false, &bytes[..bytes.len() - 1]).is_err());
             prop_assert_eq!(round_trip(&request), request);
         }
 
