@@ -17,7 +17,7 @@ use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::log_start;
 use coreline_formats::log::producer_state::ProducerStates;
-use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::segment::{FileKind, GAPS_FILE, file_name};
 use coreline_formats::log::synthetic_batches::{SPAN_MAX, end_markers, fillers};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
@@ -165,6 +165,10 @@ impl Rebuild {
         }
         let (base, size) =
             self.segment.filter(fits).unwrap_or((if is_near { first.min(self.start) } else { first }, 0));
+        if size == 0 && base > self.end {
+            // Compaction has left this hole, but the topic may not be compacted any more.
+            self.files.push((GAPS_FILE.to_owned(), Vec::new()));
+        }
         self.append(base, FileKind::Log, bytes);
         (self.segment, self.end) = (Some((base, size + bytes.len())), header.next_offset().0);
         self.epochs.note(header.partition_leader_epoch, header.base_offset);

@@ -5,6 +5,7 @@ use super::find_key::{broker_key, named_key, topic_key};
 use super::group::group_key;
 use super::key_definition::{Definition, Kind};
 use super::topic::check_len;
+use super::topic_keys::RETIRED_TOPIC_KEY;
 use super::unknown_key_checks::is_accepted_unread;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::{ConfigError, items, parse_value};
@@ -115,7 +116,12 @@ pub fn alter(
             continue;
         }
         let given = value.as_deref().unwrap_or_default();
-        if scope == Scope::Broker && *operation == AlterOperation::Set && is_accepted_unread(key, given) {
+        let is_unread = match scope {
+            Scope::Broker => is_accepted_unread(key, given),
+            Scope::Topic => key == RETIRED_TOPIC_KEY,
+            Scope::Group | Scope::ClientMetrics => false,
+        };
+        if *operation == AlterOperation::Set && is_unread {
             // Automation sets such keys, and reads them back. A secret that nothing uses or shows is not worth storing.
             check_len(given).map_err(|error| CommandError::new(ErrorCode::InvalidConfig, error.to_string()))?;
             changes.insert(key, (!is_secret(key)).then(|| given.to_owned()));

@@ -6,7 +6,7 @@ use super::broker::parse_durability;
 use super::describe::{DynamicValues, Source};
 use super::find_key::topic_key;
 use super::key_definition::TopicDefinition;
-use super::topic_keys::TOPIC_KEYS;
+use super::topic_keys::{RETIRED_TOPIC_KEY, TOPIC_KEYS};
 use super::value::{ConfigError, Value, parse_value};
 use coreline_formats::log::batch::Compression;
 use coreline_formats::log::log_config::{Encoding, LogConfig, Ratio, Tiering, TimestampType};
@@ -20,7 +20,7 @@ const VALUE_LEN_MAX: usize = i16::MAX as usize;
 /// # Errors
 /// The first invalid setting.
 pub fn validate_topic(settings: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    for (name, text) in settings {
+    for (name, text) in settings.iter().filter(|(name, _)| *name != RETIRED_TOPIC_KEY) {
         let key = &topic_key(name)?.key;
         check_len(text)?;
         parse_value(key.name, key.kind, key.rule, text)?;
@@ -199,7 +199,6 @@ pub fn resolve_topic(
         max_compaction_lag_ms: number("max.compaction.lag.ms"),
         delete_retention_ms: number("delete.retention.ms"),
         compression,
-        validate_compressed: boolean("coreline.validate.compressed"),
         validate_key_schemas: boolean("coreline.key.schema.validation"),
         validate_value_schemas: boolean("coreline.value.schema.validation"),
         preallocate: boolean("preallocate"),

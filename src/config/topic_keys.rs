@@ -32,7 +32,8 @@ const fn topic(
     TopicDefinition { key: Definition { name, kind, default: Some(default), rule, dynamic: true, doc }, synonyms }
 }
 
-const VALIDATE_DOC: &str = "Whether to decompress batches on append and reject those with malformed records. Uncompressed batches are always validated. Costs 1 to 20 ms of CPU time per MiB, depending on the codec (least for lz4, most for gzip).";
+/// Stored topics may have this key. It has no effect, because compressed batches are always validated.
+pub(super) const RETIRED_TOPIC_KEY: &str = "coreline.validate.compressed";
 
 const MAX_CORES_DOC: &str = "The maximum number of cores that the topic's partitions use on each broker. With fewer cores, a request for many partitions needs fewer fsyncs. When it changes, partitions move between cores, one at a time. 0 means no limit.";
 
@@ -253,7 +254,6 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
     topic(KEEP_RACKS, Kind::Boolean, "true", Rule::Any, &[(KEEP_RACKS, 1)], KEEP_RACKS_DOC),
     topic(PROTECTION, Kind::Boolean, "false", Rule::Any, &[], PROTECTION_DOC),
     topic(TRASH_MS, Kind::Long, "0", Rule::AtLeast(0), &[(TRASH_MS, 1)], TRASH_DOC),
-    topic("coreline.validate.compressed", Kind::Boolean, "false", Rule::Any, &[], VALIDATE_DOC),
     topic(
         "coreline.key.schema.validation",
         Kind::Boolean,

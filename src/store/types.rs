@@ -690,6 +690,8 @@ pub struct StoreStats {
     pub device_read_bytes: u64,
     /// Bytes that such reads took from the reads of others, finished or in progress.
     pub shared_read_bytes: u64,
+    /// Bytes of batches whose checksum such reads have computed.
+    pub verified_bytes: u64,
     /// Acknowledged bytes that are currently not synced to the device.
     pub not_durable_bytes: u64,
     /// Acknowledged bytes that are currently in the journal but not in segments.
@@ -731,6 +733,7 @@ impl StoreStats {
             cold_bytes: self.cold_bytes + other.cold_bytes,
             device_read_bytes: self.device_read_bytes + other.device_read_bytes,
             shared_read_bytes: self.shared_read_bytes + other.shared_read_bytes,
+            verified_bytes: self.verified_bytes + other.verified_bytes,
             not_durable_bytes: self.not_durable_bytes + other.not_durable_bytes,
             unflushed_bytes: self.unflushed_bytes + other.unflushed_bytes,
             cache_bytes: self.cache_bytes + other.cache_bytes,

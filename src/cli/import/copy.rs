@@ -13,8 +13,10 @@ use super::kafka_directory::PartitionFiles;
 use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::{bases_of, names, read_if_there, sync_dir, write_synced};
 use coreline_formats::ids::{Offset, TopicId};
+use coreline_formats::log::compaction::CleanerCheckpoint;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::segment::GAPS_FILE;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::{batch, log_start, partition_metadata, txn_index};
 use std::collections::BTreeSet;
@@ -112,7 +114,7 @@ fn bytes_of(job: &Job<'_>, bases: &[i64]) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Returns the text of a file with an offset of the partition. Kafka has one such file for all partitions.
+/// Returns the text of the file with the log start offset. Kafka has one such file for all partitions.
 fn checkpoint(job: &Job<'_>, offset: i64) -> String {
     log_start::encode(job.topic, job.index, offset)
 }
@@ -273,11 +275,16 @@ fn copy_small_files(job: &Job<'_>, files: &[String], end: i64, copied: &mut BTre
             put(EPOCHS_FILE.to_owned(), epochs.encode().as_bytes())?;
         }
     }
-    let checkpoints = [(LOG_START_FILE, job.files.log_start), ("cleaner-offset-checkpoint", job.files.cleaned_to)];
-    for (name, offset) in checkpoints {
-        if let Some(offset) = offset {
-            put(name.to_owned(), checkpoint(job, offset.min(end)).as_bytes())?;
-        }
+    if let Some(start) = job.files.log_start {
+        put(LOG_START_FILE.to_owned(), checkpoint(job, start.min(end)).as_bytes())?;
+    }
+    if let Some(compacted_end) = job.files.cleaned_to.map(|offset| offset.min(end)) {
+        let cleaned = CleanerCheckpoint { compacted_end, removed_end: compacted_end };
+        put("cleaner-offset-checkpoint".to_owned(), cleaned.encode(job.topic, job.index).as_bytes())?;
+    }
+    // The plan has refused those that neither compaction nor `--accept-loss` explains.
+    if !job.files.gaps.is_empty() {
+        put(GAPS_FILE.to_owned(), &[])?;
     }
     Ok(())
 }

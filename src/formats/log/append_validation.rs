@@ -4,17 +4,15 @@
 //! The result depends only on the bytes, the topic's settings and the time, so a helper thread can do the work when it
 //! takes long ([`Intake::is_heavy`]). The caller checks sequences and assigns offsets and log append times afterwards.
 //!
-//! Every acknowledged record must be readable, so the records of uncompressed batches are always checked. Those of
-//! compressed batches are checked if the topic sets `coreline.validate.compressed`: decompression costs more than
-//! everything else that the broker does for a batch. Topics that check
-//! schemas have the same cost.
+//! Every acknowledged record must be readable, so the records of all batches are checked. For a compressed batch that usually takes
+//! only a [scan in steps](super::stepped_scan), which the caller makes between [`Intake::scannable`] and [`Intake::accept_scanned`].
 
 use super::batch::{self, BatchError, Compression, Record, RecordBatchHeader};
 use super::compression;
-use super::log_config::{Encoding, LogConfig, MAX_DECOMPRESSED_DEFAULT, TimestampType};
+use super::log_config::{Encoding, LogConfig, TimestampType};
 use super::recompression::recompress;
 use super::record_numbers::number_records;
-use super::record_scan::{Scan, largest_record, scan};
+use super::record_scan::{Scan, scan};
 use super::schema_check::{SchemaCheck, SchemaFault};
 use super::schema_ids::{Identifier, SchemaIds};
 use crate::error_code::ErrorCode;
@@ -142,11 +140,8 @@ impl Intake<'_> {
     /// thread.
     pub fn is_heavy(&self, batch: &[u8]) -> bool {
         let Ok(header) = batch::parse_header(batch) else { return false };
-        let long = if is_compressed(&header) {
-            self.reads_records(&header)
-        } else {
-            header.record_count > RECORDS_IN_CALL_MAX
-        };
+        let long =
+            if is_compressed(&header) { self.reads_records() } else { header.record_count > RECORDS_IN_CALL_MAX };
         long || self.target_encoding(&header).is_some()
     }
 
@@ -154,8 +149,34 @@ impl Intake<'_> {
     ///
     /// # Errors
     /// The first fault, with the faulty records.
-    pub fn accept(&self, mut batch: BytesMut) -> Result<Accepted, Refused> {
-        let Checked { mut header, plain, encoding } = match self.check(&mut batch) {
+    pub fn accept(&self, batch: BytesMut) -> Result<Accepted, Refused> {
+        self.accept_with(batch, None)
+    }
+
+    /// Returns the header of a compressed batch that needs no more than a scan, if that finds nothing unusual.
+    pub fn scannable(&self, batch: &[u8]) -> Option<RecordBatchHeader> {
+        batch::parse_header(batch).ok().filter(|header| {
+            is_compressed(header)
+                && header.size_in_bytes() <= self.config.max_message_bytes
+                && header.delete_horizon_ms().is_none()
+                && self.target_encoding(header).is_none()
+                && !self.checks_schemas()
+        })
+    }
+
+    /// Does what [`Self::accept`] does for a [scannable](Self::scannable) batch, without decompressing it again.
+    ///
+    /// # Errors
+    /// Returns the batch if its records need a closer look.
+    pub fn accept_scanned(&self, batch: BytesMut, found: Scan) -> Result<Result<Accepted, Refused>, BytesMut> {
+        match self.scannable(&batch) {
+            Some(header) if !self.may_hold_faults(&header, &found) => Ok(self.accept_with(batch, Some(found))),
+            _ => Err(batch),
+        }
+    }
+
+    fn accept_with(&self, mut batch: BytesMut, scanned: Option<Scan>) -> Result<Accepted, Refused> {
+        let Checked { mut header, plain, encoding } = match self.check(&mut batch, scanned) {
             Ok(checked) => checked,
             Err(mut refused) => {
                 if let Some(unregistered) = &mut refused.unregistered {
@@ -177,22 +198,9 @@ impl Intake<'_> {
         Ok(Accepted { header, batch })
     }
 
-    /// True if the batch's records must be read. Records of a compressed batch are read only to find keys, to check
-    /// timestamps that the header does not tell or an unlikely count, or because the topic asks for it.
-    fn reads_records(&self, header: &RecordBatchHeader) -> bool {
-        if self.own {
-            return self.config.compacted;
-        }
-        !is_compressed(header)
-            // Share groups would try to deliver each of the records that it claims.
-            || header.record_count as usize > header.size_in_bytes()
-            || self.config.validate_compressed
-            || self.config.max_decompressed_message_bytes < MAX_DECOMPRESSED_DEFAULT
-            || self.config.compacted
-            || self.config.validates_schemas()
-            || (self.checks_timestamps() && self.config.message_timestamp_before_max_ms < i64::MAX)
-            || self.has_untimely_maximum(header)
-            || self.claims_log_append_time(header)
+    /// True if the records must be read. Those that this node has made are read only to find their keys.
+    fn reads_records(&self) -> bool {
+        !self.own || self.config.compacted
     }
 
     /// True if the producer set the `LogAppendTime` attribute in a topic of this timestamp type: only the broker may
@@ -207,12 +215,6 @@ impl Intake<'_> {
 
     fn checks_timestamps(&self) -> bool {
         !self.own && self.config.message_timestamp_type == TimestampType::CreateTime
-    }
-
-    /// True if the header's max timestamp is out of bounds or missing.
-    fn has_untimely_maximum(&self, header: &RecordBatchHeader) -> bool {
-        self.checks_timestamps()
-            && (!self.is_timely(header.max_timestamp) || header.max_timestamp < header.base_timestamp)
     }
 
     /// True if the timestamp is -1 (none), or within `message.timestamp.before.max.ms` and
@@ -240,10 +242,9 @@ impl Intake<'_> {
         Ok(())
     }
 
-    fn check_decompressed_size(&self, header: &RecordBatchHeader, body: &[u8]) -> Result<(), Refused> {
+    fn check_decompressed_size(&self, header: &RecordBatchHeader, size: usize) -> Result<(), Refused> {
         let max = self.config.max_decompressed_message_bytes;
-        let size = if body.len() > max && is_compressed(header) && !self.own { largest_record(body) } else { 0 };
-        if size > max {
+        if size > max && is_compressed(header) && !self.own {
             let message =
                 format!("a record has {size} bytes after decompression, but max.decompressed.message.bytes is {max}");
             return Err(Refused::new(ErrorCode::InvalidRecord, message));
@@ -251,8 +252,8 @@ impl Intake<'_> {
         Ok(())
     }
 
-    /// Checks the first batch of `bytes` and, if needed, its records.
-    fn check(&self, bytes: &mut [u8]) -> Result<Checked, Refused> {
+    /// Checks the first batch of `bytes` and, unless they are `scanned`, its records.
+    fn check(&self, bytes: &mut [u8], scanned: Option<Scan>) -> Result<Checked, Refused> {
         let max_bytes = self.config.max_message_bytes;
         let mut header =
             if self.own { batch::validate_own(bytes, max_bytes) } else { batch::validate(bytes, max_bytes) }?;
@@ -273,27 +274,15 @@ impl Intake<'_> {
             header = batch::parse_header(batch)?;
         }
         let mut encoding = self.target_encoding(&header);
-        if !self.reads_records(&header) && encoding.is_none() {
-            return Ok(Checked { header, plain: None, encoding });
-        }
-        let mut body = batch::plain_body(&header, batch, compression::DECOMPRESSED_BYTES_MAX)?;
-        let mut scanned = scan(&body, header.record_count, header.base_timestamp);
-        // Looked for only in batches that would be refused, so that all others cost nothing more.
-        if scanned.is_err()
-            && let Some(numbered) = number_records(&body)
-        {
-            scanned = scan(&numbered, header.record_count, header.base_timestamp);
-            body = Cow::Owned(numbered);
-            encoding = encoding.or(Some(Encoding { codec: header.compression()?, level: None }));
-        }
-        let found = scanned?;
-        self.check_decompressed_size(&header, &body)?;
-        if self.may_hold_faults(&header, &found) {
-            self.check_records(&header, &body)?;
-        }
-        let plain = match body {
-            Cow::Owned(plain) => Some(plain),
-            Cow::Borrowed(_) => None,
+        let (found, plain) = match scanned {
+            Some(found) => {
+                self.check_decompressed_size(&header, found.largest)?;
+                (found, None)
+            }
+            None if !self.reads_records() && encoding.is_none() => {
+                return Ok(Checked { header, plain: None, encoding });
+            }
+            None => self.read_records(&header, batch, &mut encoding)?,
         };
         // Some clients (sarama) leave out the max timestamp, but searches by time need it.
         let latest = found.latest.max(-1);
@@ -302,6 +291,36 @@ impl Intake<'_> {
             header = batch::parse_header(batch)?;
         }
         Ok(Checked { header, plain, encoding })
+    }
+
+    /// Checks the records of a batch. Also returns them uncompressed, if they are not in the batch like this. If they had to be
+    /// numbered, `encoding` says how they must be written again.
+    fn read_records(
+        &self,
+        header: &RecordBatchHeader,
+        batch: &[u8],
+        encoding: &mut Option<Encoding>,
+    ) -> Result<(Scan, Option<Vec<u8>>), Refused> {
+        let mut body = batch::plain_body(header, batch, compression::DECOMPRESSED_BYTES_MAX)?;
+        let mut scanned = scan(&body, header.record_count, header.base_timestamp);
+        // Looked for only in batches that would be refused, so that all others cost nothing more.
+        if scanned.is_err()
+            && let Some(numbered) = number_records(&body)
+        {
+            scanned = scan(&numbered, header.record_count, header.base_timestamp);
+            body = Cow::Owned(numbered);
+            encoding.get_or_insert(Encoding { codec: header.compression()?, level: None });
+        }
+        let found = scanned?;
+        self.check_decompressed_size(header, found.largest)?;
+        if self.may_hold_faults(header, &found) {
+            self.check_records(header, &body)?;
+        }
+        let plain = match body {
+            Cow::Owned(plain) => Some(plain),
+            Cow::Borrowed(_) => None,
+        };
+        Ok((found, plain))
     }
 
     /// True if the topic may refuse some of the records, so that each must be checked.
@@ -492,16 +511,14 @@ mod tests {
 
     #[test]
     fn unreadable_records_are_refused() {
-        let validating = LogConfig { validate_compressed: true, ..LogConfig::default() };
+        let config = LogConfig::default();
         for codec in CODECS {
             for (sent, expected) in unreadable(codec) {
-                let refused = intake(&validating).accept(sent.clone()).expect_err(expected);
+                let refused = intake(&config).accept(sent.clone()).expect_err(expected);
                 assert_eq!((refused.code, refused.record_errors.len()), (ErrorCode::InvalidRecord, 0), "as Kafka");
                 assert!(refused.message.starts_with(expected), "{codec:?}: {refused}");
                 let compressed = codec != Compression::None;
-                assert_eq!(intake(&validating).is_heavy(&sent), compressed);
-                // Compressed records are checked only if the topic asks for it.
-                assert_eq!(intake(&LogConfig::default()).accept(sent).is_ok(), compressed, "{codec:?}: {expected}");
+                assert_eq!(intake(&config).is_heavy(&sent), compressed);
             }
         }
     }
@@ -580,15 +597,13 @@ mod tests {
             .expect("readable");
             assert_eq!(read, (0..).zip(values.clone()).collect::<Vec<_>>(), "{codec:?}");
         };
-        let validating = LogConfig { validate_compressed: true, ..LogConfig::default() };
+        let config = LogConfig::default();
         for codec in CODECS {
-            check(&validating, without_numbers(codec, NOW, &values), codec, NOW);
+            check(&config, without_numbers(codec, NOW, &values), codec, NOW);
             check(&encoding(Compression::None), without_numbers(codec, -1, &values), Compression::None, -1);
         }
-        let sent = without_numbers(Compression::Gzip, NOW, &values);
-        let stored = intake(&LogConfig::default()).accept(sent.clone()).expect("taken").batch;
-        assert_eq!(stored, sent, "compressed records are not read without need");
-        // Readers number them then, unless some are missing.
+        // Earlier releases stored such batches. Readers number their records, unless some are missing.
+        let stored = without_numbers(Compression::Gzip, NOW, &values);
         let header = batch::parse_header(&stored).expect("a header");
         assert_eq!(batch::record_times(&header, &stored), Ok((0..100).map(|at| (Offset(at), NOW)).collect()));
         assert!(batch::record_times(&RecordBatchHeader { last_offset_delta: 100, ..header }, &stored).is_err());

@@ -273,6 +273,16 @@ fn read_header(bytes: &[u8]) -> Result<RecordBatchHeader, BatchError> {
     })
 }
 
+/// Continues the CRC-32C of a batch with more of its bytes. For large inputs, carry-less multiplication beats the CRC instruction.
+pub fn append_crc(crc: u32, bytes: &[u8]) -> u32 {
+    if bytes.len() < 2048 {
+        return crc32c::crc32c_append(crc, bytes);
+    }
+    let mut digest = crc_fast::Digest::new_with_init_state(crc_fast::CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
+    digest.update(bytes);
+    digest.finalize() as u32
+}
+
 /// Checks the CRC of one whole batch.
 ///
 /// # Errors
@@ -282,7 +292,7 @@ pub fn check_crc(header: &RecordBatchHeader, bytes: &[u8]) -> Result<(), BatchEr
     if bytes.len() < size {
         return Err(BatchError::Truncated { expected: size, received: bytes.len() });
     }
-    let computed = crc32c::crc32c(&bytes[CRC_START..size]);
+    let computed = append_crc(0, &bytes[CRC_START..size]);
     if computed != header.crc {
         return Err(BatchError::Crc { received: header.crc, computed });
     }

@@ -1,15 +1,13 @@
 //! The four codecs of record batches, with a limit on the size of the decompressed data.
 //!
-//! The broker stores batches as they arrive. It compresses or decompresses only where `compression.type` asks for
-//! another codec, for compaction, and where single records of a compressed batch matter: a search by timestamp, a batch
-//! without max timestamp, keys in a compacted topic. Output uses the framing that Kafka writes, which every client can
-//! read.
+//! The broker stores batches as they arrive, once it has checked their records. It compresses only where `compression.type` asks for
+//! another codec, and for compaction. Output uses the framing that Kafka writes, which every client can read.
 
 use super::batch::Compression;
 use std::io::{self, Read, Write};
+use zstd::zstd_safe::{DCtx, ResetDirective};
 
-/// Limit on the decompressed records of one batch wherever the broker reads them. Larger batches are still stored and
-/// served.
+/// Limit on the decompressed records of one batch.
 pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// Start of the framing of Java's snappy library. Blocks follow, each a length and raw snappy data.
@@ -17,6 +15,8 @@ const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER: usize = 16;
 /// A snappy block grows at most by this factor: its longest copy element makes 64 bytes from 3.
 const SNAPPY_RATIO_MAX: usize = 64 / 3 + 1;
+/// The largest snappy block that counts as a short step. The batches of librdkafka are one block of up to 1 MB by default.
+const SNAPPY_STEP_MAX: usize = 1 << 20;
 
 /// Decompresses `bytes`.
 ///
@@ -45,12 +45,68 @@ impl<'a> Decompressor<'a> {
     pub(crate) fn new(codec: Compression, bytes: &'a [u8], max: usize) -> io::Result<Self> {
         let reader: Box<dyn Read + 'a> = match codec {
             Compression::None => Box::new(bytes),
-            Compression::Gzip => Box::new(flate2::read::MultiGzDecoder::new(bytes)),
-            Compression::Lz4 => Box::new(lz4::Decoder::new(bytes)?),
-            Compression::Zstd => Box::new(zstd::stream::read::Decoder::new(bytes)?),
+            Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(bytes)),
+            Compression::Lz4 => Box::new(Lz4Frame(Some(lz4::Decoder::new(bytes)?))),
+            Compression::Zstd => Box::new(zstd::stream::read::Decoder::with_buffer(bytes)?),
             Compression::Snappy => Box::new(SnappyBlocks::new(bytes, max)?),
         };
-        Ok(Self(Box::new(Bounded { reader, left: max, max })))
+        Ok(Self::bounded(reader, max))
+    }
+
+    /// As [`Self::new`], for a caller that must not pause for long. A snappy block is decoded as a whole, so a large one is an error.
+    pub(super) fn in_steps(
+        codec: Compression,
+        bytes: &'a [u8],
+        max: usize,
+        zstd: &'a mut ZstdContext,
+    ) -> io::Result<Self> {
+        match codec {
+            Compression::Snappy => Ok(Self::bounded(Box::new(SnappyBlocks::new(bytes, SNAPPY_STEP_MAX)?), max)),
+            Compression::Zstd => {
+                let context = zstd.0.get_or_insert_with(DCtx::create);
+                let reset = context.reset(ResetDirective::SessionOnly);
+                reset.map_err(|code| io::Error::other(zstd::zstd_safe::get_error_name(code)))?;
+                Ok(Self::bounded(Box::new(zstd::stream::read::Decoder::with_context(bytes, context)), max))
+            }
+            _ => Self::new(codec, bytes, max),
+        }
+    }
+
+    fn bounded(reader: Box<dyn Read + 'a>, max: usize) -> Self {
+        Self(Box::new(Bounded { reader, left: max, max }))
+    }
+}
+
+/// The state of a Zstandard decoder, which costs more to create than a small batch to decode.
+#[derive(Default)]
+pub(super) struct ZstdContext(Option<DCtx<'static>>);
+
+impl ZstdContext {
+    /// Frees a window that is larger than those of the usual compression levels.
+    pub(super) fn shrink(&mut self) {
+        self.0.take_if(|context| context.sizeof() > 4 << 20);
+    }
+}
+
+impl std::fmt::Debug for ZstdContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ZstdContext")
+    }
+}
+
+/// An LZ4 frame, which must have its end mark: the library takes the end of the input for it, but clients do not.
+struct Lz4Frame<'a>(Option<lz4::Decoder<&'a [u8]>>);
+
+impl Read for Lz4Frame<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.as_mut().map_or(Ok(0), |decoder| decoder.read(buf))?;
+        if let Some(decoder) = self.0.take_if(|_| read == 0 && !buf.is_empty()) {
+            decoder
+                .finish()
+                .1
+                .map_err(|_| io::Error::new(io::ErrorKind::UnexpectedEof, "an lz4 frame is truncated"))?;
+        }
+        Ok(read)
     }
 }
 

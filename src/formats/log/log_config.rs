@@ -109,8 +109,6 @@ pub struct LogConfig {
     pub delete_retention_ms: i64,
     /// `compression.type` and the matching level; `None` for `producer`: batches are stored unchanged.
     pub compression: Option<Encoding>,
-    /// `coreline.validate.compressed`: check the records of compressed batches, too, before they are appended.
-    pub validate_compressed: bool,
     /// `coreline.key.schema.validation`: each key begins with the id of a schema that is registered for the topic.
     pub validate_key_schemas: bool,
     /// `coreline.value.schema.validation`: the same for each value.
@@ -137,7 +135,7 @@ impl LogConfig {
 }
 
 /// The default of `max.decompressed.message.bytes`, which stands for no limit.
-pub(crate) const MAX_DECOMPRESSED_DEFAULT: usize = 2_147_483_639;
+const MAX_DECOMPRESSED_DEFAULT: usize = 2_147_483_639;
 
 impl Default for LogConfig {
     fn default() -> Self {
@@ -163,7 +161,6 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 86_400_000,
             compression: None,
-            validate_compressed: false,
             validate_key_schemas: false,
             validate_value_schemas: false,
             preallocate: false,

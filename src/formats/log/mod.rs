@@ -3,6 +3,7 @@
 
 pub mod append_validation;
 pub mod batch;
+pub mod checked_lines;
 pub mod commit_pace;
 pub mod compaction;
 pub mod compression;
@@ -29,6 +30,7 @@ pub mod schema_ids;
 pub mod segment;
 pub mod segment_mark;
 pub mod segment_roll;
+pub mod stepped_scan;
 pub mod synthetic_batches;
 pub mod transaction_verification;
 pub mod txn_index;

@@ -99,7 +99,7 @@ mod tests {
             let compression = Some(Encoding { codec: CODECS[to], level: None });
             let config = LogConfig { compression, ..LogConfig::default() };
             let intake = Intake { config: &config, topic: "t", partition: 3, now_ms, own: false, schemas: None };
-            prop_assert_eq!(intake.is_heavy(&sent), from != to);
+            prop_assert_eq!(intake.is_heavy(&sent), from != 0 || to != 0);
             let accepted = intake.accept(sent.clone()).expect("taken");
             let header = &accepted.header;
             prop_assert_eq!(header.size_in_bytes(), accepted.batch.len());

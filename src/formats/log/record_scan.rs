@@ -6,13 +6,34 @@ use super::batch::BatchError;
 
 /// The result of scanning a batch's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Scan {
+pub struct Scan {
     /// The smallest timestamp.
     pub(super) earliest: i64,
     /// The largest timestamp.
     pub(super) latest: i64,
     /// True if a record has no key.
     pub(super) keyless: bool,
+    /// The size of the largest record, without its length field.
+    pub(super) largest: usize,
+}
+
+impl Scan {
+    pub(super) const EMPTY: Self = Self { earliest: i64::MAX, latest: i64::MIN, keyless: false, largest: 0 };
+
+    /// Adds the first record of `rest`, and skips it. `n` is the record's index, which its offset delta must equal.
+    #[inline]
+    pub(super) fn add(&mut self, rest: &mut &[u8], n: i32, base_timestamp: i64) -> Result<(), &'static str> {
+        let len = int(rest)?;
+        let (record, after) = split(rest, len).ok_or("it is longer than the rest of the batch")?;
+        *rest = after;
+        let (delta, keyless) = check_record(record, n)?;
+        let timestamp = base_timestamp.wrapping_add(delta);
+        self.earliest = self.earliest.min(timestamp);
+        self.latest = self.latest.max(timestamp);
+        self.keyless |= keyless;
+        self.largest = self.largest.max(record.len());
+        Ok(())
+    }
 }
 
 /// Scans the uncompressed records of a batch, which has `count` (at least one). Allocates nothing.
@@ -20,13 +41,9 @@ pub(super) struct Scan {
 /// # Errors
 /// Fewer or more records than `count`, a length that does not fit, offsets that are not consecutive.
 pub(super) fn scan(mut body: &[u8], count: i32, base_timestamp: i64) -> Result<Scan, BatchError> {
-    let mut found = Scan { earliest: i64::MAX, latest: i64::MIN, keyless: false };
+    let mut found = Scan::EMPTY;
     for n in 0..count {
-        let (delta, keyless) = skip_record(&mut body, n).map_err(|what| unreadable(n, count, what))?;
-        let timestamp = base_timestamp.wrapping_add(delta);
-        found.earliest = found.earliest.min(timestamp);
-        found.latest = found.latest.max(timestamp);
-        found.keyless |= keyless;
+        found.add(&mut body, n, base_timestamp).map_err(|what| unreadable(n, count, what))?;
     }
     if !body.is_empty() {
         return Err(BatchError::Invalid(format!("batch has {} more bytes after its {count} records", body.len())));
@@ -34,13 +51,11 @@ pub(super) fn scan(mut body: &[u8], count: i32, base_timestamp: i64) -> Result<S
     Ok(found)
 }
 
-/// Returns the size of the largest record of a body that [`scan`] has accepted, without its length field.
-pub(super) fn largest_record(mut body: &[u8]) -> usize {
-    let mut largest = 0;
-    while let Some((record, rest)) = int(&mut body).ok().and_then(|len| split(body, len)) {
-        (largest, body) = (largest.max(record.len()), rest);
-    }
-    largest
+/// Returns false if more bytes are needed to decide about the first record.
+#[inline]
+pub(super) fn begins_with_whole_record(mut bytes: &[u8]) -> bool {
+    let has_longest_varint = bytes.len() >= 5;
+    int(&mut bytes).map_or(has_longest_varint, |len| i64::from(len) <= bytes.len() as i64)
 }
 
 #[cold]
@@ -48,13 +63,9 @@ fn unreadable(n: i32, count: i32, what: &str) -> BatchError {
     BatchError::Invalid(format!("record {} of {count} cannot be read: {what}", n + 1))
 }
 
-/// Returns the record's timestamp delta and whether it has no key. `n` is the record's index, which its offset delta
-/// must equal.
+/// Returns the record's timestamp delta and whether it has no key.
 #[inline]
-fn skip_record(rest: &mut &[u8], n: i32) -> Result<(i64, bool), &'static str> {
-    let len = int(rest)?;
-    let (record, after) = split(rest, len).ok_or("it is longer than the rest of the batch")?;
-    *rest = after;
+fn check_record(record: &[u8], n: i32) -> Result<(i64, bool), &'static str> {
     // The first byte holds the record's attributes, which are not used yet.
     let (_, mut record) = record.split_first().ok_or("it is empty")?;
     let delta = long(&mut record)?;
@@ -158,8 +169,10 @@ mod tests {
     #[test]
     fn each_length_is_checked() {
         // Fields: timestamp delta, offset delta, key, value, number of headers, headers.
-        let scanned = |fields: &[Field<'_>]| scan(&record(fields), 1, 100).map_err(|e| e.to_string());
-        let one = |earliest, keyless| Ok(Scan { earliest, latest: earliest, keyless });
+        let scanned = |fields: &[Field<'_>]| {
+            scan(&record(fields), 1, 100).map(|found| Scan { largest: 0, ..found }).map_err(|e| e.to_string())
+        };
+        let one = |earliest, keyless| Ok(Scan { earliest, latest: earliest, keyless, largest: 0 });
         assert_eq!(scanned(&[Ok(5), Ok(0), Ok(1), Err(b"k"), Ok(-1), Ok(0)]), one(105, false));
         assert_eq!(scanned(&[Ok(-7), Ok(0), Ok(-1), Ok(2), Err(b"vv"), Ok(0)]), one(93, true));
         let header: [Field<'_>; 11] =
@@ -202,8 +215,10 @@ mod tests {
                 earliest: times.clone().min().expect("a record"),
                 latest: times.max().expect("a record"),
                 keyless: records.iter().any(|r| r.1.is_none()),
+                largest: 0,
             };
-            prop_assert_eq!(scan(&built[batch::HEADER_LEN..], header.record_count, header.base_timestamp), Ok(expected));
+            let found = scan(&built[batch::HEADER_LEN..], header.record_count, header.base_timestamp);
+            prop_assert_eq!(found.map(|found| Scan { largest: 0, ..found }), Ok(expected));
         }
 
         #[test]

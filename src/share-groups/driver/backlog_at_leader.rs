@@ -13,6 +13,7 @@ use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::share::call::{Position, ShareCallRequest, ShareCallResponse};
 use coreline_io::{Clock, Tasks, within};
 use coreline_shards::ShardId;
+use coreline_store::{Isolation, OffsetQuery};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -89,6 +90,8 @@ impl<H: ShareHost> Shares<H> {
             true => Snapshot::at(self.first_start_offset(&position.group, id, epoch).await.ok()?),
             false => Snapshot::decode(&position.snapshot).ok()?,
         };
+        // This fails while a new leader does not know its high watermark, which would hide the backlog.
+        self.host.find_offset(id, OffsetQuery::Latest(Isolation::ReadUncommitted), epoch).await.ok()?;
         let ends = self.host.load_end_offsets(id).await.ok()?;
         let common_end = self.common_end((id, epoch), &mut snapshot, ends.log_end.0).await.ok()?;
         // The position in a mirrored topic is a copy, and the source reports what its group has lost.

@@ -3,7 +3,7 @@
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::partition::Partition;
-use crate::partition::resumed_producers::Returned;
+use crate::partition::sequence_gaps::SequenceGaps;
 use crate::types::{PartitionSpec, Role, StoreError};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
@@ -122,7 +122,7 @@ impl<R: Runtime> LogStore<R> {
     /// producers may have used further sequence numbers in another topic of that name.
     pub fn returns_from_trash(&self, id: PartitionId, epoch: LeaderEpoch) {
         if let Some(partition) = self.partitions.get(id) {
-            partition.returned.replace(Some(Returned::new(epoch)));
+            partition.sequence_gaps.replace(Some(SequenceGaps::after_return(epoch)));
         }
     }
 

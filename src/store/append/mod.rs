@@ -3,17 +3,19 @@
 //!
 //! ```text
 //! submit                 finds the partition
-//! validate               checks the batch, if need be on a helper thread
+//! validate               checks the batch, if need be in steps, or on a helper thread
 //! append_in_turn         after earlier appends of the partition
 //! append_when_loaded     after its load, which the first append starts
 //! append_to_log          answers, or waits for the next group commit
 //!   Log::append          recognises duplicates, assigns offsets, adds to the memory of the log
 //! ```
 
+mod compressed_scans;
 mod registered_schemas;
 mod transactions;
 mod validation;
 
+use crate::append::compressed_scans::CompressedScans;
 use crate::append::registered_schemas::RegisteredSchemas;
 use crate::commit::Committer;
 use crate::common::Common;
@@ -40,6 +42,8 @@ pub(crate) struct Appender<R: Runtime> {
     commits: Rc<Committer<R>>,
     loader: Rc<Loader<R>>,
     schemas: RegisteredSchemas,
+    light_scans: CompressedScans,
+    heavy_scans: CompressedScans,
 }
 
 impl<R: Runtime> Appender<R> {
@@ -53,6 +57,8 @@ impl<R: Runtime> Appender<R> {
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
             schemas: RegisteredSchemas::new(common.options.schemas.clone()),
+            light_scans: CompressedScans::new(),
+            heavy_scans: CompressedScans::new(),
         })
     }
 

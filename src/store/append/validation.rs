@@ -1,5 +1,5 @@
-//! Validates appends. A helper thread does the work that takes long; a partition's appends still reach its log in
-//! order.
+//! Validates appends. Compressed batches are [scanned in steps](super::compressed_scans), and a helper thread does other work that
+//! takes long. A partition's appends still reach its log in order.
 //!
 //! ```text
 //! appends of one partition, in order of arrival     a: must be recompressed   b, c: stored unchanged
@@ -7,7 +7,7 @@
 //!   b ─▶ waits for a                     ├─ a is done ─▶ a, b, c are appended to the log
 //!   c ─▶ waits for a                     ┘
 //! ```
-//! An append that needs no helper thread is passed to the log within the call, unless earlier appends of the partition
+//! An append that needs neither is passed to the log within the call, unless earlier appends of the partition
 //! still wait. One with an unknown schema waits for the [registry](super::registered_schemas) in the same way.
 //! Back-pressure: the queue of the helper threads is bounded, and the records of unanswered requests count against the
 //! shard's memory for requests.
@@ -71,11 +71,12 @@ impl<R: Runtime> Appender<R> {
         };
         let rules = Rules { spec: partition.spec.borrow().clone(), now_ms, own };
         let place = partition.pending_appends.push(None);
+        let is_light = partition.has_light_batches.get();
         let this = self.clone();
         let _detached = self.rt.spawn(TaskGroup::Requests, "validate an append", async move {
             let result = match checked {
                 Ok(result) => result,
-                Err(records) => this.check_on_helper(&rules, records).await,
+                Err(records) => this.check_heavy(&rules, records, is_light).await,
             };
             let result = match result {
                 Err(Refused { unregistered: Some(unregistered), .. }) => {
@@ -97,6 +98,18 @@ impl<R: Runtime> Appender<R> {
         let schemas = self.schemas.for_topic(intake.config);
         let intake = Intake { schemas: schemas.as_deref().map(|schemas| &**schemas), ..intake };
         if intake.is_heavy(&records) { Err(records) } else { Ok(intake.accept(records)) }
+    }
+
+    async fn check_heavy(&self, rules: &Rules, records: BytesMut, is_light: bool) -> Result<Accepted, Refused> {
+        let scans = if is_light { &self.light_scans } else { &self.heavy_scans };
+        let checked = match scans.scan(&self.rt, rules.intake(None), &records).await {
+            Some(found) => rules.intake(None).accept_scanned(records, found),
+            None => Err(records),
+        };
+        match checked {
+            Ok(result) => result,
+            Err(records) => self.check_on_helper(rules, records).await,
+        }
     }
 
     async fn check_on_helper(&self, rules: &Rules, records: BytesMut) -> Result<Accepted, Refused> {
@@ -139,7 +152,7 @@ impl<R: Runtime> Appender<R> {
         Err(Refused::new(ErrorCode::RequestTimedOut, why))
     }
 
-    /// True if these records do not reach the log within the call: they need a helper thread, or earlier appends wait.
+    /// True if these records do not reach the log within the call: their check takes long, or earlier appends wait.
     pub(super) fn needs_helper(partition: &Partition, records: &[u8]) -> bool {
         !partition.pending_appends.is_empty() || intake_of(&partition.spec.borrow(), 0, false).is_heavy(records)
     }

@@ -4,7 +4,7 @@ use crate::file_names::CHECKPOINT_FILE;
 use crate::files::PartitionFiles;
 use crate::partition::Partition;
 use coreline_formats::log::compaction::CleanerCheckpoint;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
 
 impl<R: Runtime> PartitionFiles<R> {
     /// Returns the checkpoint, which has zeros if the log has never been compacted.
@@ -15,7 +15,7 @@ impl<R: Runtime> PartitionFiles<R> {
         }
         // In a box: otherwise the future of each read for a follower would have space for it.
         let found = match Box::pin(self.read(&self.dir(partition).join(CHECKPOINT_FILE))).await {
-            Ok(file) => CleanerCheckpoint::decode(&file),
+            Ok(file) => CleanerCheckpoint::decode(&file).map_or_else(|| in_place_of_corrupt(partition), Ok)?,
             Err(error) if error.kind == IoErrorKind::NotFound => CleanerCheckpoint::default(),
             Err(error) => return Err(error),
         };
@@ -36,4 +36,12 @@ impl<R: Runtime> PartitionFiles<R> {
         partition.with(|log| log.cleaner_checkpoint = Some(Box::new(new)));
         Ok(())
     }
+}
+
+/// Returns a checkpoint that is safe whatever the file had: all is compacted again, and any sealed segment may lack tombstones.
+fn in_place_of_corrupt(partition: &Partition) -> IoResult<CleanerCheckpoint> {
+    let unloaded = || IoError::new("read the cleaner's checkpoint", std::io::Error::other("it is corrupt"));
+    let removed_end = partition.with(|log| log.segments.active().base).ok_or_else(unloaded)?;
+    tracing::warn!(partition = %partition.dir_name(), "{CHECKPOINT_FILE} is corrupt; the whole log counts as dirty");
+    Ok(CleanerCheckpoint { compacted_end: 0, removed_end })
 }

@@ -183,21 +183,23 @@ impl<R: Runtime> PartitionFiles<R> {
         }
     }
 
+    /// Returns the log start offset in its file, or `None` without one. A corrupt file is an error: as a leader, this replica would
+    /// have all others delete the records before a wrong offset.
     pub(crate) async fn read_log_start(
         &self,
         dir: &PartitionPath,
         contents: &DirContents,
     ) -> Result<Option<i64>, StoreError> {
+        let corrupt = || {
+            StoreError::Corrupt(format!(
+                "{} is corrupt: expected the lines \"0\", \"1\" and \"TOPIC PARTITION OFFSET\", and their checksum or \
+                 no further line. Restore it from a backup; or stop the broker and remove it, after which deleted \
+                 records may reappear",
+                dir.join(LOG_START_FILE).display()
+            ))
+        };
         match self.small_file(dir, LOG_START_FILE, contents).await {
-            Ok(text) => {
-                let text = String::from_utf8_lossy(&text);
-                let start = log_start::decode(&text);
-                if start.is_none() {
-                    let path = dir.join(LOG_START_FILE);
-                    tracing::warn!(path = %path.display(), "the log start offset is corrupt; deleted records may reappear");
-                }
-                Ok(start)
-            }
+            Ok(text) => log_start::decode(&String::from_utf8_lossy(&text)).map(Some).ok_or_else(corrupt),
             Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::io("read the log's start")(error)),
         }

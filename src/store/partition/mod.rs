@@ -7,7 +7,7 @@
 //! | `appending`, `committing`, `readable_range` | the way of a batch: into memory, to its commit, to consumers |
 //! | `flushing`, `files`, `summaries` | what goes to the log's files next, and what the next load is told of them |
 //! | `mirrored` | appends of batches from another cluster |
-//! | `resumed_producers` | gaps in sequence numbers after the return from the trash |
+//! | `sequence_gaps` | batches that skip sequence numbers |
 //! | `reading` | where a reader finds batches |
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
@@ -34,11 +34,11 @@ mod producers;
 mod readable_range;
 mod reading;
 mod replica;
-pub(super) mod resumed_producers;
 mod segment;
 mod segments;
 pub(super) mod segments_lock;
 mod seldom;
+pub(super) mod sequence_gaps;
 mod summaries;
 pub(super) mod tail;
 mod truncating;
@@ -88,8 +88,8 @@ pub(super) struct Partition {
     pub(super) changed: Notify,
     /// Why the last load failed.
     pub(super) load_error: Seldom<String>,
-    /// Set if this process has seen the topic return from the trash.
-    pub(super) returned: Seldom<resumed_producers::Returned>,
+    /// Set while a producer has a gap, and once this process has seen the topic return from the trash.
+    pub(super) sequence_gaps: Seldom<sequence_gaps::SequenceGaps>,
     /// While the partition is not loaded, none of its records expire before this time (wall clock, milliseconds).
     pub(super) retention_due_ms: Cell<i64>,
     /// True while the partition is in the flusher's queue.
@@ -98,6 +98,8 @@ pub(super) struct Partition {
     pub(super) lane: Cell<Option<Lane>>,
     /// True if a light client has appended since the last commit began.
     pub(super) has_light_batches: Cell<bool>,
+    /// True once a load on this shard has succeeded.
+    pub(super) was_loaded: Cell<bool>,
     /// True if the file of [partition states](crate::checkpoints::states) may have a state of
     /// this partition.
     pub(super) has_checkpoint: Cell<bool>,
@@ -143,11 +145,12 @@ impl Partition {
             pending_appends: PendingAppends::default(),
             changed: Notify::default(),
             load_error: Seldom::default(),
-            returned: Seldom::default(),
+            sequence_gaps: Seldom::default(),
             retention_due_ms: Cell::new(i64::MIN),
             flush_queued: Cell::new(false),
             lane: Cell::new(None),
             has_light_batches: Cell::new(false),
+            was_loaded: Cell::new(false),
             has_checkpoint: Cell::new(false),
             leaving: Cell::new(false),
             keeps_directory: Cell::new(false),

@@ -21,6 +21,8 @@ pub(crate) struct ColdRead {
     pub(crate) segment: i64,
     /// End of the bytes to read from disk: later batches are in the tail, or there are none.
     pub(crate) end_position: u64,
+    /// No batch before `end_position` has this offset, or a later one.
+    pub(crate) end_offset: i64,
     /// Bytes of the segment that are in the tail and that this reader may see.
     pub(crate) resident_bytes: u64,
     /// The size of the earlier segments.
@@ -77,10 +79,12 @@ impl Log {
             let unreadable = self.tail.find(limit.0).and_then(|at| self.tail.get(at)).filter(of_segment);
             unreadable.map_or(segment.size, |b| b.position) - first.position
         });
+        let following = self.segments.get(self.segments.partition_point(|s| s.base <= segment.base));
         Ok(ReadPlan::Cold(ColdRead {
             result: ReadResult { behind: self.is_behind(segment.base, limit.0), ..result },
             segment: segment.base,
             end_position: next.map_or(segment.size, |b| b.position),
+            end_offset: following.map_or(self.end(), |following| following.base),
             resident_bytes,
             bytes_before: self.segments.bytes_before(segment.base),
             growing: segment.index().map(|i| (i.offsets.written, i.offsets.pending.clone())),

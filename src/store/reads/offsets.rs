@@ -406,9 +406,8 @@ fn record_at(
         timestamp: header.max_timestamp,
         leader_epoch: header.partition_leader_epoch,
     };
-    // Compressed batches may hold unreadable records, because appends check them only if
-    // `coreline.validate.compressed` is set. The answer is then the first offset and the largest timestamp of the
-    // batch.
+    // Compressed batches may hold unreadable records, because earlier releases did not check them. The answer is then the
+    // first offset and the largest timestamp of the batch.
     let Ok(times) = batch::record_times(header, bytes) else { return Some(found) };
     (found.offset, found.timestamp) = times.into_iter().find(|(o, t)| o.0 >= start && wanted(*t))?;
     Some(found)

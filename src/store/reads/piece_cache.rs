@@ -84,6 +84,27 @@ pub(super) struct Piece {
     is_recent: Cell<bool>,
     /// The highest position up to which a reader has got it.
     served: Cell<u64>,
+    /// The start and end position of batches that have passed their checksum with the bytes of this piece.
+    verified: Cell<(u64, u64)>,
+}
+
+impl Piece {
+    /// Returns true if the bytes of this piece within a batch are known to be right.
+    pub(super) fn has_verified(&self, batch: &Range<u64>) -> bool {
+        let (start, end) = self.verified.get();
+        start <= batch.start && batch.end <= end
+    }
+
+    /// Notes that a batch has passed its checksum, so that other readers need not compute it.
+    pub(super) fn note_verified(&self, batch: &Range<u64>) {
+        let (start, end) = self.verified.get();
+        let touches = start <= batch.end && batch.start <= end;
+        self.verified.set(if touches {
+            (start.min(batch.start), end.max(batch.end))
+        } else {
+            (batch.start, batch.end)
+        });
+    }
 }
 
 /// Counts the memory of a piece for as long as the cache or a response has some of its bytes.
@@ -192,7 +213,16 @@ impl PieceCache {
     /// Adds a piece that was just planned.
     pub(super) fn insert(&mut self, extent: Extent, now: Monotonic) -> (Rc<Piece>, Charge) {
         let (granted, result, done, is_recent, served) = Default::default();
-        let piece = Rc::new(Piece { extent, granted, result, done, used: Cell::new(now), is_recent, served });
+        let piece = Rc::new(Piece {
+            extent,
+            granted,
+            result,
+            done,
+            used: Cell::new(now),
+            is_recent,
+            served,
+            verified: Cell::default(),
+        });
         let replaced = self.pieces.insert(extent.key, Rc::clone(&piece));
         assert!(replaced.is_none() && extent.len > 0, "{extent:?} fills a gap");
         self.held.fetch_add(extent.memory(), Relaxed);

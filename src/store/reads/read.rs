@@ -1,6 +1,9 @@
 //! Reads whole batches up to the high watermark or the last stable offset: from the tail without a copy, or from
 //! segments by index and direct I/O.
 //!
+//! A batch from a segment is served only once it has passed its checksum, which most clients do not verify. That does not cover its
+//! base offset, so a batch must also lie between its neighbours.
+//!
 //! A Fetch response contains empty batches only together with non-empty ones, or when no records follow, because
 //! kafkajs does not advance past a response without records.
 
@@ -10,6 +13,7 @@ use crate::indexes::short_segments::lost_offsets;
 use crate::partition::{ColdRead, Log, Partition, ReadPlan};
 use crate::reads::Reader;
 use crate::reads::cursors::{Boundary, Cursor};
+use crate::reads::piece_cache::Piece;
 use crate::reads::shared_reads::{DiskWaits, Source};
 use crate::types::{AbortedTransaction, Isolation, ReadError, ReadRequest, ReadResult, read_failed};
 use bytes::{Bytes, BytesMut};
@@ -22,6 +26,7 @@ use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::AbortedTxn;
 use coreline_io::Runtime;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -40,7 +45,13 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 struct SegmentScan {
     /// Bytes of the segment from `position` on.
     rope: Rope,
+    /// The pieces that they are part of.
+    pieces: Vec<Rc<Piece>>,
     position: u64,
+    /// The lowest base offset that the next batch may have.
+    expected: i64,
+    /// Where the last batch of the result begins in `rope`, and `next_offset` before it, if it has skipped offsets.
+    after_hole: Option<(usize, i64)>,
     /// False until a batch was found at a position from the index.
     is_proven: bool,
     /// Where the result begins in `rope`.
@@ -55,10 +66,44 @@ struct SegmentScan {
 }
 
 impl SegmentScan {
-    /// Begins at a position where a batch is known to begin.
-    fn at(position: u64, offset: i64) -> Self {
-        let (rope, next_offset) = (Rope::default(), offset);
-        Self { rope, position, is_proven: true, start: None, end: 0, next_offset, has_records: false, left_out: 0 }
+    /// Begins at a position where a batch is known to begin, with a base offset of `expected` or more.
+    fn at(position: u64, offset: i64, expected: i64) -> Self {
+        Self {
+            rope: Rope::default(),
+            pieces: Vec::new(),
+            position,
+            expected,
+            after_hole: None,
+            is_proven: true,
+            start: None,
+            end: 0,
+            next_offset: offset,
+            has_records: false,
+            left_out: 0,
+        }
+    }
+
+    /// Checks the offsets of the next batch. If they overlap with those of a batch that has skipped some, that one is to blame.
+    fn check_offsets(&mut self, header: &RecordBatchHeader, end_offset: i64) -> Result<(), String> {
+        let (base, expected) = (header.base_offset.0, self.expected);
+        if base < expected
+            && let Some(before) = self.after_hole.take()
+        {
+            (self.end, self.next_offset) = before;
+        }
+        if base < expected || base.saturating_add(header.last_offset_delta.into()) >= end_offset {
+            return Err(format!("a batch has base offset {base}, expected offsets in {expected}..{end_offset}"));
+        }
+        Ok(())
+    }
+
+    /// Adds the next batch to the result.
+    fn add(&mut self, header: &RecordBatchHeader) {
+        self.after_hole = (header.base_offset.0 > self.expected).then_some((self.end, self.next_offset));
+        self.end += header.size_in_bytes();
+        self.next_offset = header.next_offset().0;
+        self.expected = self.next_offset;
+        self.has_records |= header.record_count > 0;
     }
 
     /// Returns true if there is a batch for the result.
@@ -69,8 +114,9 @@ impl SegmentScan {
     /// Skips a batch between the index entry and the requested one, and frees its memory.
     fn skip(&mut self, header: &RecordBatchHeader) {
         self.end += header.size_in_bytes();
+        self.expected = header.next_offset().0;
         if self.end >= self.rope.len() {
-            *self = Self::at(self.position + self.end as u64, self.next_offset);
+            *self = Self::at(self.position + self.end as u64, self.next_offset, self.expected);
         }
     }
 
@@ -128,19 +174,24 @@ impl Rope {
         Some(batch::parse_header(&joined))
     }
 
+    /// Returns the pieces that have bytes from `from` to `to`, each with the range of those bytes in it.
+    fn ranges(&self, from: usize, to: usize) -> impl Iterator<Item = (&Bytes, Range<usize>)> {
+        let mut end = 0;
+        self.pieces.iter().filter_map(move |piece| {
+            let start = end;
+            end += piece.len();
+            let (first, last) = (from.max(start), to.min(end));
+            (first < last).then(|| (piece, first - start..last - start))
+        })
+    }
+
+    fn parts(&self, from: usize, to: usize) -> impl Iterator<Item = &[u8]> {
+        self.ranges(from, to).map(|(piece, range)| &piece[range])
+    }
+
     /// Returns the bytes from `from` to `to` in pieces, none of them empty.
     fn slices(&self, from: usize, to: usize) -> Vec<Bytes> {
-        let mut found = Vec::new();
-        let mut start = 0;
-        for piece in &self.pieces {
-            let end = start + piece.len();
-            let (first, last) = (from.max(start), to.min(end));
-            if first < last {
-                found.push(piece.slice(first - start..last - start));
-            }
-            start = end;
-        }
-        found
+        self.ranges(from, to).map(|(piece, range)| piece.slice(range)).collect()
     }
 }
 
@@ -296,20 +347,18 @@ impl<R: Runtime> Reader<R> {
         let file = self.files.open(&path).await.map_err(read_failed)?;
         let pace = self.pace(&cold, request);
         let source = Source { cold: &cold, request, file, piece_bytes: pace.piece_bytes() };
-        // Consumers check batches themselves. So do followers, but only this broker can find out what its disk has
-        // corrupted.
-        let mut checks_crc = request.isolation == Isolation::Replica;
-        let found = loop {
-            // Trust a position from the index only after a batch was found there.
-            let mut found = SegmentScan { is_proven: is_known || position == 0, ..SegmentScan::at(position, offset) };
-            match self.find_batches(partition, &source, &path, checks_crc, &mut found, waits).await {
-                Err(error) if !found.has_batches() => return Err(error),
-                // The corruption may begin in a batch before.
-                Err(_) if !checks_crc => checks_crc = true,
-                // After an error, the reader gets the good batches before it, and the error when it asks for more.
-                _ => break found,
-            }
-        };
+        // A reader that continues asks for the offset after a batch.
+        let continues = self.pieces.borrow().cursors.at(cold.generation, offset).is_some();
+        let expected = if continues && is_known { offset.max(cold.segment) } else { cold.segment };
+        // Trust a position from the index only after a batch was found there.
+        let is_proven = is_known || position == 0;
+        let mut found = SegmentScan { is_proven, ..SegmentScan::at(position, offset, expected) };
+        // After an error, the reader gets the good batches before it, and the error when it asks for more.
+        if let Err(error) = self.find_batches(partition, &source, &path, &mut found, waits).await
+            && !found.has_batches()
+        {
+            return Err(error);
+        }
         let Some(start) = found.start else {
             // In a box, because the futures of all reads would otherwise have space for it.
             let Some(lost) = Box::pin(lost_offsets(&self.files, partition, cold.segment)).await else {
@@ -377,7 +426,6 @@ impl<R: Runtime> Reader<R> {
         partition: &Rc<Partition>,
         source: &Source<'_, R>,
         path: &PartitionPath,
-        checks_crc: bool,
         found: &mut SegmentScan,
         waits: &DiskWaits,
     ) -> Result<(), ReadError> {
@@ -402,7 +450,7 @@ impl<R: Runtime> Reader<R> {
                         cold.generation,
                         "an entry points past the end of the segment",
                     );
-                    *found = SegmentScan::at(0, offset);
+                    *found = SegmentScan::at(0, offset, cold.segment);
                 }
                 continue;
             };
@@ -414,10 +462,11 @@ impl<R: Runtime> Reader<R> {
                     cold.generation,
                     "an entry does not point to a batch",
                 );
-                *found = SegmentScan::at(0, offset);
+                *found = SegmentScan::at(0, offset, cold.segment);
                 continue;
             }
             let header = header.map_err(|e| damaged(path, at, &e.to_string()))?;
+            found.check_offsets(&header, cold.end_offset).map_err(|what| damaged(path, at, &what))?;
             if header.last_offset().0 < offset {
                 found.skip(&header);
                 continue;
@@ -433,23 +482,30 @@ impl<R: Runtime> Reader<R> {
                     return Err(damaged(path, at, "the batch is longer than the segment"));
                 }
             }
-            if checks_crc {
-                let covered = found.rope.slices(found.end + batch::CRC_START, end);
-                self.check_crc(&header, covered).await.map_err(|e| damaged(path, at, &e.to_string()))?;
-            }
-            (found.end, found.next_offset) = (end, header.next_offset().0);
-            found.has_records |= header.record_count > 0;
+            self.check_crc(&header, found).await.map_err(|e| damaged(path, at, &e.to_string()))?;
+            found.add(&header);
         }
     }
 
-    /// Checks the checksum of a batch, which covers these bytes. Gives way in between: they may be many.
-    async fn check_crc(&self, header: &RecordBatchHeader, covered: Vec<Bytes>) -> Result<(), BatchError> {
-        let (received, mut computed) = (header.crc, 0);
-        for part in covered {
-            computed = crc32c::crc32c_append(computed, &part);
+    /// Checks the checksum of the next batch, unless another reader has. Gives way in between: its bytes may be many.
+    async fn check_crc(&self, header: &RecordBatchHeader, found: &SegmentScan) -> Result<(), BatchError> {
+        let end = found.end + header.size_in_bytes();
+        let bytes = found.position + found.end as u64..found.position + end as u64;
+        let overlaps = |piece: &&Rc<Piece>| piece.extent.key.at < bytes.end && bytes.start < piece.extent.end();
+        if found.pieces.iter().filter(overlaps).all(|piece| piece.has_verified(&bytes)) {
+            return Ok(());
+        }
+        let mut computed = 0;
+        for part in found.rope.parts(found.end + batch::CRC_START, end) {
+            computed = batch::append_crc(computed, part);
             self.rt.yield_if_due().await;
         }
-        if computed == received { Ok(()) } else { Err(BatchError::Crc { received, computed }) }
+        self.counters.count(|stats| stats.verified_bytes += bytes.end - bytes.start);
+        if computed != header.crc {
+            return Err(BatchError::Crc { received: header.crc, computed });
+        }
+        found.pieces.iter().filter(overlaps).for_each(|piece| piece.note_verified(&bytes));
+        Ok(())
     }
 
     /// Reads until the rope holds `want` bytes or the segment ends. Reads several pieces at a time.
@@ -475,6 +531,7 @@ impl<R: Runtime> Reader<R> {
             let Some((piece, part)) = in_flight.pop_front() else { return Ok(()) };
             let bytes = self.bytes_of(&piece, waits).await?;
             found.rope.push(bytes.slice(part.start.min(bytes.len())..part.end.min(bytes.len())));
+            found.pieces.push(piece);
             if bytes.len() < part.end {
                 // The file is shorter than it should be: no piece may follow.
                 return Ok(());

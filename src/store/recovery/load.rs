@@ -2,7 +2,7 @@
 //! of the journal. Appends that arrive during the load are queued; reads wait until it ends.
 
 use crate::checkpoints::states::Invalidated;
-use crate::file_names::{DELETED_FILE_SUFFIX, TXN_INDEXES_FILE};
+use crate::file_names::{DELETED_FILE_SUFFIX, LOG_START_FILE, TXN_INDEXES_FILE};
 use crate::files::guard::WriteGuard;
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::{RETRY_AFTER, StoreState, storage_full};
@@ -16,6 +16,7 @@ use crate::types::{AppendError, ReadError, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::batch;
+use coreline_formats::log::checked_lines::has_checksum;
 use coreline_formats::log::producer_state::ExpiryStep;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::decode_notes;
@@ -312,7 +313,10 @@ impl<R: Runtime> Loader<R> {
         recovered: Option<&Recovered>,
     ) -> Result<Log, StoreError> {
         let journaled_start = recovered.and_then(|r| r.log_start).unwrap_or(0);
-        let OnDisk { mut log, start, producers_to, .. } = on_disk;
+        let OnDisk { mut log, start, producers_to, contents, .. } = on_disk;
+        let start_file = contents.files.get(LOG_START_FILE);
+        let lacks_checksum = start_file.is_some_and(|file| !has_checksum(&String::from_utf8_lossy(file)));
+        drop(contents);
         let new_start = start.max(journaled_start);
         tracing::debug!(
             partition = %partition.dir_name(),
@@ -336,10 +340,11 @@ impl<R: Runtime> Loader<R> {
         if new_start > log.end() {
             log = self.start_over(partition, &log, new_start, producers_to).await?;
         }
-        // A log start offset that came from the file need not be written to it again.
-        log.load_start(new_start, journaled_start <= start);
+        // A log start offset that came from the file need not be written to it again, unless an earlier release wrote it.
+        log.load_start(new_start, journaled_start <= start && !lacks_checksum);
         log.assert_invariants();
         self.lists.is_loaded(partition.id);
+        partition.was_loaded.set(true);
         Ok(log)
     }
 
@@ -461,6 +466,7 @@ impl<R: Runtime> Loader<R> {
         let loaded = self.load_end(partition, &mut listing, &contents, start.max(journaled_start)).await?;
         let (mut log, synced, producers_to) = loaded;
         self.check_end(partition, log.end(), expected_end)?;
+        self.check_holes(partition, &log, &contents, start.max(journaled_start)).await?;
         log.files.found(listing.directory(true));
         let settle = self.contents.is_unsettled(&partition.dir_name());
         Ok(OnDisk { log, start, settle, synced, contents, producers_to })

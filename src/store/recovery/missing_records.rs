@@ -83,7 +83,7 @@ impl<R: Runtime> Loader<R> {
         // segment that is there is a full one.
         if start > end && (journaled_start <= end || has_rest(on_disk)) {
             let sign = format!("the log start offset in {LOG_START_FILE} is {start}");
-            return refused(sign, "correct the offset in that file".to_owned());
+            return refused(sign, "correct the offset in that file, and delete the line with its checksum".to_owned());
         }
         self.check_earlier_ends(partition, on_disk, start.max(journaled_start)..end)
     }

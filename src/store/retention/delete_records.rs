@@ -1,6 +1,7 @@
 //! DeleteRecords: checks the offset, and moves the log start to it.
 
 use super::Retention;
+use crate::reads::offsets::check_end_is_known;
 use crate::reads::read::with_ends;
 use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
@@ -26,6 +27,9 @@ impl<R: Runtime> Retention<R> {
         }
         let start = self.partitions.with_log(&partition, |log, _| {
             let EndOffsets { log_start, high_watermark, .. } = log.ends();
+            if to.0 == -1 || to > high_watermark {
+                check_end_is_known(log)?;
+            }
             let to = if to.0 == -1 { high_watermark.0 } else { to.0 };
             if to < 0 || to > high_watermark.0 {
                 let message = format!("offset {to} is not in {log_start}..={high_watermark}");

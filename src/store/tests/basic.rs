@@ -117,6 +117,25 @@ fn a_bad_batch_is_refused() {
 }
 
 #[test]
+fn an_unknown_producer_may_still_send_its_first_batch() {
+    let (world, node) = world(5);
+    world.block_on(async {
+        let store = loaded(&node, &Fatals::default()).await;
+        let send = async |producer, sequence| {
+            let appended = store.append(id(0), with_producer(&[1], 10, Some((producer, 0, sequence))), LOCAL).await;
+            appended.map(|appended| appended.base_offset.0).map_err(|error| error.code)
+        };
+        let again = Err(ErrorCode::NotLeaderOrFollower);
+        for (producer, first) in [(8, 0), (9, 2)] {
+            let answers = [send(producer, 1).await, send(producer, 0).await, send(producer, 1).await];
+            assert_eq!(answers, [again, Ok(first), Ok(first + 1)], "another broker has refused batch 0");
+        }
+        let answers = [send(7, 30).await, send(7, 31).await, send(7, 30).await, send(7, 31).await];
+        assert_eq!(answers, [again, again, Ok(4), Ok(5)], "the state of this producer has expired");
+    });
+}
+
+#[test]
 fn a_duplicate_of_a_batch_under_way_is_answered_when_that_is_durable() {
     let (world, node) = world(5);
     let fatals = Fatals::default();
@@ -127,8 +146,10 @@ fn a_duplicate_of_a_batch_under_way_is_answered_when_that_is_durable() {
         assert!((&mut again).now_or_never().is_none(), "not before it is durable");
         assert_eq!(first.await.expect("acked").base_offset, Offset(0));
         assert_eq!(again.await.expect("acked").base_offset, Offset(0));
-        let gap = store.append(id(0), with_producer(&[4], 10, Some((9, 0, 3))), LOCAL).await.expect_err("a gap");
-        assert_eq!(gap.code, ErrorCode::OutOfOrderSequenceNumber);
+        for expected in [ErrorCode::NotLeaderOrFollower, ErrorCode::OutOfOrderSequenceNumber] {
+            let gap = store.append(id(0), with_producer(&[4], 10, Some((9, 0, 3))), LOCAL).await.expect_err("a gap");
+            assert_eq!(gap.code, expected);
+        }
         store.append(id(0), with_producer(&[5], 10, Some((9, 1, 0))), LOCAL).await.expect("a new epoch");
         let old = store.append(id(0), with_producer(&[6], 10, Some((9, 0, 2))), LOCAL).await.expect_err("fenced");
         assert_eq!(old.code, ErrorCode::InvalidProducerEpoch);

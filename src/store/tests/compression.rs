@@ -96,7 +96,9 @@ fn a_search_by_time_ends_at_a_record_whose_offset_is_not_in_its_batch() {
         batch::set_max_timestamp(&mut sent, NOW);
 
         let store = open(&node, &fatals, 1, 0).await;
-        store.append(id(0), sent[..].into(), LOCAL).await.expect("acked");
+        // Earlier releases stored such a batch of a client. Those of the node itself are still not read.
+        let own = TxnAppend { by_coordinator: true, ..TxnAppend::default() };
+        store.append_transactional(id(0), sent[..].into(), LOCAL, own).await.expect("acked");
         for query in [OffsetQuery::MaxTimestamp, OffsetQuery::Timestamp(0)] {
             let found = store.log(id(0)).list_local_offset(query, None, Offset(0)).await.expect("loaded");
             assert_eq!(found.map(|found| found.offset), Some(Offset(0)));

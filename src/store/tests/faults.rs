@@ -781,8 +781,7 @@ fn a_failed_load_keeps_what_the_journal_has() {
     remove_states(&node);
     node.restart();
     let right = node.file_contents(&path).expect("the log start is in its file");
-    let wrong = String::from_utf8_lossy(&right).replace(" 5\n", " 50\n");
-    node.put_file(&path, wrong.as_bytes());
+    node.put_file(&path, b"0\n1\ntopic0 0 50\n");
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 1, 1).await;
         let error = store.log(id(0)).load_local_offsets().await.expect_err("the log ends before its start");

@@ -27,6 +27,7 @@
 //! | `replica_simulation` | two replicas that take turns as leader, over many seeds |
 //! | `retention`, `producer_expiry` | deletion of old segments, expiry of idle producers |
 //! | `short_logs` | logs that come back with less than they had acknowledged; topics that become `durable` |
+//! | `unchecked_bytes` | wrong bytes from a disk or a client |
 //! | `unreadable` | logs in use whose old records cannot be read, while other replicas have them |
 //! | `untimed_segments` | records without timestamps |
 //! | `write_guard` | changes of files that the guard or an assertion refuses |
@@ -84,6 +85,7 @@ mod tiered;
 mod txn;
 mod txn_compaction;
 mod txn_simulation;
+mod unchecked_bytes;
 mod unreadable;
 mod untimed_segments;
 mod write_guard;

@@ -250,6 +250,10 @@ fn consumers_see_what_all_replicas_have() {
             assert_eq!(find(latest).await, Err(ErrorCode::OffsetNotAvailable));
             assert_eq!(find(OffsetQuery::Timestamp(NOW + 3)).await, Err(ErrorCode::OffsetNotAvailable));
             assert_eq!(find(OffsetQuery::Timestamp(NOW + 1)).await, Ok(Some(1)));
+            for to in [-1, 4] {
+                let deleted = store.log(id(0)).delete_local_records(Offset(to)).await;
+                assert_eq!(deleted.map_err(|error| error.code), Err(ErrorCode::OffsetNotAvailable));
+            }
             assert_eq!(find(OffsetQuery::Earliest).await, Ok(Some(0)));
             store.log(id(0)).set_high_watermark(LeaderEpoch(2), Offset(4));
             assert_eq!(find(latest).await, Ok(Some(4)));

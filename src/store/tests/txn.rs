@@ -189,8 +189,10 @@ fn markers_are_checked_by_epochs() {
         assert_eq!(end(&store, marker(0, (1, 6), 9, true)).await, Ok(1), "raised by its coordinator");
         let old = produce(&store, id(0), txn_batch(&[2], 10, (1, 5, 1))).await;
         assert_eq!(old.expect_err("fenced").code, ErrorCode::InvalidProducerEpoch);
-        let gap = produce(&store, id(0), txn_batch(&[2], 10, (1, 6, 1))).await;
-        assert_eq!(gap.expect_err("a new epoch begins at 0").code, ErrorCode::OutOfOrderSequenceNumber);
+        for expected in [ErrorCode::NotLeaderOrFollower, ErrorCode::OutOfOrderSequenceNumber] {
+            let gap = produce(&store, id(0), txn_batch(&[2], 10, (1, 6, 1))).await;
+            assert_eq!(gap.expect_err("a new epoch begins at 0").code, expected);
+        }
         produce(&store, id(0), txn_batch(&[2], 10, (1, 6, 0))).await.expect("appended");
         assert_eq!(end(&store, marker(0, (1, 6), 8, true)).await, Err(ErrorCode::TransactionCoordinatorFenced));
         let late = TxnMarker { v2: true, ..marker(0, (1, 6), 9, true) };

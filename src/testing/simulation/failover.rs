@@ -96,8 +96,10 @@ fn a_leader_that_was_replaced_does_not_blame_a_producer_for_a_gap() {
         }
         let new = cluster.next_leader(old).await;
         cluster.until("write the second record", async |world| produce(world, new, ALL, batch(1)).await).await;
-        let answer = produce(&cluster.world, old, ALL, batch(2)).await;
-        assert!(is_refused(&answer, ErrorCode::NotLeaderOrFollower), "{answer:?}");
+        for _ in 0..2 {
+            let answer = produce(&cluster.world, old, ALL, batch(2)).await;
+            assert!(is_refused(&answer, ErrorCode::NotLeaderOrFollower), "{answer:?}");
+        }
         let is_named = async |world: &World| {
             let answer = produce(world, new, ALL, batch(7)).await;
             if is_refused(&answer, ErrorCode::OutOfOrderSequenceNumber) { Ok(()) } else { Err(format!("{answer:?}")) }

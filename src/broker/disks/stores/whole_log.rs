@@ -444,7 +444,13 @@ impl<R: Runtime> WholeLog<'_, R> {
     /// As there; `REQUEST_TIMED_OUT` if the object store is slow, `KAFKA_STORAGE_ERROR` if it or the disk fails.
     pub async fn delete_records(self, to: Offset) -> Result<Offset, ReadError> {
         let Some(spec) = self.tiered_spec() else { return self.local.delete_local_records(to).await };
-        let high_watermark = self.local.load_local_offsets().await?.high_watermark;
+        let mut high_watermark = self.local.load_local_offsets().await?.high_watermark;
+        if to.0 == -1 || to > high_watermark {
+            // This fails while a new leader does not know its high watermark.
+            let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
+            let found = self.local.list_local_offset(latest, None, Offset(0)).await?;
+            high_watermark = found.map_or(high_watermark, |found| found.offset);
+        }
         let to = if to.0 == -1 { high_watermark } else { to };
         if spec.role != Role::Follower && !(Offset(0)..=high_watermark).contains(&to) {
             return Err(ReadError::new(

@@ -1,4 +1,5 @@
 //! Answers `OUT_OF_ORDER_SEQUENCE_NUMBER` only if the producer is at fault. Otherwise it gets an error that it retries.
+//! The store reports a gap only when the producer repeats it. These are the cases that a repetition does not rule out:
 //!
 //! | why the numbers have a gap | the producer is told | what librdkafka does with the error that Kafka gives |
 //! | --- | --- | --- |

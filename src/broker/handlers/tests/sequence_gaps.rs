@@ -47,6 +47,8 @@ fn a_gap_that_stays_is_named() {
 }
 
 #[test]
-fn a_gap_in_another_partition_is_named_at_once() {
-    after_a_refusal(async |client| assert_eq!(send(client, 1, 2).await, GAP));
+fn a_gap_in_another_partition_is_named_when_it_is_repeated() {
+    after_a_refusal(async |client| {
+        assert_eq!([send(client, 1, 2).await, send(client, 1, 2).await], [WRONG_LEADER, GAP])
+    });
 }

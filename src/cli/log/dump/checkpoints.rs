@@ -31,7 +31,10 @@ pub(in crate::log) fn checkpoint_problem(text: &str, kind: Kind) -> Option<Strin
     let (good, what) = match kind {
         Kind::LeaderEpochs => (LeaderEpochs::decode(text).is_some(), "increasing leader epochs"),
         Kind::TopicId => (partition_metadata::decode(text).is_some(), "version 0 and a topic id"),
-        _ => (log_start::decode(text).is_some(), "version 0 and one entry with a partition and its log start offset"),
+        _ => (
+            log_start::decode(text).is_some(),
+            "version 0 and one entry with a partition and its log start offset, with the right checksum",
+        ),
     };
     (!good).then(|| format!("expected {what}"))
 }

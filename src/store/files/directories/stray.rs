@@ -21,6 +21,7 @@ use crate::types::StoreError;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::GAPS_FILE;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
@@ -178,8 +179,16 @@ impl<R: Runtime> Directories<R> {
 }
 
 fn is_partition_file(name: &str) -> bool {
-    const SMALL: [&str; 7] =
-        [METADATA_FILE, EPOCHS_FILE, LOG_START_FILE, CHECKPOINT_FILE, TXN_INDEXES_FILE, REWRITTEN_FILE, Swap::FILE];
+    const SMALL: [&str; 8] = [
+        METADATA_FILE,
+        EPOCHS_FILE,
+        LOG_START_FILE,
+        CHECKPOINT_FILE,
+        TXN_INDEXES_FILE,
+        REWRITTEN_FILE,
+        GAPS_FILE,
+        Swap::FILE,
+    ];
     let segment = name.strip_suffix(DELETED_FILE_SUFFIX).or(name.strip_suffix(Swap::SUFFIX)).unwrap_or(name);
     SMALL.contains(&name) || parse_file_name(segment).is_some()
 }

@@ -34,6 +34,7 @@ use coreline_formats::log::journal::{self, FrameBuilder, decode_frame};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::producer_state::{ExpiryStep, ProducerStates};
+use coreline_formats::log::stepped_scan::ScanBuffers;
 use coreline_formats::log::{partition_metadata, segment, txn_index, txn_marker};
 use coreline_security::fuzz::{fuzz_login_as_client, fuzz_login_as_server, seeds_of_clients, seeds_of_servers};
 use std::collections::{BTreeMap, HashMap};
@@ -154,10 +155,20 @@ fn accept(bytes: &[u8]) {
     if let Some(base_offset) = sent.get_mut(..8) {
         base_offset.fill(0);
     }
-    let config = LogConfig { validate_compressed: true, ..LogConfig::default() };
+    let config = LogConfig::default();
     let intake =
         Intake { config: &config, topic: "t", partition: 0, now_ms: 1_700_000_000_000, own: false, schemas: None };
-    let Ok(accepted) = intake.accept(sent) else { return };
+    let mut buffers = ScanBuffers::default();
+    let scanned = intake.scannable(&sent).and_then(|header| {
+        let mut scan = buffers.begin(&header, &sent)?;
+        std::iter::repeat_with(|| scan.step()).find_map(std::ops::ControlFlow::break_value)?
+    });
+    let quickly = scanned.and_then(|found| intake.accept_scanned(sent.clone(), found).ok());
+    let accepted = intake.accept(sent);
+    if let Some(quickly) = quickly {
+        assert_eq!(quickly.ok().map(|found| found.batch), accepted.as_ref().ok().map(|found| found.batch.clone()));
+    }
+    let Ok(accepted) = accepted else { return };
     let times = batch::record_times(&accepted.header, &accepted.batch).expect("records that were accepted");
     assert_eq!(i32::try_from(times.len()), Ok(accepted.header.record_count));
 }

@@ -1,0 +1,82 @@
+//! Finds segments that were lost before any [list](crate::checkpoints::segment_lists) had them.
+//!
+//! A segment ends where the next one begins. Only compaction leaves a hole between two, and an import or a restore, which then
+//! record it in [`GAPS_FILE`]. Every other deliberate gap is filled with empty batches.
+//!
+//! ```text
+//! listed  0 100        found  0 100 300    the batches of segment 100 end at offset 200: segment 200 is lost
+//! ```
+//! Neighbours in the list are not checked, so after a graceful shutdown this reads nothing.
+
+use crate::file_names::CHECKPOINT_FILE;
+use crate::partition::{Log, Partition};
+use crate::recovery::Loader;
+use crate::types::StoreError;
+use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
+use coreline_formats::log::segment::{FileKind, GAPS_FILE, file_name};
+use coreline_io::{DirContents, Runtime};
+use std::rc::Rc;
+
+impl<R: Runtime> Loader<R> {
+    /// Refuses a log with a hole after `start` that nothing explains.
+    pub(super) async fn check_holes(
+        &self,
+        partition: &Rc<Partition>,
+        log: &Log,
+        contents: &DirContents,
+        start: i64,
+    ) -> Result<(), StoreError> {
+        let may_have_holes = partition.spec.borrow().config.compacted
+            || contents.entries.iter().any(|file| file.name == CHECKPOINT_FILE || file.name == GAPS_FILE);
+        // A later load follows a truncation, and a failover waits for it.
+        if may_have_holes || partition.was_loaded.get() || partition.is_kept_aside() {
+            return Ok(());
+        }
+        let listed = self.lists.saved(partition.id).map(|list| list.bases).unwrap_or_default();
+        for (segment, next) in log.segments.iter().zip(log.segments.iter().skip(1)) {
+            let are_listed = listed.binary_search(&segment.base).is_ok_and(|at| listed.get(at + 1) == Some(&next.base));
+            if are_listed || next.base <= start {
+                continue;
+            }
+            let end = self.end_of_segment(partition, contents, segment.base, segment.size).await;
+            if let Some(end) = end.filter(|end| *end < next.base) {
+                let dir = self.files.dir(partition);
+                return Err(StoreError::Corrupt(format!(
+                    "{}: there are no segments with the offsets {end} to {}. Restore them from a backup; or, to accept \
+                     the loss, stop the broker and create the empty file {}",
+                    dir.display(),
+                    next.base - 1,
+                    dir.join(GAPS_FILE).display()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the offset after the last batch of a segment. Returns `None` if its end is corrupt, which its readers report.
+    async fn end_of_segment(
+        &self,
+        partition: &Rc<Partition>,
+        contents: &DirContents,
+        base: i64,
+        size: u64,
+    ) -> Option<i64> {
+        let indexed = self.last_indexed_position(partition, contents, base).await.filter(|position| *position < size);
+        for from in indexed.into_iter().chain([0]) {
+            let mut end = base;
+            let scanned = self.files.scan_segment(partition, base, from, |header, _, _| end = header.next_offset().0);
+            if scanned.await.ok()? == size {
+                return Some(end);
+            }
+        }
+        None
+    }
+
+    async fn last_indexed_position(&self, partition: &Partition, contents: &DirContents, base: i64) -> Option<u64> {
+        let name = file_name(base, FileKind::OffsetIndex);
+        let at = contents.entries.iter().find(|file| file.name == name)?.len.checked_sub(OFFSET_ENTRY_LEN as u64)?;
+        let index = self.files.open(&self.files.dir(partition).join(name)).await.ok()?;
+        let entry = index.read_at(at, OFFSET_ENTRY_LEN).await.ok()?;
+        OffsetEntry::last(&entry, base).map(|entry| u64::from(entry.position))
+    }
+}

@@ -1,0 +1,196 @@
+//! Tests that wrong bytes from a disk or a client are not served, acknowledged or used to delete.
+
+use super::harness::*;
+use crate::*;
+use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::{self, BatchBuilder, Compression};
+use coreline_formats::log::log_start;
+use coreline_formats::log::segment::GAPS_FILE;
+use coreline_io::Clock;
+use coreline_io::sim::{SimNode, SimWorld};
+use std::path::PathBuf;
+
+const RECORDS: u64 = 60;
+
+fn path(name: &str) -> PathBuf {
+    PathBuf::from(SimNode::DATA_DIR).join("topic0-0").join(name)
+}
+
+fn segments(node: &SimNode) -> Vec<PathBuf> {
+    let files = node.files().into_iter().map(|(path, _)| path);
+    let mut found: Vec<_> = files.filter(|file| file.extension().is_some_and(|ending| ending == "log")).collect();
+    found.retain(|file| file.starts_with(path("")));
+    found.sort();
+    found
+}
+
+/// Returns a stopped node whose partition has several segments, and begins at `start`.
+fn filled(start: i64) -> (SimWorld, SimNode) {
+    let (world, node) = world(1);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 1, 0).await;
+        for number in 0..RECORDS {
+            store.append(id(0), batch_of(&[number], 4_000), LOCAL).await.expect("acked");
+        }
+        store.log(id(0)).delete_local_records(Offset(start)).await.expect("deleted");
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    assert!(segments(&node).len() >= 3);
+    (world, node)
+}
+
+/// Starts the node and reads from `from` on, as a consumer does. Returns the number of records, all right, and the error after them.
+fn consume(world: &SimWorld, node: &SimNode, from: i64, max_bytes: usize) -> (u64, Option<ReadError>) {
+    remove_states(node);
+    let found = world.block_on(async {
+        let store = open(node, &Fatals::default(), 1, 0).await;
+        let mut next = from;
+        let mut error = None;
+        while next < RECORDS as i64 && error.is_none() {
+            match store.log(id(0)).read_local(request(next, max_bytes)).await {
+                Ok(result) => {
+                    let records = decode(&result);
+                    assert!(!records.is_empty(), "a consumer would wait at offset {next} for ever");
+                    for record in records {
+                        assert_eq!(record, (next, next as u64));
+                        next += 1;
+                    }
+                }
+                Err(failed) => error = Some(failed),
+            }
+        }
+        store.shutdown().await.expect("closes");
+        ((next - from) as u64, error)
+    });
+    restart(node);
+    found
+}
+
+#[test]
+fn a_flipped_bit_of_a_batch_reaches_no_consumer() {
+    let (world, node) = filled(0);
+    let file = segments(&node).remove(1);
+    let right = node.file_contents(&file).expect("a segment");
+    let batches: Vec<_> = batch::batches(&right).map(|found| found.expect("whole")).collect();
+    for (header, range) in [&batches[0], &batches[3], &batches[batches.len() - 1]] {
+        // The base offset, which the checksum does not cover, the length, a timestamp and a value.
+        let bits = (56..64).chain([0, 7, 35, 8 * 11, 8 * 30, 8 * 2_000]);
+        for (bit, max_bytes) in bits.flat_map(|bit| [(bit, 1), (bit, 30_000)]) {
+            let mut wrong = right.clone();
+            wrong[range.start + bit / 8] ^= 1 << (bit % 8);
+            node.put_file(&file, &wrong);
+            let (count, error) = consume(&world, &node, 0, max_bytes);
+            assert_eq!(error.map(|error| error.code), Some(ErrorCode::KafkaStorageError), "bit {bit}");
+            assert_eq!(count as i64, header.base_offset.0, "the records before bit {bit} are served");
+        }
+    }
+}
+
+#[test]
+fn readers_of_one_range_verify_it_once() {
+    let (world, node) = filled(0);
+    with_store(&world, &node, async |store| {
+        let mut served = 0;
+        for _ in 0..3 {
+            served = store.log(id(0)).read_local(request(0, 30_000)).await.expect("readable").records.concat().len();
+        }
+        assert_eq!(store.stats().verified_bytes, served as u64);
+    });
+}
+
+#[test]
+fn a_lost_segment_that_no_list_has_is_no_gap_until_it_is_accepted() {
+    let (world, node) = filled(0);
+    let lost = segments(&node).remove(1).with_extension("");
+    for (file, _) in node.files() {
+        if file.with_extension("") == lost || file.to_string_lossy().contains("segment-lists/") {
+            node.remove_path(&file);
+        }
+    }
+    let (count, error) = consume(&world, &node, 0, 30_000);
+    let message = error.expect("it is refused").message;
+    assert!(count == 0 && message.contains("no segments with the offsets") && message.contains(GAPS_FILE), "{message}");
+    node.put_file(path(GAPS_FILE), b"");
+    with_store(&world, &node, async |store| {
+        let first = lost.file_name().and_then(|name| name.to_str()?.parse().ok()).expect("a base offset");
+        let records = decode(&store.log(id(0)).read_local(request(first, 1)).await.expect("readable"));
+        assert!(records[0].0 > first && records[0].1 == records[0].0 as u64, "{records:?}");
+    });
+}
+
+#[test]
+fn a_corrupt_log_start_deletes_nothing() {
+    let (world, node) = filled(10);
+    let file = path("log-start-offset-checkpoint");
+    let right = String::from_utf8(node.file_contents(&file).expect("a log start")).expect("text");
+    let before = segments(&node);
+    for wrong in [right.replace(" 10\n", " 50\n"), right.replace(" 10\n", " 00\n"), String::new()] {
+        node.put_file(&file, wrong.as_bytes());
+        let message = consume(&world, &node, 50, 30_000).1.expect("it is refused").message;
+        assert!(message.contains("log-start-offset-checkpoint is corrupt"), "{message}");
+        assert_eq!(segments(&node), before);
+    }
+    node.put_file(&file, right.as_bytes());
+    assert_eq!(consume(&world, &node, 10, 30_000).0, RECORDS - 10);
+}
+
+#[test]
+fn a_log_start_of_an_earlier_release_loads_and_gets_a_checksum() {
+    let (world, node) = filled(10);
+    let file = path("log-start-offset-checkpoint");
+    node.put_file(&file, b"0\n1\ntopic0 0 10\n");
+    assert_eq!(consume(&world, &node, 10, 30_000).0, RECORDS - 10);
+    assert_eq!(node.file_contents(&file), Some(log_start::encode("topic0", 0, 10).into_bytes()));
+}
+
+fn compressed(codec: Compression, records: usize) -> Vec<u8> {
+    let mut builder = BatchBuilder::default().compression(codec);
+    for _ in 0..records {
+        builder.push(NOW, None, Some(&[7; 1_000]));
+    }
+    builder.build(Offset(0), LeaderEpoch(-1))
+}
+
+#[test]
+fn a_compressed_batch_that_cannot_be_read_is_not_acknowledged() {
+    let (world, node) = world(1);
+    with_store(&world, &node, async |store| {
+        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+            let good = compressed(codec, 5);
+            let mut unfinished = BytesMut::from(&good[..good.len() - 4]);
+            let length = (unfinished.len() - batch::LENGTH_END) as i32;
+            unfinished[8..12].copy_from_slice(&length.to_be_bytes());
+            let crc = batch::append_crc(0, &unfinished[batch::CRC_START..]);
+            unfinished[batch::CRC_START - 4..batch::CRC_START].copy_from_slice(&crc.to_be_bytes());
+            let refused = store.append(id(0), unfinished, LOCAL).await.expect_err("its stream has no end");
+            assert_eq!(refused.code, ErrorCode::InvalidRecord, "{codec:?}");
+            store.append(id(0), BytesMut::from(&good[..]), LOCAL).await.expect("acked");
+        }
+        assert_eq!(store.log(id(0)).appended_end(), Some(20));
+    });
+}
+
+#[test]
+fn a_light_client_does_not_wait_for_the_scans_of_heavy_ones() {
+    let (world, node) = world(1);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 2, 0).await;
+        for partition in 0..2 {
+            store.log(id(partition)).load_local_offsets().await.expect("loads");
+        }
+        let batch = |records| BytesMut::from(&compressed(Compression::Zstd, records)[..]);
+        let heavy: Vec<_> = (0..20).map(|_| store.append(id(0), batch(1_000), LOCAL)).collect();
+        store.log(id(1)).favour(node.runtime().now());
+        let light = store.append(id(1), batch(1), LOCAL);
+        while store.log(id(1)).pending_appends() > 0 {
+            coreline_io::Tasks::yield_now(&node.runtime()).await;
+        }
+        assert!(store.log(id(0)).pending_appends() > 0, "the heavy batches were first");
+        for appended in heavy.into_iter().chain([light]) {
+            appended.await.expect("acked");
+        }
+    });
+}
