@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | the grouped help, the examples, and the tests of the rules | `command_tree` |
 //! | `--dry-run` | `dry_run` |
-//! | refusing or warning; counting the records that a change deletes | `likely_mistakes`; `record_loss` |
+//! | refusing until a flag is given; the records that a change deletes; the groups that it misleads | `refusal`; `record_loss`; `running_groups` |
 //! | durations and sizes | `units` |
 //! | tables; escaped output | `table`; `terminal` |
 
@@ -40,7 +40,6 @@ mod json_text;
 mod kafka;
 mod kerberos_environment;
 mod latency;
-mod likely_mistakes;
 mod line_sender;
 mod log;
 mod log_level;
@@ -56,9 +55,11 @@ mod rack;
 mod reassignment;
 mod record_loss;
 mod record_printer;
+mod refusal;
 mod registry;
 mod restore;
 mod role;
+mod running_groups;
 mod schema;
 mod secret_text;
 mod self_test;

@@ -1,6 +1,6 @@
-//! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`. `coreline_desired_state::retention` has the rules.
+//! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`. `coreline_config::retention` has the rules.
 
-use crate::likely_mistakes::refuse_or_warn;
+use crate::refusal::refusal;
 use crate::table::joined;
 use crate::terminal::note;
 use coreline_client::groups::TopicPartition;
@@ -9,14 +9,15 @@ use coreline_client::leaders::Leaders;
 use coreline_client::settings::TOPIC;
 use coreline_client::topic_changes::check;
 use coreline_client::{ClusterAccess, Trouble, grouped, now_ms, str_bytes};
-use coreline_config::deletion::{PROTECTION, is_protected};
+use coreline_config::Source;
+use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
+use coreline_config::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_connection::{Client, OffsetSpec};
-use coreline_desired_state::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The topics in one DescribeConfigs request. Each takes about 3 KiB in the response.
@@ -54,14 +55,15 @@ pub(crate) fn describe_topics(
     Ok(())
 }
 
-/// Returns the topics whose rules get stricter. Changes `of_cluster` reach all topics.
+/// Returns the topics whose rules get stricter. Changes `of_brokers` reach all topics. If they are for one broker,
+/// the client must be connected to it.
 pub(crate) fn cuts(
     client: &mut Client,
     mut of_topics: BTreeMap<String, Changes>,
-    of_cluster: &Changes,
+    of_brokers: (Source, &Changes),
 ) -> Result<BTreeMap<String, Cut>, String> {
     let matters = |changes: &Changes| changes.keys().any(|key| decides(key));
-    let reaches_all = matters(of_cluster);
+    let reaches_all = matters(of_brokers.1);
     if reaches_all {
         client.metadata(None)?.topics.into_keys().for_each(|name| _ = of_topics.entry(name).or_default());
     }
@@ -72,7 +74,7 @@ pub(crate) fn cuts(
         let values =
             synonyms.filter_map(|one| Some(((one.name.to_string(), one.source), one.value.as_ref()?.to_string())));
         let before = Sources(values.collect());
-        let cut = of_topics.get(name).and_then(|changes| before.cut_by(changes, of_cluster));
+        let cut = of_topics.get(name).and_then(|changes| before.cut_by(changes, of_brokers));
         cuts.extend(cut.map(|cut| (name.to_owned(), cut)));
     })?;
     Ok(cuts)
@@ -104,35 +106,31 @@ pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Res
     Ok(cuts.keys().map(|name| (name.clone(), sum(name))).filter(|(_, records)| *records != Some(0)).collect())
 }
 
-/// Prints the losses. Those of protected topics must be accepted.
-pub(crate) fn announce(
-    client: &mut Client,
-    access: &ClusterAccess,
-    losses: &Losses,
-    is_accepted: bool,
-) -> Result<(), String> {
-    let (names, mut protected) = (Vec::from_iter(losses.keys().map(String::as_str)), BTreeSet::new());
-    if !is_accepted {
-        describe_topics(client, &names, Some(&[PROTECTION]), |name, settings| {
-            let values =
-                settings.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
-            protected.extend(is_protected(&values.collect()).then(|| name.to_owned()));
-        })?;
-    }
-    let (guarded, others): (Vec<_>, Vec<_>) = losses.iter().partition(|(name, _)| protected.contains(*name));
-    let sentence = |some: &[(&String, &Option<i64>)], ending: &str| {
-        let named = some.iter().take(NAMED_MAX).map(|(name, records)| in_words(name, **records) + ending);
-        let more = some.get(NAMED_MAX..).filter(|more| !more.is_empty());
-        let more = more.map(|more| format!("affects {}", counted(more.len(), "further topic")));
-        format!("this change {}", joined(named.chain(more), ", and "))
-    };
-    if !others.is_empty() {
-        note(format_args!("WARNING: {}.", sentence(&others, "")));
-    }
-    if guarded.is_empty() {
+/// Refuses losses unless they are accepted, and then prints them.
+pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: bool) -> Result<(), String> {
+    if losses.is_empty() {
         return Ok(());
     }
-    refuse_or_warn(access, &sentence(&guarded, ", which is protected"), "--accept-loss")
+    let named = losses.iter().take(NAMED_MAX).map(|(name, records)| in_words(name, *records));
+    let more =
+        (losses.len() > NAMED_MAX).then(|| format!("affects {}", counted(losses.len() - NAMED_MAX, "further topic")));
+    let what = format!("this change {}", joined(named.chain(more), ", and "));
+    // The controller refuses it for a protected topic, so the flag would be the wrong advice.
+    let (names, mut protected) = (Vec::from_iter(losses.keys().map(String::as_str)), None);
+    describe_topics(client, &names, Some(&[PROTECTION]), |name, settings| {
+        let values = settings.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
+        if is_protected(&values.collect()) {
+            protected.get_or_insert_with(|| protected_message(name));
+        }
+    })?;
+    if let Some(why) = protected {
+        return Err(format!("{what}; nothing was changed. {why}"));
+    }
+    if !is_accepted {
+        return Err(refusal(&what, &["--accept-loss"]));
+    }
+    note(format_args!("WARNING: {what}."));
+    Ok(())
 }
 
 type Offsets = BTreeMap<TopicPartition, i64>;

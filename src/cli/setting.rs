@@ -6,16 +6,16 @@ use super::kafka::configs::{Kind, is_set_on_entity, settings};
 use super::table::{lines, table};
 use super::terminal::note;
 use super::units::{setting, setting_in_words};
-use crate::likely_mistakes::{refuse_or_warn, refuses_mistakes};
 use crate::record_loss;
+use crate::refusal::refusal;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
-use coreline_client::error_reason;
 use coreline_client::in_words::not_found;
 use coreline_client::settings::change_settings;
-use coreline_config::founding::STRICT;
+use coreline_client::{ClusterAccess, error_reason};
+use coreline_config::retention::{Changes, decides};
 use coreline_config::{ONLY_FOR_ALL_BROKERS, Source, Unused, topic_key, unused_settings};
-use coreline_desired_state::retention::{Changes, decides};
+use coreline_connection::Client;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +54,7 @@ enum Action {
         /// The new values. Durations and sizes may have a unit, as in log.retention.ms=7d or log.retention.bytes=50Gi.
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<SecretText>,
-        /// Also if that deletes records of a protected topic.
+        /// Also if that deletes records.
         #[arg(long)]
         accept_loss: bool,
         #[command(flatten)]
@@ -65,7 +65,7 @@ enum Action {
         /// The settings.
         #[arg(required = true)]
         keys: Vec<String>,
-        /// Also if that deletes records of a protected topic.
+        /// Also if that deletes records.
         #[arg(long)]
         accept_loss: bool,
         #[command(flatten)]
@@ -90,12 +90,12 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
         changes.iter().filter_map(|(key, value)| Some(((*key).to_owned(), value.clone()?))).collect();
     let unused = unused_settings(&set);
     check_effect(&mut nodes, &set, &unused)?;
-    check_loss(args, &changes)?;
     // Only a broker itself changes its own settings. The empty name stands for all brokers.
     let (client, name) = match args.broker {
         Some(id) => (nodes[0].client()?, id.to_string()),
         None => (&mut args.common.connect(TIMEOUT)?, String::new()),
     };
+    check_loss(args, client, &changes)?;
     let asked = changes.iter().map(|(key, value)| (*key, value.as_deref()));
     if let Some(refused) = change_settings(client, Kind::Broker.resource(), &name, asked, dry_run.mode())? {
         return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
@@ -132,51 +132,49 @@ fn check_effect(nodes: &mut [NodeClient], set: &[(String, String)], unused: &[Un
     let mut mistakes: Vec<String> = of_topics.into_iter().map(of_topic).collect();
     let keys: Vec<&str> =
         set.iter().map(|(key, _)| key.as_str()).filter(|key| ONLY_FOR_ALL_BROKERS.contains(key)).collect();
-    if mistakes.is_empty() && keys.is_empty() {
-        return Ok(());
-    }
-    let (mut is_strict, mut ignoring) = (false, Vec::new());
-    for node in nodes.iter_mut().filter(|node| !node.is_fenced) {
+    for node in nodes.iter_mut().filter(|node| !node.is_fenced && !keys.is_empty()) {
         let id = node.id;
-        for one in node.client().and_then(|client| settings(client, Kind::Broker, &id.to_string())).unwrap_or_default()
-        {
-            let (key, value) = (one.name.as_str(), one.value.as_deref().unwrap_or_default());
-            is_strict |= key == STRICT && value.trim().eq_ignore_ascii_case("true");
-            if one.read_only && keys.contains(&key) {
-                ignoring
-                    .push(format!("broker {id} reads {key} only from its file: set it there, or upgrade the broker"));
-            }
+        let found = node.client().and_then(|client| settings(client, Kind::Broker, &id.to_string()));
+        for one in found.iter().flatten().filter(|one| one.read_only && keys.contains(&one.name.as_str())) {
+            let key = one.name.as_str();
+            mistakes.push(format!("broker {id} reads {key} only from its file: set it there, or upgrade the broker"));
         }
     }
-    // Released versions refuse these keys, so no script relies on them.
-    let is_refused = !ignoring.is_empty() || !mistakes.is_empty() && refuses_mistakes(|| is_strict);
-    mistakes.extend(ignoring);
-    if is_refused {
-        return Err(mistakes.join("; "));
-    }
-    mistakes.iter().for_each(|mistake| note(format_args!("warning: {mistake}")));
-    Ok(())
+    if mistakes.is_empty() { Ok(()) } else { Err(mistakes.join("; ")) }
 }
 
-/// Says how many records the changes delete. A value for one broker counts as one for all: that broker may come to lead any partition.
-fn check_loss(args: &SettingArgs, changes: &[(&str, Option<String>)]) -> Result<(), String> {
-    let changes = changes.iter().filter(|(key, value)| decides(key) && (args.broker.is_none() || value.is_some()));
+/// Refuses changes that delete records, unless that is accepted. A change of one broker counts for all partitions, because that
+/// broker may come to lead any.
+fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<String>)]) -> Result<(), String> {
+    let changes = changes.iter().filter(|(key, _)| decides(key));
     let changes: Changes = changes.map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
     if changes.is_empty() {
         return Ok(());
     }
     let is_accepted =
         matches!(args.action, Action::Set { accept_loss: true, .. } | Action::Reset { accept_loss: true, .. });
-    let (access, mut client) = (args.common.access(TIMEOUT)?, args.common.connect(TIMEOUT)?);
-    match record_loss::cuts(&mut client, BTreeMap::new(), &changes).and_then(|cuts| record_loss::count(&access, &cuts))
+    let source = if args.broker.is_some() { Source::DynamicBroker } else { Source::DynamicDefaultBroker };
+    let access = args.common.access(TIMEOUT)?;
+    match record_loss::cuts(client, BTreeMap::new(), (source, &changes))
+        .and_then(|cuts| record_loss::count(&access, &cuts))
     {
-        Ok(losses) => record_loss::announce(&mut client, &access, &losses, is_accepted),
+        Ok(losses) => record_loss::check_accepted(client, &losses, is_accepted),
         Err(_) if is_accepted => Ok(()),
-        Err(why) => {
-            let what = format!("this change may delete records, which could not be counted: {why}");
-            refuse_or_warn(&access, &what, "--accept-loss")
-        }
+        Err(why) => Err(refusal(
+            &format!("this change may delete records, which could not be counted: {why}"),
+            &["--accept-loss"],
+        )),
     }
+}
+
+/// Returns the settings of the first broker that describes them to this user. A hidden one has no value.
+pub(crate) fn settings_of_a_broker(access: &ClusterAccess) -> Option<BTreeMap<String, Option<String>>> {
+    let mut nodes = brokers(access, &[]).ok()?;
+    let found = nodes.iter_mut().filter(|node| !node.is_fenced).find_map(|node| {
+        let id = node.id.to_string();
+        settings(node.client().ok()?, Kind::Broker, &id).ok()
+    })?;
+    Some(found.iter().map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned))).collect())
 }
 
 /// Names the brokers on which a change for all brokers has no effect.

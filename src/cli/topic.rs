@@ -106,7 +106,7 @@ enum Action {
         /// A setting to reset to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
         delete_config: Vec<String>,
-        /// Change the settings even if that deletes records of a protected topic.
+        /// Change the settings even if that deletes records.
         #[arg(long)]
         accept_loss: bool,
         #[command(flatten)]
@@ -201,7 +201,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<String, String> {
         Action::Purge(purge) => trash::purge(&mut client, purge, args.common.json),
         Action::Delete { names, if_exists, force, dry_run } => {
             if !force {
-                guards::check_not_internal(&access, names)?;
+                guards::check_not_internal(names)?;
             }
             let found = delete(&mut client, names, *if_exists, *dry_run)?;
             if dry_run.is_on {

@@ -23,6 +23,7 @@ use coreline_connection::{
     commit_errors, commit_request,
 };
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::consumer_protocol::subscription_topics;
 use coreline_formats::protocol::usage::{self, UsageRequest};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -33,6 +34,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Partitions or topics that one request names. More would keep a core of the broker busy for long.
 pub(crate) const PARTITIONS_MAX: usize = 200;
@@ -67,6 +69,8 @@ pub struct Member {
     pub host: String,
     /// The member epoch; not in classic groups.
     pub epoch: Option<i32>,
+    /// The topics that it subscribes to by name; only in consumer groups and stable classic groups.
+    pub subscription: BTreeSet<Arc<str>>,
     pub assignment: BTreeMap<String, Vec<i32>>,
     /// The target assignment; only in consumer groups and Streams groups.
     pub target: Option<BTreeMap<String, Vec<i32>>>,
@@ -196,6 +200,7 @@ impl Groups {
             client_id: m.client_id.to_string(),
             host: m.client_host.to_string(),
             epoch: Some(m.member_epoch),
+            subscription: m.subscribed_topic_names.iter().map(|name| name.0.as_str().into()).collect(),
             assignment: assignment(&m.assignment),
             target: Some(assignment(&m.target_assignment)),
         };
@@ -216,12 +221,17 @@ impl Groups {
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
         let found = the_group(response.groups, "DescribeGroups")?;
         check_code(found.error_code, found.error_message.as_ref())?;
+        let subscription = |metadata: &[u8]| {
+            let mut topics = BTreeSet::new();
+            subscription_topics(metadata, &mut topics).map(|()| topics).unwrap_or_default()
+        };
         let member = |m: &describe_groups_response::DescribedGroupMember| Member {
             id: m.member_id.to_string(),
             instance: m.group_instance_id.as_ref().map(ToString::to_string),
             client_id: m.client_id.to_string(),
             host: m.client_host.to_string(),
             epoch: None,
+            subscription: subscription(&m.member_metadata),
             assignment: classic_assignment(&m.member_assignment),
             target: None,
         };

@@ -14,7 +14,7 @@ pub const MIN_FREE_PERCENT: &str = "coreline.topic.trash.min.free.percent";
 /// The settings that AlterConfigs keeps although it replaces all others. Tools that use it send only the settings that they know.
 pub const GUARDS: [&str; 2] = [PROTECTION, TRASH_MS];
 
-pub(super) const PROTECTION_DOC: &str = "Whether to refuse deleting the topic, deleting its records with DeleteRecords, and disabling its tiered storage. Retention and compaction still apply.";
+pub(super) const PROTECTION_DOC: &str = "Whether to refuse deleting the topic, deleting its records with DeleteRecords, and any change of a setting or a dynamic default that would delete its records sooner. Its current retention and compaction still apply.";
 pub(super) const TRASH_DOC: &str = "How long a deleted topic stays in the trash, from which coreline topic undelete brings it back. The value at the time of the deletion applies. 0 disables the trash.";
 
 pub(super) const KEYS: &[Definition] = &[

@@ -4,11 +4,10 @@ use super::BrokerConfig;
 use super::alter::{AlterOperation, Scope, alter};
 use super::find_key::broker_key;
 use super::key_definition::{Definition, Kind, Rule, key, text};
+use super::unsupported_kafka_keys::RETIRED;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Whether likely mistakes are refused, and not only warned of.
-pub const STRICT: &str = "coreline.strict.enable";
 /// The id with which an initial voter formats its empty data directory.
 pub const CLUSTER_ID: &str = "coreline.founding.cluster.id";
 /// The SCRAM credentials with which the cluster begins.
@@ -18,10 +17,7 @@ pub const SETTINGS: &str = "coreline.founding.settings";
 /// Stands for the directory of a node's file in its values, so that the file and its certificates can be copied anywhere.
 pub const FOLDER: &str = "${config.dir}";
 
-const STRICT_DOC: &str = "Whether nodes and coreline commands refuse likely mistakes, of which they otherwise only warn. coreline cluster init turns it on. Kafka's own tools are not affected.";
-
 pub(super) const KEYS: &[Definition] = &[
-    Definition { dynamic: true, ..key(STRICT, Kind::Boolean, Some("false"), Rule::Any, STRICT_DOC) },
     text(
         CLUSTER_ID,
         None,
@@ -83,7 +79,8 @@ impl BrokerConfig {
                 .map_err(|error| format!("{SETTINGS}: {}", error.message))?;
             Ok((name.to_owned(), value.to_owned()))
         };
-        self.items(SETTINGS).iter().map(read).collect()
+        let is_retired = |item: &&String| item.split_once('=').is_some_and(|(name, _)| RETIRED.contains(&name.trim()));
+        self.items(SETTINGS).iter().filter(|item| !is_retired(item)).map(read).collect()
     }
 }
 
@@ -102,6 +99,15 @@ mod tests {
         for wrong in ["min.insync.replicas", "min.insync.replicas=0", "node.id=3", "no.such.key=1"] {
             assert!(stored(wrong).is_err_and(|why| why.starts_with(SETTINGS)), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_file_with_a_retired_key_loads() {
+        let config = BrokerConfig::of(&[
+            ("coreline.strict.enable", "true"),
+            (SETTINGS, "coreline.strict.enable=true,min.insync.replicas=2"),
+        ]);
+        assert_eq!(config.founding_settings(), stored("min.insync.replicas=2"));
     }
 
     #[test]

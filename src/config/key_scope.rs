@@ -60,7 +60,6 @@ pub const ONLY_FOR_ALL_BROKERS: &[&str] = &[
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
     "transaction.state.log.min.isr",
-    super::founding::STRICT,
 ];
 
 const SECURITY: &[&str] = &[
@@ -221,7 +220,6 @@ const CLUSTER: &[&str] = &[
     "log.remote.copy.lag.ms",
     "log.remote.copy.lag.bytes",
     "follower.fetch.last.tiered.offset.enable",
-    "coreline.strict.enable",
 ];
 
 const NODE: &[&str] = &[

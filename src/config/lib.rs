@@ -44,6 +44,7 @@ mod reference_document;
 mod reload;
 mod replication_throttles;
 pub mod resource_type;
+pub mod retention;
 mod secret_mistakes;
 mod security_keys;
 pub mod share_keys;

@@ -26,7 +26,7 @@ The column *belongs to* says whose each setting is:
 - A dynamic setting of the cluster can be stored in the metadata. The stored value overrides all files until you run `coreline setting reset`. An upgrade stores none, so files keep their effect.
 - The others stay in each node's file, so that the API can neither switch security off nor move the object store.
 - Of secrets and of `coreline.remote.storage.url`, brokers compare only whether they are set. Settings of single listeners, and the files of dedicated controllers, are not compared.
-- A new broker inherits the dynamic settings that its file lacks, and warns of any other setting of the cluster that all other brokers have. With `coreline.strict.enable`, it exits instead, and so does any broker of a secured cluster whose file lacks `authorizer.class.name`. To go without a setting on purpose, write its key with the default value.
+- A new broker inherits the dynamic settings that its file lacks, and warns of any other setting of the cluster that all other brokers have. If that is a setting for backups or security, it does not start. Neither does any broker whose file lacks `authorizer.class.name` while the cluster has ACLs. To go without a setting on purpose, write its key with the default value.
 ";
 
 fn rule_text(rule: Rule) -> String {

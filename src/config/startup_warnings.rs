@@ -2,8 +2,6 @@
 
 use super::BrokerConfig;
 use super::broker::RACK_AWARE;
-use super::describe::DynamicValues;
-use super::founding::STRICT;
 use super::listeners::{Endpoint, Listener};
 use super::racks::MIN_RACKS_CAP;
 use super::value::items;
@@ -164,7 +162,7 @@ impl BrokerConfig {
 
     /// `coreline cluster init` stores the replication factor in the metadata, which are not read yet.
     fn has_stored_factor(&self) -> bool {
-        self.flag(DynamicValues::default(), STRICT)
+        self.explicit(super::founding::CLUSTER_ID).is_some()
     }
 
     /// Returns a notice if `min.insync.replicas` leaves nothing to spare, or asks for more replicas than topics have.

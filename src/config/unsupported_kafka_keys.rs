@@ -61,8 +61,12 @@ pub(super) const REFUSED_KEYS: &[RefusedKey] = &[
     ),
 ];
 
+/// Keys that earlier releases of Coreline obeyed. Their files and metadata still load.
+pub(super) const RETIRED: &[&str] = &["coreline.strict.enable"];
+
 /// Keys that are accepted and have no effect.
 pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
+    group("Coreline has retired it, because its checks are no longer optional", RETIRED),
     group(
         "each core runs one thread, and coreline.cores sets the number of cores",
         &[

@@ -8,12 +8,10 @@
 //! | `read`, `write` | the tree to a state, and a state to text |
 //! | `plan`, `summary` | the changes that lead from one state to another, and their wording |
 //! | `access` | changes of rights that widen access, lock the user out, or have no effect |
-//! | `retention` | changes of settings that delete records |
 
 pub mod access;
 pub mod plan;
 pub mod read;
-pub mod retention;
 pub mod state;
 pub mod summary;
 #[cfg(test)]

@@ -14,7 +14,6 @@ use crate::summary::acl_in_words;
 use coreline_config::KeyScope;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::{GUARDS, is_protected};
-use coreline_config::founding::STRICT;
 use coreline_config::racks::MIN_RACKS;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};
@@ -93,7 +92,7 @@ fn set_values(wanted: &Settings, now: &Settings) -> Edits {
 
 /// A file that was written by hand, or exported from Kafka, lacks these settings, and the files of the nodes may lack them, too.
 fn is_safeguard(key: &str) -> bool {
-    let others = [STRICT, MIN_RACKS, "min.insync.replicas", "default.replication.factor", "coreline.cluster.balance"];
+    let others = [MIN_RACKS, "min.insync.replicas", "default.replication.factor", "coreline.cluster.balance"];
     GUARDS.contains(&key) || others.contains(&key) || KeyScope::of(key).is_some_and(KeyScope::must_agree)
 }
 

@@ -159,12 +159,15 @@ impl<R: Runtime> Node<R> {
         self.epoch.set(self.broker_epoch(self.node_id()));
     }
 
-    /// Returns this node's defaults of the topic settings that policies limit, if they matter for a command.
+    /// Returns this node's defaults of the topic settings that policies limit, and its file's defaults of those that
+    /// deletion protection guards, if they matter for a command.
     pub(super) fn policy_defaults(&self, image: &ClusterImage, command: &Command) -> Settings {
         if !PolicyCheck::needs_defaults(command) {
             return Settings::new();
         }
-        policy::defaults(&self.config, dynamic_values(image, self.node_id()))
+        let mut defaults = policy::defaults(&self.config, dynamic_values(image, self.node_id()));
+        defaults.extend(coreline_config::retention::defaults_of_file(&self.config));
+        defaults
     }
 
     pub(super) fn thresholds(&self) -> Thresholds {

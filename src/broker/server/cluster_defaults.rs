@@ -14,12 +14,10 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::settings::dynamic_values;
-use coreline_config::founding::STRICT;
 use coreline_config::shared_defaults::{self, BrokerDefaults, FILE};
-use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint, KeyScope};
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, Runtime, TaskGroup, within};
-use coreline_security::settings::ListenerSecurity;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -117,7 +115,8 @@ pub(super) async fn adopt<R: Runtime>(
     rt.write_file_atomic(&path, file.as_bytes()).await.map_err(|error| data_dir_error(config, &error))
 }
 
-/// Names the settings of the others that a new broker cannot take over. A strict cluster refuses it.
+/// Names the settings of the others that a new broker cannot take over. Refuses it if it would stop the backups, or
+/// admit other clients than they do.
 fn check_lacking(
     config: &BrokerConfig,
     image: &ClusterImage,
@@ -134,23 +133,20 @@ fn check_lacking(
          its key with the default value",
         lacking.join(", ")
     );
-    if config.flag(cluster_values(image), STRICT) {
+    let scope = |setting: &String| KeyScope::of(setting.split_once('=').map_or(setting.as_str(), |(key, _)| key));
+    if lacking.iter().filter_map(scope).any(KeyScope::must_agree) {
         return Err(ServerError::new(ExitReason::Configuration, message));
     }
     tracing::warn!("{message}");
     Ok(())
 }
 
-/// Refuses a broker of a strict cluster whose file has lost the authorizer. No other broker is asked, because this one may be
-/// the first to start.
+/// Refuses a broker that would ignore the ACLs of its cluster. No other broker is asked, because this one may be the first to start.
 pub(super) fn check_authorizer(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
-    let has_acls = || image.security.acls.iter().next().is_some();
-    let knows_clients = || config.listeners.iter().any(|listener| listener.security != ListenerSecurity::default());
-    let is_lacking = config.explicit(AUTHORIZER_KEY).is_none() && config.flag(cluster_values(image), STRICT);
-    if is_lacking && (has_acls() || knows_clients()) {
+    if config.explicit(AUTHORIZER_KEY).is_none() && image.security.acls.iter().next().is_some() {
         let message = format!(
-            "this broker lacks {AUTHORIZER_KEY}, so it would allow every client everything. Copy that line from the file \
-             of another node. To go without an authorizer, write the key with an empty value"
+            "the cluster has ACLs, but this broker lacks {AUTHORIZER_KEY}, so it would allow every client everything. Add \
+             that setting and super.users to its file. To go without an authorizer, write the key with an empty value"
         );
         return Err(ServerError::new(ExitReason::Configuration, message));
     }

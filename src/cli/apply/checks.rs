@@ -2,15 +2,16 @@
 
 use super::cluster::Cluster;
 use super::requests;
-use crate::likely_mistakes::settings_of_a_broker;
 use crate::record_loss::{self, Losses};
+use crate::setting::settings_of_a_broker;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
 use coreline_client::{call_coreline, record_json};
+use coreline_config::Source;
+use coreline_config::retention::{Changes, Cut};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_desired_state::access::{Rights, User, ineffective_denial};
 use coreline_desired_state::plan::{Edits, Plan};
-use coreline_desired_state::retention::{Changes, Cut};
 use coreline_desired_state::state::{File, Item, Problem, State};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
 use coreline_security::Principal;
@@ -72,7 +73,8 @@ fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, String> {
     let values =
         |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).collect() };
     let of_topics = plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))).collect();
-    let mut cuts = record_loss::cuts(&mut cluster.client, of_topics, &values(&plan.settings))?;
+    let mut cuts =
+        record_loss::cuts(&mut cluster.client, of_topics, (Source::DynamicDefaultBroker, &values(&plan.settings)))?;
     cuts.extend(plan.deleted_topics.iter().map(|name| (name.clone(), Cut::ALL)));
     record_loss::count(&cluster.access, &cuts)
 }

@@ -48,7 +48,9 @@ impl BrokerSettings {
         let mut found = Self::default();
         let mut note = "the settings in Kafka's server.properties, such as the retention: add --config FILE".to_owned();
         if kafka.is_some_and(|kafka| kafka.security.acls.iter().next().is_some()) {
-            note += &format!(". Unless the node's file has {AUTHORIZER_KEY}, the ACLs are not enforced");
+            note += &format!(
+                ". Unless the node's file has {AUTHORIZER_KEY}, it does not start, because the ACLs would not be enforced"
+            );
         }
         found.left_out.push(note);
         let would_shrink = |topic: &PlannedTopic| {

@@ -1,11 +1,8 @@
 //! The settings of the old cluster that the metadata cannot hold, and that the file of a restored node lacks.
 
 use super::Restore;
-use crate::likely_mistakes::refuses_mistakes;
 use coreline_backup::defaults::{self, Defaults};
 use coreline_cluster::controller::format::NewFile;
-use coreline_cluster::settings::cluster_values;
-use coreline_config::founding::STRICT;
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, broker_key, shared_defaults};
 use std::collections::BTreeMap;
 
@@ -29,7 +26,7 @@ pub(super) fn inherited_file(config: &BrokerConfig) -> Option<NewFile> {
     Some((shared_defaults::FILE.to_owned(), shared_defaults::encode(&inherited).into()))
 }
 
-/// Returns a warning if the old cluster had an authorizer, and the node's file does not mention one. Older backups do not record
+/// Returns an objection if the old cluster had an authorizer, and the node's file does not mention one. Older backups do not record
 /// the setting, but only a cluster with an authorizer can have ACLs.
 pub(super) fn open_to_everybody(restore: &Restore, config: &BrokerConfig) -> Option<String> {
     let had_one =
@@ -41,10 +38,4 @@ pub(super) fn open_to_everybody(restore: &Restore, config: &BrokerConfig) -> Opt
              an empty value"
         )
     })
-}
-
-/// Refuses such a node where mistakes are refused. Elsewhere the plan has warned of it.
-pub(super) fn check_authorizer(restore: &Restore, config: &BrokerConfig) -> Result<(), String> {
-    let is_refused = refuses_mistakes(|| config.flag(cluster_values(&restore.new), STRICT));
-    open_to_everybody(restore, config).filter(|_| is_refused).map_or(Ok(()), Err)
 }

@@ -67,7 +67,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     rehearse: bool,
     /// Restore only this topic, into the running cluster at --bootstrap-server. Run the command once, on any machine.
-    #[arg(long, value_name = "NAME", requires = "new_name", conflicts_with_all = ["rehearse", "brokers", "controllers", "force"])]
+    #[arg(long, value_name = "NAME", requires = "new_name", conflicts_with_all = ["rehearse", "brokers", "controllers"])]
     topic: Option<String>,
     /// The name of the new topic, which must not exist.
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
@@ -82,9 +82,11 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     execute: bool,
     /// Begin even if the old cluster may still be running, a restore to other nodes has begun, or a rehearsal has an address of production.
+    /// With --topic: even if the new name lacks denials of the old one, or a running group subscribes to it.
     #[arg(long)]
     force: bool,
-    /// Continue without records that are corrupt or missing. Transactions may then be restored in part.
+    /// Continue without records that are corrupt or missing. Transactions may then be restored in part. With --topic: also
+    /// if retention deletes restored records at once.
     #[arg(long)]
     accept_loss: bool,
     /// Do nothing if this node is formatted or restored already. For a command that runs before each start, as in a container.
@@ -355,7 +357,7 @@ impl Steps<'_> {
             note(format_args!("\nNode {} is already restored.", restore.node));
             return Ok(None);
         }
-        file_settings::check_authorizer(restore, config)?;
+        file_settings::open_to_everybody(restore, config).map_or(Ok(()), Err)?;
         if survey.losses.is_empty() || args.accept_loss { Ok(Some(survey)) } else { Err(WOULD_LOSE.to_owned()) }
     }
 

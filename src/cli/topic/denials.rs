@@ -3,7 +3,7 @@
 //!
 //! They are not copied: with `allow.everyone.if.no.acl.found`, the first ACL of a name would lock all other clients out.
 
-use crate::likely_mistakes::settings_of_a_broker;
+use crate::setting::settings_of_a_broker;
 use crate::table::shell_word;
 use coreline_client::acls::{self, Entry, Pattern, Resource};
 use coreline_client::{ClusterAccess, Trouble, error_reason};

@@ -2,7 +2,8 @@
 
 use super::denials;
 use crate::dry_run::DryRun;
-use crate::likely_mistakes::refuse_or_warn;
+use crate::refusal::refusal;
+use crate::running_groups;
 use crate::table::{lines, table};
 use crate::terminal::note;
 use crate::units::setting;
@@ -29,8 +30,9 @@ pub(super) struct UndeleteArgs {
     /// If a newer topic has the name, move it to the trash in the same step, with its records.
     #[arg(long)]
     replace: bool,
-    /// Use the name of --as although ACLs that denied access to the old name do not apply to it.
-    #[arg(long, requires = "new_name")]
+    /// Use the name of --as although ACLs that denied access to the old name do not apply to it, or a name to which
+    /// a running group subscribes.
+    #[arg(long)]
     force: bool,
     /// The id of the topic, if the trash has several with its name.
     #[arg(long, value_parser = parse_id)]
@@ -107,21 +109,32 @@ pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String>
     Ok(table(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "PROBLEMS"], 2..3, &rows))
 }
 
-/// Says which denials a new name would lose, before the records are open to anybody.
-fn check_denials(access: &ClusterAccess, args: &UndeleteArgs) -> Result<(), String> {
-    let ([from], Some(to)) = (&args.names[..], &args.new_name) else { return Ok(()) };
-    match denials::lost(access, (from, to), []) {
-        Ok(lost) if lost.is_empty() => {}
-        Ok(lost) => {
-            lost.iter().for_each(|sentence| note(format_args!("WARNING: {}", printable(sentence))));
-            if !args.force {
-                let what = format!("{} would be open to more clients than {} was", printable(to), printable(from));
-                refuse_or_warn(access, &what, "--force")?;
-            }
-        }
-        Err(why) => note(format_args!("WARNING: {}", printable(&why))),
+/// Refuses a name that would lose denials, or that gets another history under a running group.
+fn check_names(
+    client: &mut Client,
+    access: &ClusterAccess,
+    args: &UndeleteArgs,
+    held: &BTreeMap<String, TopicId>,
+) -> Result<(), String> {
+    let mut objections = Vec::new();
+    if let ([from], Some(to)) = (&args.names[..], &args.new_name) {
+        let lost = denials::lost(access, (from, to), []).unwrap_or_else(|why| vec![why]);
+        lost.iter().for_each(|sentence| note(format_args!("WARNING: {}", printable(sentence))));
+        objections.extend((!lost.is_empty()).then(|| format!("{to} may be open to more clients than {from} was")));
     }
-    Ok(())
+    if args.force {
+        return Ok(());
+    }
+    // Consumers go on correctly in the only topic that has had its name.
+    let trash = contents(client)?;
+    let has_namesake =
+        |name: &&String| held.contains_key(*name) || trash.iter().filter(|one| one.name == **name).count() > 1;
+    let shared: Vec<&str> = match &args.new_name {
+        Some(name) => vec![name],
+        None => args.names.iter().filter(has_namesake).map(String::as_str).collect(),
+    };
+    objections.extend(running_groups::objection(access, &shared));
+    if objections.is_empty() { Ok(()) } else { Err(refusal(&objections.join("; "), &["--force"])) }
 }
 
 /// Says what an operator should know about a topic that comes back as `name`.
@@ -169,15 +182,15 @@ pub(super) fn undelete(
         accept_loss: args.accept_loss,
         validate_only: args.dry_run.is_on,
     };
-    check_denials(access, args)?;
     let replaced = if args.replace { holders(client, args)? } else { BTreeMap::new() };
+    check_names(client, access, args, &replaced)?;
     let topics = send(client, &request)?;
     let name_of = |topic: &TrashedTopic| args.new_name.as_ref().unwrap_or(&topic.name).clone();
     topics.iter().for_each(|topic| note_effects(topic, &printable(&name_of(topic))));
     for (name, id) in &replaced {
         note(format_args!(
             "The newer {name} {} the trash. To read its records before it expires there, run: coreline topic undelete {name} \
-             --id={} --as {name}-newer\nConsumers that have read it may continue at its offsets: see `coreline group describe`.",
+             --id={} --as {name}-newer",
             args.dry_run.words("is now in", "would go to"),
             encode_id(*id)
         ));

@@ -47,6 +47,7 @@ impl Groups {
             epoch: Some(member.member_epoch),
             assignment: input_partitions(&found, &member.assignment.active_tasks),
             target: Some(input_partitions(&found, &member.target_assignment.active_tasks)),
+            ..Member::default()
         });
         Ok(Description {
             group: group.to_owned(),

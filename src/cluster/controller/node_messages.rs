@@ -64,7 +64,7 @@ pub enum NodeRequest {
         command: Command,
         /// Lets the sender find out what became of the command if the answer gets lost.
         ticket: Ticket,
-        /// The sender's defaults of the topic settings that policies limit, which a controller that is no broker may not have.
+        /// The sender's defaults of the topic settings that policies limit or protection guards, which a controller that is no broker may not have.
         /// A cluster with older versions has no policies.
         #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
         defaults: coreline_config::policy::Settings,

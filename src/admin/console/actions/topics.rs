@@ -19,6 +19,7 @@ use coreline_cluster::controller::TopicImage;
 use coreline_cluster::controller::commands::stored_trash_ms;
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::deletion::{is_protected, protected_message, trash_ms};
+use coreline_config::retention::decides;
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{topic_key, validate_topic};
 use coreline_connection::Client;
@@ -29,8 +30,6 @@ use coreline_security::acl_binding::Operation;
 use maud::html;
 use std::collections::BTreeMap;
 
-/// A change of these settings can delete records.
-const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 pub(in crate::console) const GIVEN_TOPIC: Field = Field("topic", "Topic", Given);
 const SETTINGS: Field = Field("settings", "Settings", Settings);
 
@@ -188,7 +187,7 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
         p { "These settings of " strong { (name) } " will change." @if let Some(held) = &held { " It now holds " (held) "." } }
         (table(["Setting", "Now", "Afterwards"], rows))
     };
-    let (may_delete, topic) = (changes.iter().any(|(key, _)| DELETING.contains(&key.as_str())), name.clone());
+    let (may_delete, topic) = (changes.iter().any(|(key, _)| decides(key)), name.clone());
     let apply = input.call(move |client| {
         let refused = change_settings(
             client,

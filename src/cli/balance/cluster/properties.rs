@@ -2,7 +2,7 @@
 
 use super::plan::{COPIES, Node, Plan, is_loopback};
 use crate::table::joined;
-use coreline_config::founding::{self, FOLDER, STRICT, can_be_stored, with_folder};
+use coreline_config::founding::{self, FOLDER, can_be_stored, with_folder};
 use coreline_config::{
     BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, parse_properties,
     racks, replace_variables, tiering, topic_key, unused_settings,
@@ -82,8 +82,6 @@ fn of_security(plan: &Plan) -> Settings {
         (SUPER_USERS, &super_users()),
         // Not in the folder: the value must be the same on all nodes.
         ("coreline.mirror.allowed.paths", "/etc/coreline/mirrors"),
-        // The node needs it before it has any metadata.
-        (STRICT, "true"),
         ("config.providers", "file"),
         ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
         (keyring::KEY, &plan.encryption_key),
@@ -157,8 +155,7 @@ impl NodeFiles {
         let memory = overridden(memory.map(|key| ((*key).to_owned(), SHARED_MEMORY_BYTES.to_string())).collect());
         let (security, cluster) = (overridden(of_security(plan)), overridden(of_cluster(plan)));
         let is_stored = |key: &str| can_be_stored(key) && key != tiering::URL && key != tiering::AMBIENT;
-        let (mut stored, mut shared): (Settings, Settings) = cluster.into_iter().partition(|(key, _)| is_stored(key));
-        stored.extend(security.iter().filter(|(key, _)| key == STRICT).cloned());
+        let (stored, mut shared): (Settings, Settings) = cluster.into_iter().partition(|(key, _)| is_stored(key));
         shared.extend(more);
         let stored = joined(stored.iter().map(|(key, value)| format!("{key}={value}")), ",");
         let first = settings([

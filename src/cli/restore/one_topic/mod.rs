@@ -18,7 +18,8 @@ mod target;
 
 use super::backup_selection::{Choice, NO_BACKUP, earlier_backup, when};
 use super::{RestoreArgs, choose_unchanged};
-use crate::likely_mistakes::refuse_or_warn;
+use crate::refusal::refusal;
+use crate::running_groups;
 use crate::table::{joined, shell_word};
 use crate::terminal::note;
 use crate::topic::denials;
@@ -29,6 +30,7 @@ use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::{AWAITS_POSITIONS, is_restoring};
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::PROTECTION;
+use coreline_config::retention::KEYS;
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{TOPIC_KEYS, topic_key};
 use coreline_tiering::{Bucket, Origin};
@@ -42,9 +44,6 @@ use target::Target;
 
 /// Longer than a leader waits for its followers.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The new topic keeps the old defaults of these settings, with which the cluster could delete more than the old one did.
-const DELETING: [&str; 5] =
-    ["cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"];
 
 type Settings = BTreeMap<String, String>;
 
@@ -98,9 +97,9 @@ fn own_settings(topic: &TopicImage, changes: &Settings) -> Settings {
     settings
 }
 
-/// Returns the defaults that a topic had in a backup, and that the new topic would not get.
+/// Returns the defaults that decided which records a topic kept in a backup, and that the new topic would not get.
 fn lost_defaults(backup: &Backup, own: &Settings, effective: &Settings) -> Settings {
-    let keys = TOPIC_KEYS.iter().filter(|key| DELETING.contains(&key.key.name) && !own.contains_key(key.key.name));
+    let keys = TOPIC_KEYS.iter().filter(|key| KEYS.contains(&key.key.name) && !own.contains_key(key.key.name));
     let lost = keys.filter_map(|key| {
         let before = backup.details.as_ref()?.defaults.get(key.synonyms.first()?.0)?;
         (effective.get(key.key.name) != Some(before)).then(|| (key.key.name.to_owned(), before.clone()))
@@ -225,7 +224,15 @@ pub(super) async fn run(
     let mut warnings = namesakes.clone();
     warnings.extend([choice.warning.clone(), fewer, unread, missing.clone()].into_iter().flatten());
     let had_name = topic.trashed.as_ref().map_or(&topic.name, |trashed| &trashed.name);
-    warnings.extend(denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why]));
+    let lost_denials = denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why]);
+    let mut objections = Vec::from_iter(
+        (!lost_denials.is_empty()).then(|| format!("{to} may be open to more clients than {had_name} was")),
+    );
+    warnings.extend(lost_denials);
+    // Once the topic exists, its consumers wait for it.
+    let running = new.begun.is_none().then(|| running_groups::objection(&access, &[to])).flatten();
+    warnings.extend(running.clone());
+    objections.extend(running);
     warnings.extend(expiry.warnings.clone());
     let (sources, positions) = (&sources[..], &positions[..]);
     let plan = TopicPlan { choice: &choice, topic, to, new: &new, sources, positions, expiry, warnings };
@@ -245,10 +252,16 @@ pub(super) async fn run(
     }
     if !namesakes.is_empty() {
         let what = "this restores the newest of several topics with this name, and the plan names the others";
-        refuse_or_warn(&access, what, &format!("--backup {name}"))?;
+        return Err(refusal(what, &["--backup", &name.to_string()]));
     }
     if let Some(missing) = missing {
-        refuse_or_warn(&access, &printable(&missing), "--no-groups")?;
+        return Err(refusal(&missing, &["--no-groups"]));
+    }
+    if !objections.is_empty() && !args.force {
+        return Err(refusal(&objections.join("; "), &["--force"]));
+    }
+    if !plan.expiry.warnings.is_empty() && !args.accept_loss {
+        return Err(refusal(&plan.expiry.warnings.join("; "), &["--accept-loss"]));
     }
     if args.dry_run.is_on { Ok(()) } else { carry_out(&plan, target, args.accept_loss).await }
 }

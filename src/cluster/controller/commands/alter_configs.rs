@@ -2,6 +2,7 @@
 
 use super::delete_topics::unknown_topic;
 use super::policy_checks::{PolicyCheck, check_policies, shape_of};
+use super::protected_records::Protection;
 use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef, rack_checks};
 use crate::controller::RackSettings;
 use crate::controller::image::{ClusterImage, INTERNAL_TOPICS};
@@ -23,6 +24,7 @@ pub(super) fn alter_configs(
 ) -> Evaluated {
     let mut records = Vec::new();
     let mut results = Vec::new();
+    let mut protection = Protection::new(image, policies.defaults());
     for change in changes {
         let checked = alter_resource(image, change).and_then(|changed| {
             rack_checks::check_raise(image, &changed, racks)?;
@@ -31,6 +33,7 @@ pub(super) fn alter_configs(
             {
                 policies.check_settings(image, shape_of(topic), name, &changed)?;
             }
+            protection.admit(&changed)?;
             Ok(changed)
         });
         results.push(checked.map(|changed| {

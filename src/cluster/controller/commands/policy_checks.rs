@@ -40,9 +40,14 @@ pub(super) fn shape_of(topic: &TopicImage) -> Shape<'_> {
 }
 
 impl PolicyCheck {
-    /// Prepares the check. `defaults` are those of [`policy::defaults`].
+    /// Prepares the check. `defaults` are those of [`policy::defaults`] and of [`coreline_config::retention::defaults_of_file`].
     pub fn new(defaults: Settings) -> Self {
         Self { defaults, ..Self::default() }
+    }
+
+    /// Returns the defaults that it was given.
+    pub(super) const fn defaults(&self) -> &Settings {
+        &self.defaults
     }
 
     /// Returns true if the check of a command depends on the defaults of topic settings.

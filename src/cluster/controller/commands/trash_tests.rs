@@ -164,6 +164,48 @@ fn a_protected_topic_stays_tiered_and_is_not_deleted() {
     assert_eq!(set(PROTECTION, "false", false), (Ok(()), Ok(())));
 }
 
+/// Sends one command with a change for each resource: `key=value`, or a key to reset. Returns which are allowed.
+fn allowed(image: &mut ClusterImage, changes: &[(&ResourceRef, &str)]) -> Vec<bool> {
+    let change = |(resource, text): &(&ResourceRef, &str)| {
+        let operation = match text.split_once('=') {
+            Some((key, value)) => (key.to_owned(), AlterOperation::Set, Some(value.to_owned())),
+            None => ((*text).to_owned(), AlterOperation::Delete, None),
+        };
+        ConfigChange { resource: (*resource).clone(), operations: vec![operation], replace: false }
+    };
+    let command = Command::AlterConfigs { changes: changes.iter().map(change).collect(), validate_only: false };
+    let Outcome::Configs(done) = run(image, &command) else { panic!("expected results of changes") };
+    assert!(done.iter().filter_map(|one| one.as_ref().err()).all(|error| error.code == ErrorCode::PolicyViolation));
+    done.iter().map(Result::is_ok).collect()
+}
+
+#[test]
+fn nothing_shortens_the_life_of_protected_records() {
+    let (mut image, _) = with_topic(&[(PROTECTION, "true")]);
+    let (topic, all, one) =
+        (ResourceRef::Topic("t".into()), ResourceRef::Broker(None), ResourceRef::Broker(Some(BrokerId(1))));
+    for (resource, change, expected) in [
+        (&topic, "retention.ms=30", false),
+        (&topic, "retention.bytes=30", false),
+        (&topic, "cleanup.policy=compact", false),
+        (&all, "log.retention.ms=30", false),
+        (&one, "log.retention.ms=30", false),
+        (&all, "log.cleanup.policy=compact,delete", false),
+        (&all, "retention.ms=-1", true),
+        (&all, "log.retention.ms=-1", true),
+        (&all, "log.retention.ms", false),
+        (&topic, "retention.ms=-1", true),
+        (&one, "log.retention.ms=30", true),
+        (&topic, "retention.ms", false),
+        (&one, "log.retention.ms", true),
+    ] {
+        assert_eq!(allowed(&mut image, &[(resource, change)]), [expected], "{resource:?} {change}");
+    }
+    assert_eq!(allowed(&mut image, &[(&topic, "retention.ms"), (&all, "log.retention.ms=30")]), [true, false]);
+    assert_eq!(allowed(&mut image, &[(&topic, PROTECTION)]), [true]);
+    assert_eq!(allowed(&mut image, &[(&topic, "retention.ms=30"), (&all, "log.retention.ms=30")]), [true, true]);
+}
+
 #[test]
 fn older_nodes_get_no_setting_that_they_would_ignore() {
     for setting in [(PROTECTION, "true"), (TRASH_MS, "5")] {

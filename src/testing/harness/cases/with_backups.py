@@ -40,7 +40,7 @@ def restore(cluster: Cluster, *flags: str) -> None:
 
 
 def alter(cluster: Cluster, topic: str, *settings: str) -> None:
-    cluster.run("topic", "alter", topic, *[word for setting in settings for word in ("--config", setting)])
+    cluster.run("topic", "alter", topic, "--accept-loss", *[word for setting in settings for word in ("--config", setting)])
 
 
 def write(cluster: Cluster, topic: str, values: list[str], partition: int = 0) -> None:

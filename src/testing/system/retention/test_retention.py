@@ -34,7 +34,7 @@ def records(node):
 
 def test_by_time(node):
     fill(node, ages_hours=[5, 4, 2, 1, 0])
-    node.run("topic", "alter", "events", "--config", f"retention.ms={3 * HOUR_MS}")
+    node.run("topic", "alter", "events", "--config", f"retention.ms={3 * HOUR_MS}", "--accept-loss")
     until("2 segments are deleted", lambda: len(segments(node)) <= 3, seconds=60)
     assert records(node) == segments(node) == [2, 3, 4]
 
@@ -42,6 +42,6 @@ def test_by_time(node):
 def test_by_size(node):
     """At least `retention.bytes` must remain, so a limit of 1.5 segments keeps 2."""
     fill(node, ages_hours=[0] * 5)
-    node.run("topic", "alter", "events", "--config", f"retention.bytes={RECORD_BYTES * 3 // 2}")
+    node.run("topic", "alter", "events", "--config", f"retention.bytes={RECORD_BYTES * 3 // 2}", "--accept-loss")
     until("3 segments are deleted", lambda: len(segments(node)) <= 2, seconds=60)
     assert records(node) == segments(node) == [3, 4]

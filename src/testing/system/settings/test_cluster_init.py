@@ -38,7 +38,7 @@ def test_one_command_makes_a_production_cluster_on_one_machine(founded, home):
     founded.start(3, 2, 1)
     founded.check_record_and_backup()
     stored = {one["key"]: one["value"] for one in json.loads(founded.run("setting", "list", "--json")) if one["source"] == "cluster"}
-    assert stored.items() >= {"coreline.strict.enable": "true", "min.insync.replicas": "2", "coreline.topic.trash.ms": "86400000"}.items()
+    assert stored.items() >= {"min.insync.replicas": "2", "coreline.topic.trash.ms": "86400000"}.items()
     assert "orders" in founded.run("kafka-topics", "--list")
     until("the credentials are encrypted", lambda: "are encrypted with key" in founded.nodes[1].output())
 

@@ -22,7 +22,7 @@ with old, new:
     new.run("mirror", "create", "old", "--from", old.servers)
     if not CONTROL:
         is_refused("this cluster has another _schemas")
-        new.run("topic", "delete", "_schemas")
+        new.run("topic", "delete", "_schemas", "--force")
     mirrored(new, "old", "_schemas")
     here = register(new, "here-value", "Here")
     if not CONTROL:

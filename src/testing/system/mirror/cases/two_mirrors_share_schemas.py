@@ -10,7 +10,7 @@ old, new = clusters(2)
 with old, new:
     old.begin(), new.begin(), topics(old, "shop", "billing")
     # This cluster has assigned producer ids before its first mirror, as the source has.
-    register(new, "trial", "Trial"), new.run("topic", "delete", "_schemas")
+    register(new, "trial", "Trial"), new.run("topic", "delete", "_schemas", "--force")
     ids = {"First": register(old, "shop-key", "First")}
     new.run("mirror", "create", "shop", "--from", old.servers, "--topics", "shop"), mirrored(new, "shop", "shop", "_schemas")
     new.run("mirror", "create", "billing", "--from", old.servers, "--topics", "billing"), mirrored(new, "billing", "billing")

@@ -2,8 +2,8 @@
 
 A user may read the prefix `hr.`, except `hr.salaries`.
 
-Expected: `restore` and `undelete` print a command that keeps the denial, and say nothing once it has run. The restore of a user who
-lacks permissions names them, and creates nothing. With --control, the denial is a prefix that covers the new names.
+Expected: `restore` and `undelete` refuse, print a command that keeps the denial, and say nothing once it has run. The restore of a
+user who lacks permissions names them, and creates nothing. With --control, the denial is a prefix that covers the new names.
 """
 
 import re
@@ -19,7 +19,7 @@ from harness.cases.with_store import cli, single
 MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 TRASH = ["coreline.topic.trash.ms=3600000", "coreline.topic.trash.min.free.percent=0"]
 
-with single(*BACKUPS, *AUTH, *TRASH, "sasl.enabled.mechanisms=PLAIN", "coreline.strict.enable=true") as cluster:
+with single(*BACKUPS, *AUTH, *TRASH, "sasl.enabled.mechanisms=PLAIN") as cluster:
     apps, login = f"127.0.0.1:{reserve_ports()}", cluster.home / "guest"
     listeners = f"PLAINTEXT://{cluster.address(1)},CONTROLLER://{cluster.address(1, 1)},APPS://{apps}"
     protocols = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,APPS:SASL_PLAINTEXT"
@@ -52,16 +52,16 @@ with single(*BACKUPS, *AUTH, *TRASH, "sasl.enabled.mechanisms=PLAIN", "coreline.
 
     assert "ALTER on the cluster; CREATE on topic hr.copy; DESCRIBE_CONFIGS on topic hr.copy; ALTER_CONFIGS" in refusal()
     allow("Alter", "--cluster")
-    # Without it, the command cannot see that the cluster is strict, and only warns.
-    allow("DescribeConfigs", "--cluster")
     allow("All", "--topic", "hr.copy")
     assert "missing: READ on group payroll" in refusal()
-    assert cli(*restore, "hr.copy", "--execute", "--no-groups", *guest)[0] == 0
+    assert cli(*restore, "hr.copy", "--execute", "--no-groups", "--force", *guest)[0] == 0
 
     cluster.run("topic", "delete", "hr.salaries")
     undelete = ["topic", "undelete", "hr.salaries", "--as", "hr.salaries-old"]
     for first, second in ([*restore, "hr.salaries-restored"], ["--execute"]), (undelete + ["--dry-run"] * CONTROL, []):
-        commands = re.findall("coreline (acl add .*)", cli(*first, *admin)[1])
+        code, text = cli(*first, *second * (not CONTROL), *admin)
+        assert (code == 0) == CONTROL, text
+        commands = re.findall("coreline (acl add .*)", text)
         assert len(commands) == (0 if CONTROL else 2), commands
         for command in commands:
             cluster.run(*shlex.split(command))

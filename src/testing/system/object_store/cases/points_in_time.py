@@ -57,7 +57,7 @@ with single(*SETTINGS) as cluster:
     for topic in ("plain", "tiered"):
         assert cluster.produce(topic, [0] * 5, 100) == 5
         cluster.run("topic", "delete-records", topic, "--before", "22")
-    cluster.run("topic", "alter", "expiring", "--config", "retention.ms=200")
+    cluster.run("topic", "alter", "expiring", "--config", "retention.ms=200", "--accept-loss")
     cluster.run("topic", "delete", "gone", "tiered-gone")
     assert wait_for(lambda: cluster.readable("expiring") == 0, 30)
     bad = [after_next_backup() for _ in range(8)][-1]

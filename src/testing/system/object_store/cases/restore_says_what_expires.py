@@ -36,6 +36,9 @@ with single(*BACKUPS, "log.retention.check.interval.ms=3600000") as cluster:
 
     counts = [expired(topic, retention_ms) for retention_ms in (DAY_MS, 3 * DAY_MS, -1) for topic in topics]
     assert counts == [(0, False) if CONTROL else (30, True)] * 2 + [(0, False)] * 4, counts
+    into = ["--as", "copy", "--set", "retention.ms=1d", "--execute", "--bootstrap-server", cluster.servers]
+    code, text = cli("restore", "--config", config, "--topic", "plain", *into)
+    assert code == 0 if CONTROL else code == 1 and "add --accept-loss" in text, text
     for flags in [], ["--rehearse"]:
         text = run(BINARY, "restore", "--config", config, *flags)
         assert "deletes ALL records of brief as soon" in text and "retention.ms=604800000 at once deletes any records from before" in text, text

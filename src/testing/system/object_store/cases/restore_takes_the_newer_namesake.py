@@ -1,6 +1,6 @@
 """After each of 2 deletions, a client has created the topic again, so the last backup has the wrong topic of that name.
 
-Expected: `restore --topic` names the last backup of each deleted one, and a strict cluster refuses to guess. With --trash, the backups
+Expected: `restore --topic` names the last backup of each deleted one, and refuses to guess. With --trash, the backups
 have the deleted ones in their trash. With --control, no client creates the topic again.
 """
 
@@ -17,7 +17,7 @@ from harness.cases.with_store import cli, single
 VALUES = [f"order {number}" for number in range(20)]
 TRASH = ["coreline.topic.trash.ms=3600000", "coreline.topic.trash.min.free.percent=0", "coreline.backup.keep.ms=0"] * ("--trash" in sys.argv)
 
-with single("coreline.backup.interval.ms=60000", "coreline.strict.enable=true", *TRASH) as cluster:
+with single("coreline.backup.interval.ms=60000", *TRASH) as cluster:
     cluster.begin()
     cluster.create("orders", [[1]])
     write(cluster, "orders", VALUES)

@@ -33,7 +33,7 @@ with single(*BACKUPS, f"coreline.topic.trash.ms={3600000 * CONTROL}", "coreline.
     if CONTROL:
         cluster.run("topic", "undelete", "orders")
     else:
-        plan = json.loads(cluster.run("restore", "--config", cluster[1].config, "--topic", "orders", "--as", "orders", "--execute", "--json"))
+        plan = json.loads(cluster.run("restore", "--config", cluster[1].config, "--topic", "orders", "--as", "orders", "--execute", "--force", "--json"))
         assert {group["group"]: group["backlog"] for group in plan["groups"]} == dict.fromkeys(groups, 600), plan
     consumers["stopped"].subscribe(["orders"])
     offsets: dict[str, list[int]] = {name: [] for name in groups}

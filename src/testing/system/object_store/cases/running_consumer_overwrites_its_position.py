@@ -1,7 +1,7 @@
 """A classic consumer runs while its topic is deleted and restored. It has read beyond the backup, and knows the topic only by its name.
 
-Expected: it goes back to the restored position, and so skips none of the records that get those offsets again. With --control, it has
-not read beyond the backup.
+Expected: the restore refuses, and names the group. With --force, the consumer goes back to the restored position, and so skips none of the
+records that get those offsets again. With --control, it has not read beyond the backup.
 """
 
 import threading
@@ -9,7 +9,7 @@ import threading
 from confluent_kafka import Consumer
 from harness.cases.three_nodes import CONTROL, finish
 from harness.cases.with_backups import write
-from harness.cases.with_store import single
+from harness.cases.with_store import cli, single
 from harness.nodes import until, wait_for
 
 OLD, LOST, NEW = ([f"{word} {number}" for number in range(count)] for word, count in [("old", 20), ("lost", 10), ("new", 20)])
@@ -40,7 +40,10 @@ with single("coreline.backup.interval.ms=600000", "auto.create.topics.enable=fal
         write(cluster, "orders", LOST)
         until("it has read on", lambda: seen == OLD + LOST)
     cluster.run("topic", "delete", "orders")
-    cluster.run("restore", "--config", cluster[1].config, "--topic", "orders", "--as", "orders", "--execute")
+    restore = ["restore", "--config", cluster[1].config, "--topic", "orders", "--as", "orders", "--execute"]
+    code, text = cli(*restore, "--bootstrap-server", cluster.servers)
+    assert code == 1 and "group billing" in text, text
+    cluster.run(*restore, "--force")
     write(cluster, "orders", NEW)
     wait_for(lambda: set(NEW) <= set(seen), 30)
     stop.set()

@@ -24,7 +24,7 @@ with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", "log.retenti
     cluster.create("orders", [[1, 2, 3]], remote_storage_enable=str(TIERED).lower())
     assert cluster.produce("orders", [0] * 100, 900_000, seconds=90) == 100
     assert CONTROL or wait_for(lambda: not is_in_sync(), 60)
-    cluster.command(1, "topic", "alter", "orders", "--config", "local." * TIERED + "retention.ms=10000")
+    cluster.command(1, "topic", "alter", "orders", "--config", "local." * TIERED + "retention.ms=10000", "--accept-loss")
     is_back = wait_for(lambda: cluster.produce("orders", [0], 100) == 1 and is_in_sync(), 60)
     assert not TIERED or cluster.readable("orders", 60) > 100, "the object store has the deleted records"
 finish(is_back, f"broker 3 is {'in sync' if is_back else 'out of sync'}")

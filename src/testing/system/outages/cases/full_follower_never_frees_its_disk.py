@@ -31,7 +31,7 @@ with Cluster(*SETTINGS, *(["log.retention.check.interval.ms=2000"] if CONTROL el
         assert producer.flush(40) == 0
     time.sleep(max(0, first_check_ends - time.monotonic()))
     lowered = time.monotonic()
-    run(BINARY, "topic", "alter", "orders", "--config", "retention.bytes=1000000", "--bootstrap-server", cluster.address(1))
+    run(BINARY, "topic", "alter", "orders", "--config", "retention.bytes=1000000", "--accept-loss", "--bootstrap-server", cluster.address(1))
 
     def in_sync():
         return sum(3 in isr for _, isr in cluster.partitions("orders", 1))

@@ -45,7 +45,7 @@ with Cluster(*SETTINGS, count=1) as cluster:
         for deletion in admin.delete_records([TopicPartition("orders", index, OFFSET_END) for index in PARTITIONS]).values():
             deletion.result()
     else:
-        cluster.command(1, "topic", "alter", "orders", "--config", "retention.ms=1000")
+        cluster.command(1, "topic", "alter", "orders", "--config", "retention.ms=1000", "--accept-loss")
     wait_for(lambda: shutil.disk_usage(disk).free > 80 << 20, 40)
     free = shutil.disk_usage(disk).free >> 20
     count = cluster.produce("orders", PARTITIONS * 100, 10_000, seconds=15)

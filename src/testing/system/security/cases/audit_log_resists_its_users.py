@@ -32,7 +32,7 @@ with Cluster(*ONE, "coreline.cores=2", "coreline.audit.enable=true", count=1) as
     for line in (
         f"topic delete {TOPIC} --force",
         f"topic delete-records {TOPIC} --before 1",
-        f"topic alter {TOPIC} --config retention.ms=1",
+        f"topic alter {TOPIC} --config retention.ms=1 --accept-loss",
         f"topic alter {TOPIC} --partitions 2",
         "setting set coreline.audit.enable=false",
         "setting set coreline.audit.retention.ms=1",

@@ -2,7 +2,7 @@
 
 Node 3 restarts with a file that lacks authorizer.class.name, and so does the new broker 4.
 
-Expected: `coreline status` fails and names node 3 with the key. Once the cluster is strict, both brokers refuse to start and name the key.
+Expected: `coreline status` fails and names node 3 with the key. Once the cluster has an ACL, both brokers refuse to start and name the key.
 With --control, all files have the setting.
 """
 
@@ -28,15 +28,18 @@ def is_named():
 
 with Cluster(*SMALL, SETTINGS) as cluster:
     cluster.begin()
-    cluster.run("acl", "add", "--allow-principal", "User:admin", "--operation", "Read", "--topic", "salaries")
     cluster.stop(3)
     cluster[3].configure(MISTAKE)
     cluster.start(3)
     named = not wait_for(cluster.is_healthy, 60) if CONTROL else wait_for(is_named, 60)
-    cluster.run("setting", "set", "coreline.strict.enable=true")
     cluster.stop(3)
+    cluster[3].configure(SETTINGS)
+    cluster.start(3)
+    cluster.run("acl", "add", "--allow-principal", "User:admin", "--operation", "Read", "--topic", "salaries")
+    cluster.stop(3)
+    cluster[3].configure(MISTAKE)
     cluster.spawn(3)
     refused = [is_refused(3)]
     cluster.join(4, COMMON, *SMALL, SETTINGS, MISTAKE)
     refused.append(is_refused(4))
-finish([named, *refused] == [not CONTROL] * 3, f"status fails and names node 3: {named}; a strict cluster refuses nodes 3 and 4: {refused}")
+finish([named, *refused] == [not CONTROL] * 3, f"status fails and names node 3: {named}; the cluster refuses nodes 3 and 4: {refused}")

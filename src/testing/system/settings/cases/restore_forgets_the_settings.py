@@ -2,14 +2,12 @@
 
 The file of production has an authorizer, a trash, a long retention of offsets and no automatic topic creation. The new files have only the store.
 
-Expected: the restore warns of the authorizer, and on a terminal refuses. The new nodes have production's other settings.
+Expected: the restore refuses until the file says that no authorizer is meant. The new nodes have production's other settings.
 With --control, the new files have the authorizer.
 """
 
 # tests: rotating
 import json
-import os
-import subprocess
 
 from harness.cases.three_nodes import BINARY, CONTROL, attempt, finish, new_home, run, until
 from harness.nodes import Node
@@ -28,10 +26,11 @@ try:
     for name, flags in ("rehearsal", ["--rehearse"]), ("restored", []):
         nodes.append(node := Node(home, name, *common, SECURITY if CONTROL else {}))
         command = [BINARY, "restore", "--config", str(node.config), "--execute", "--force", *flags]
-        _, terminal = os.openpty()
-        on_terminal = subprocess.run([*command, "--dry-run"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=terminal, timeout=60).returncode
-        is_warned = "would serve all records to every client" in run(*command)
-        assert (on_terminal, is_warned) == ((0, False) if CONTROL else (1, True)), (name, on_terminal, is_warned)
+        if not CONTROL:
+            refused = attempt(*command)
+            assert refused.returncode == 1 and "would serve all records to every client" in refused.stderr, refused
+            node.configure({"authorizer.class.name": ""})
+        run(*command)
         found = {row["key"]: row["value"] for row in json.loads(node.start().run("setting", "list", *CARRIED, "--json"))}
         assert found == CARRIED, (name, found)
         node.stop()

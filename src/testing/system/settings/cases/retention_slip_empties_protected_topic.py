@@ -1,39 +1,36 @@
-"""A forgotten unit must not empty a protected topic without a word.
+"""A forgotten unit must not empty a topic, and no tool may empty a protected one.
 
-An operator means 30 days and types `topic alter --config retention.ms=30`, or `setting set log.retention.ms=30`.
+An operator means 30 days, and sets `retention.ms=30` or `log.retention.ms=30`. The node's file keeps records for 10 days.
 
-Expected: the command and its dry run say how many records that deletes. On a terminal and on a strict cluster, they need
---accept-loss. A script on another cluster gets a warning.
-With --control, the value is 30d, and nothing is said.
+Expected: the commands count the records, and print the command with --accept-loss. For a protected topic, neither that flag nor
+kafka-configs helps, also at a value between Kafka's default and that of the file. With --control, the value is 30 days, and nothing is said.
 """
 
-import pty
-import subprocess
+from harness.cases.three_nodes import BINARY, CONTROL, ONE, Cluster, attempt, finish
 
-from harness.cases.three_nodes import BINARY, CONTROL, ONE, Cluster, finish
-
-OF_TOPIC, OF_CLUSTER = ["topic", "alter", "orders", "--config", "retention.ms=30"], ["setting", "set", "log.retention.ms=30"]
-
-
-def alter(*flags, stdin=subprocess.DEVNULL, command=OF_TOPIC):
-    """Returns the exit code, and whether the records were counted."""
-    words = [BINARY, *command[:-1], command[-1] + "d" * CONTROL, *flags, "--bootstrap-server", cluster.servers]
-    done = subprocess.run(words, stdin=stdin, capture_output=True, text=True, timeout=120)
-    return done.returncode, "up to 100 records" in done.stderr
+DAY_MS = 86_400_000
+VALUE = 30 * DAY_MS if CONTROL else 30
+OF_TOPIC, OF_CLUSTER = f"topic alter orders --config retention.ms={VALUE}", f"setting set log.retention.ms={VALUE}"
+KAFKA = "kafka-configs --alter --entity-type"
 
 
-def has_changed():
-    return "retention.ms" in cluster.command(1, "topic", "describe", "orders")[0]["configs"]
+def check(line: str, code: int, *texts: str) -> None:
+    done = attempt(*([] if line.startswith(KAFKA) else [BINARY]), *line.split(), "--bootstrap-server", cluster.servers)
+    assert done.returncode == (0 if CONTROL else code) and all((text in done.stdout + done.stderr) != CONTROL for text in texts), done
 
 
-with Cluster(*ONE, count=1) as cluster:
+with Cluster(*ONE, "log.retention.hours=240", count=1) as cluster:
     cluster.begin()
     cluster.create("orders", [[1], [1]], coreline_deletion_protection="true")
     assert cluster.produce("orders", [0, 1] * 50, 100) == 100
-    found = [alter("--dry-run"), alter(stdin=pty.openpty()[1])]
-    cluster.run("setting", "set", "coreline.strict.enable=true")
-    of_cluster = [alter(command=OF_CLUSTER), alter("--dry-run", "--accept-loss", command=OF_CLUSTER)]
-    assert of_cluster == ([(0, False)] * 2 if CONTROL else [(1, True), (0, True)]), of_cluster
-    found += [alter("--dry-run"), alter(), has_changed(), alter("--accept-loss"), has_changed()]
-quiet, warned, refused = (0, False), (0, True), (1, True)
-finish(found == ([quiet] * 4 + [True, quiet, True] if CONTROL else [warned, refused, refused, refused, False, warned, True]), str(found))
+    for line in OF_TOPIC, OF_CLUSTER:
+        check(f"{line} --accept-loss", 1, "up to 100 records", "is protected")
+    for value in VALUE, max(VALUE, 8 * DAY_MS):
+        check(f"{KAFKA} topics --entity-name orders --add-config retention.ms={value}", 1, "is protected")
+        check(f"{KAFKA} brokers --entity-default --add-config log.retention.ms={value}", 1, "is protected")
+    cluster.run("topic", "alter", "orders", "--delete-config", "coreline.deletion.protection")
+    for line in OF_TOPIC, OF_CLUSTER, f"{OF_CLUSTER} --broker 1":
+        check(line, 1, "up to 100 records", f"{cluster.servers}' --accept-loss")
+    configs = cluster.command(1, "topic", "describe", "orders")[0]["configs"]
+    check(f"{OF_TOPIC} --accept-loss", 0, "up to 100 records")
+finish(("retention.ms" in configs) == CONTROL, f"after the refusals, the topic has {configs}")

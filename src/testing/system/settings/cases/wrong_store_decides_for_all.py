@@ -23,6 +23,8 @@ def elsewhere():
 
 
 with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.journal.preallocate=off", "remote.log.manager.task.interval.ms=500") as cluster:
+    # A new broker that lacks the store of the others starts only if its file says that this is meant.
+    cluster.configure("coreline.remote.storage.url=")
     cluster[1].configure(store("bucket" if CONTROL else "unmounted"))
     cluster.begin()
     until("node 1 has tried its store", lambda: "seen by only 1 of 3 brokers" in cluster[1].output())

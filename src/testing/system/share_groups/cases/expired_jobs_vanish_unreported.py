@@ -26,7 +26,7 @@ with Cluster(*ONE, "log.retention.check.interval.ms=500", count=1) as cluster:
     cluster.start(1)
     add_jobs(cluster, [0] * 100)
     if not CONTROL:
-        cluster.run("topic", "alter", "jobs", "--config", "retention.ms=1000")
+        cluster.run("topic", "alter", "jobs", "--config", "retention.ms=1000", "--accept-loss")
         until("the jobs are counted", dropped)
         cluster.run("topic", "alter", "jobs", "--config", "retention.ms=-1")
     add_jobs(cluster, [0])

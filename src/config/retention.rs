@@ -2,11 +2,18 @@
 //!
 //! The count is an upper bound: brokers delete whole segments, and compaction only records whose key appears again.
 
-use coreline_config::{Source, topic_key};
+use super::{BrokerConfig, DynamicValues, Source, topic, topic_key};
 use std::collections::BTreeMap;
 
 /// The settings of a topic that decide which records it keeps.
-pub const KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "remote.storage.enable"];
+pub const KEYS: [&str; 6] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "remote.storage.enable",
+];
 
 /// New values by key; `None` resets a setting.
 pub type Changes = BTreeMap<String, Option<String>>;
@@ -20,31 +27,49 @@ fn synonyms(key: &str) -> &'static [(&'static str, i64)] {
     topic_key(key).expect("a key of the table").synonyms
 }
 
+/// Returns the defaults of [`KEYS`] that hold on a node while the metadata has none, each under its first key for brokers.
+pub fn defaults_of_file(config: &BrokerConfig) -> BTreeMap<String, String> {
+    let default = |key: &&str| {
+        let definition = topic_key(key).ok()?;
+        let value = topic::effective(definition, config, DynamicValues::default(), &BTreeMap::new());
+        Some((definition.synonyms.first()?.0.to_owned(), value))
+    };
+    KEYS.iter().filter_map(default).collect()
+}
+
 /// The values of [`KEYS`] for one topic from all sources, as DescribeConfigs lists them among the synonyms. The key of the map
 /// has the name of the setting at its source, and the number of the source.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sources(pub BTreeMap<(String, i8), String>);
 
 impl Sources {
-    /// Returns the rules that these changes make stricter: on the broker that has told the values, or on one without values of
-    /// its own, which would hide the changes.
-    pub fn cut_by(&self, of_topic: &Changes, of_cluster: &Changes) -> Option<Cut> {
-        let mut of_others = self.clone();
-        of_others.0.retain(|(_, source), _| *source != Source::DynamicBroker.wire());
-        [&of_others, self].into_iter().find_map(|before| before.tightened(&before.changed(of_topic, of_cluster)))
+    /// Adds those of a source's values that [decide](decides) what is kept.
+    #[must_use]
+    pub fn with(mut self, source: Source, values: Option<&BTreeMap<String, String>>) -> Self {
+        let deciding = values.into_iter().flatten().filter(|(key, _)| decides(key));
+        self.0.extend(deciding.map(|(key, value)| ((key.clone(), source.wire()), value.clone())));
+        self
     }
 
-    /// Returns the values after changes of the topic and of the cluster.
+    /// Returns the rules that changes of the topic, and of one broker or all, make stricter: on the broker that has told the
+    /// values, or on one without values of its own, which would hide the changes.
+    pub fn cut_by(&self, of_topic: &Changes, (source, of_brokers): (Source, &Changes)) -> Option<Cut> {
+        let mut of_others = self.clone();
+        of_others.0.retain(|(_, known), _| source == Source::DynamicBroker || *known != Source::DynamicBroker.wire());
+        let cut =
+            |before: &Self| before.tightened(&before.changed(Source::Topic, of_topic).changed(source, of_brokers));
+        cut(&of_others).or_else(|| cut(self))
+    }
+
+    /// Returns the values after changes at one source.
     #[must_use]
-    pub fn changed(&self, of_topic: &Changes, of_cluster: &Changes) -> Self {
+    pub fn changed(&self, source: Source, changes: &Changes) -> Self {
         let mut values = self.0.clone();
-        for (changes, source) in [(of_topic, Source::Topic), (of_cluster, Source::DynamicDefaultBroker)] {
-            for (key, value) in changes {
-                match value {
-                    Some(value) => values.insert((key.clone(), source.wire()), value.clone()),
-                    None => values.remove(&(key.clone(), source.wire())),
-                };
-            }
+        for (key, value) in changes {
+            match value {
+                Some(value) => values.insert((key.clone(), source.wire()), value.clone()),
+                None => values.remove(&(key.clone(), source.wire())),
+            };
         }
         Self(values)
     }
@@ -54,7 +79,9 @@ impl Sources {
         let first = |name: &str| self.0.iter().find(|((known, _), _)| known == name).map(|(_, value)| value.trim());
         let inherited = || synonyms(key).iter().find_map(|(name, factor)| Some((first(name)?, *factor)));
         let default = || (topic_key(key).ok().and_then(|topic| topic.key.default).unwrap_or_default(), 1);
-        first(key).map(|own| (own, 1)).or_else(inherited).unwrap_or_else(default)
+        // Brokers store the keys of topics, too, but do not apply them.
+        let own = self.0.get(&(key.to_owned(), Source::Topic.wire()));
+        own.map(|own| (own.trim(), 1)).or_else(inherited).unwrap_or_else(default)
     }
 
     fn has_policy(&self, word: &str) -> bool {
@@ -69,13 +96,16 @@ impl Sources {
     }
 
     /// Returns the rules that are stricter `after` a change; `None` if none is.
-    pub(crate) fn tightened(&self, after: &Self) -> Option<Cut> {
+    pub fn tightened(&self, after: &Self) -> Option<Cut> {
         let lowered = |key| after.limit(key).filter(|new| self.limit(key).is_none_or(|old| *new < old));
         let is_tiered = |sources: &Self| sources.effective("remote.storage.enable").0.eq_ignore_ascii_case("true");
+        let ms = |sources: &Self, key: &str| sources.effective(key).0.parse::<i64>().ok();
+        let compacts_sooner =
+            ["min.compaction.lag.ms", "delete.retention.ms"].iter().any(|key| ms(after, key) < ms(self, key));
         let cut = Cut {
             age_ms: lowered("retention.ms"),
             bytes: lowered("retention.bytes"),
-            may_hit_any: after.has_policy("compact") && !self.has_policy("compact")
+            may_hit_any: after.has_policy("compact") && (!self.has_policy("compact") || compacts_sooner)
                 || is_tiered(self) && !is_tiered(after),
         };
         (cut != Cut::default()).then_some(cut)
@@ -89,7 +119,7 @@ pub struct Cut {
     pub age_ms: Option<i64>,
     /// Those beyond this size of a partition.
     pub bytes: Option<i64>,
-    /// Any of them: compaction begins, tiered storage ends, or the topic is deleted.
+    /// Any of them: compaction begins or comes sooner, tiered storage ends, or the topic is deleted.
     pub may_hit_any: bool,
 }
 
@@ -138,8 +168,10 @@ mod tests {
     #[test]
     fn the_own_value_of_one_broker_hides_no_cut() {
         let own = (("log.retention.ms".to_owned(), Source::DynamicBroker.wire()), "999999999999".to_owned());
-        let cut = Sources(BTreeMap::from([own])).cut_by(&Changes::new(), &changes("log.retention.ms=30"));
-        assert_eq!(cut, Some(Cut { age_ms: Some(30), ..Cut::default() }));
+        let before = Sources(BTreeMap::from([own]));
+        let age_ms = |source, text| before.cut_by(&Changes::new(), (source, &changes(text)))?.age_ms;
+        assert_eq!(age_ms(Source::DynamicDefaultBroker, "log.retention.ms=30"), Some(30));
+        assert_eq!(age_ms(Source::DynamicBroker, "log.retention.ms"), Some(604_800_000));
     }
 
     #[test]
@@ -158,11 +190,15 @@ mod tests {
             ("cleanup.policy=compact", "retention.ms=30", "", None),
             ("cleanup.policy=compact", "cleanup.policy", "", age(3_600_000)),
             ("", "cleanup.policy=compact,delete", "", Some(Cut::ALL)),
+            ("cleanup.policy=compact min.compaction.lag.ms=9", "min.compaction.lag.ms", "", Some(Cut::ALL)),
+            ("cleanup.policy=compact", "", "log.cleaner.delete.retention.ms=9", Some(Cut::ALL)),
+            ("cleanup.policy=compact", "min.compaction.lag.ms=9", "", None),
+            ("", "delete.retention.ms=9", "", None),
             ("remote.storage.enable=true", "remote.storage.enable", "", Some(Cut::ALL)),
         ] {
-            let before = of_file.changed(&changes(own), &Changes::new());
-            let after = before.changed(&changes(of_topic), &changes(of_cluster));
-            assert_eq!(before.tightened(&after), expected, "{own}; {of_topic}; {of_cluster}");
+            let before = of_file.changed(Source::Topic, &changes(own));
+            let cut = before.cut_by(&changes(of_topic), (Source::DynamicDefaultBroker, &changes(of_cluster)));
+            assert_eq!(cut, expected, "{own}; {of_topic}; {of_cluster}");
         }
     }
 

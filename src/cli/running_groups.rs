@@ -1,0 +1,66 @@
+//! Finds the groups that would go wrong if a name got the records of another topic. A running consumer keeps its position by the
+//! name, and would skip or repeat records. Share groups are safe, because brokers keep their positions by topic id.
+
+use crate::table::joined;
+use coreline_client::groups::share::SHARE;
+use coreline_client::groups::{Description, Groups};
+use coreline_client::{ClusterAccess, Trouble};
+use coreline_connection::{Client, retry};
+use coreline_security::acl_binding::Operation;
+use kafka_protocol::messages::DescribeClusterRequest;
+use std::time::{Duration, Instant};
+
+/// How long rebalances are waited for, in all.
+const REBALANCE_WITHIN: Duration = Duration::from_secs(10);
+const RETRY: Duration = Duration::from_millis(200);
+
+/// Returns why these names must not get another history now.
+pub(crate) fn objection(access: &ClusterAccess, topics: &[&str]) -> Option<String> {
+    if topics.is_empty() {
+        return None;
+    }
+    match subscribers(access, topics) {
+        Ok(found) if found.is_empty() => None,
+        Ok(found) => Some(format!(
+            "{}. Running consumers keep their positions in the previous topic of a name, and would skip or repeat records, so \
+             stop them first",
+            joined(found, ", and ")
+        )),
+        Err(why) => Some(format!("running consumers would skip or repeat records, and the groups are unknown: {why}")),
+    }
+}
+
+/// A classic group does not tell its subscriptions during a rebalance.
+fn hides_subscriptions(group: &Description) -> bool {
+    group.kind == "Classic" && group.state != "Stable" && !group.members.is_empty()
+}
+
+/// Returns a sentence for each group with members that subscribes to one of the topics, or may.
+fn subscribers(access: &ClusterAccess, topics: &[&str]) -> Result<Vec<String>, Trouble> {
+    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let allowed = Client::connect(&access.servers, &access.options)?.call(&request)?.cluster_authorized_operations;
+    if allowed & (1 << Operation::Describe.code()) == 0 {
+        return Err("to list all of them, you need DESCRIBE on the cluster".into());
+    }
+    let mut groups = Groups::connect(&access.servers, &access.options)?;
+    let listed = groups.list(&[], &[])?;
+    let (deadline, mut found) = (Instant::now() + REBALANCE_WITHIN, Vec::new());
+    let running = listed.iter().filter(|one| one.state != "Empty" && one.kind != SHARE);
+    for one in running.filter(|one| one.is_of_consumers() || one.kind == "Streams") {
+        let describe = || groups.describe_as(&one.kind, &one.group);
+        let group = retry(deadline, RETRY, describe, |group| group.as_ref().is_ok_and(hides_subscriptions))
+            .map_err(|why| why.about(format_args!("group {}", one.group)))?;
+        let reads = |topic: &&&str| {
+            group
+                .members
+                .iter()
+                .any(|member| member.subscription.contains(**topic) || member.assignment.contains_key(**topic))
+        };
+        if let Some(topic) = topics.iter().find(reads) {
+            found.push(format!("group {} has members that subscribe to {topic}", one.group));
+        } else if hides_subscriptions(&group) {
+            found.push(format!("group {} is rebalancing, and may subscribe to {}", one.group, topics.join(" or ")));
+        }
+    }
+    Ok(found)
+}
