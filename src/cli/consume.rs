@@ -4,6 +4,7 @@ use super::client_security::ConfigArgs;
 use super::json_records::{text_or_hex, write_line};
 use crate::dry_run::has_groups;
 use crate::record_printer::{Limits, Source, Stop, print_records};
+use crate::terminal::note;
 use clap::ValueEnum;
 use coreline_admin::registry::SharedRegistry;
 use coreline_client::ClusterAccess;
@@ -75,8 +76,9 @@ pub(crate) struct ConsumeArgs {
     /// Exit at the end of the partitions instead of waiting for more records.
     #[arg(long, short)]
     pub exit: bool,
-    /// The isolation level for transactional records.
-    #[arg(long, value_enum, default_value = "read_uncommitted")]
+    /// The isolation level. With read_uncommitted, records of transactions that are not known to be committed are printed too,
+    /// and marked as aborted or undecided.
+    #[arg(long, value_enum, default_value = "read_committed")]
     pub isolation_level: IsolationLevel,
     /// How to print each record, on a line of its own.
     #[arg(long, value_enum, default_value = "value")]
@@ -173,11 +175,13 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
     let start = parse_start(&args.offset)?;
     let connection = args.config.options(TIMEOUT)?;
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: connection.clone() };
-    let mut decoder = Decoder::open(args, access)?;
+    let mut decoder = Decoder::open(args, access.clone())?;
     let mut leaders = Leaders::connect(&args.bootstrap_server, &connection)?;
     let topics = Topics::Named(vec![args.topic.clone()]);
     let partitions = leaders.partitions(&topics)?;
     let partitions = chosen(args, partitions)?;
+    let stops_at_open = args.exit && args.isolation_level == IsolationLevel::ReadCommitted && args.share.is_none();
+    let read = partitions.clone();
     let options = ReadOptions {
         isolation_level: args.isolation_level,
         // An offset that the user names must exist. Otherwise, reading goes on with the oldest record that is left.
@@ -192,7 +196,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
             };
             let mut groups = Groups::connect(&args.bootstrap_server, connection)?;
             let source = if args.dry_run {
-                let mut reader = Reader::new(leaders, options);
+                let mut reader = Reader::new(leaders, options).with_marks();
                 reader.resume(partitions, offsets_of(&mut groups, group, args.share.is_some())?, otherwise)?;
                 reader.follow(topics);
                 Source::Partitions(Box::new(reader))
@@ -201,14 +205,14 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
                 Source::Share(Box::new(reader), Box::new(|_| AcknowledgeType::Accept))
             } else {
                 let (member, reader) =
-                    (GroupMember::new(groups, group, SESSION_TIMEOUT_MS), Reader::new(leaders, options));
+                    (GroupMember::new(groups, group, SESSION_TIMEOUT_MS), Reader::new(leaders, options).with_marks());
                 let options = GroupOptions { otherwise, commit_interval: Some(COMMIT_INTERVAL) };
                 Source::Group(Box::new(GroupReader::new(member, reader, topics, options)))
             };
             (source, Stop::on_signals_and_closed_output()?)
         }
         None => {
-            let mut reader = Reader::new(leaders, options);
+            let mut reader = Reader::new(leaders, options).with_marks();
             reader.assign(partitions, start);
             if args.partition.is_empty() {
                 reader.follow(topics);
@@ -220,15 +224,34 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
         records: args.max_messages,
         at_end: args.exit,
         outage: args.exit.then_some(OUTAGE),
-        // The settings of a share group decide its isolation level.
-        warns_of_aborted: args.isolation_level == IsolationLevel::ReadUncommitted && args.share.is_none(),
         ..Limits::default()
     };
     let mut write = |out: &mut dyn Write, part: &Fetched, record: &Record| {
         write_record(out, args, &mut decoder, part.partition, record)
     };
-    print_records(&mut source, limits, &stop, &mut write, &mut 0)?;
+    let mut count = 0;
+    print_records(&mut source, limits, &stop, &mut write, &mut count)?;
+    if stops_at_open && !stop.is_asked() && Some(count) != args.max_messages {
+        note_open_transaction(&access, &read);
+    }
     Ok(String::new())
+}
+
+/// Says if an open transaction has ended reading early, because the output would look complete.
+fn note_open_transaction(access: &ClusterAccess, partitions: &[TopicPartition]) {
+    let Ok(mut leaders) = Leaders::connect(&access.servers, &access.options) else { return };
+    if partitions.first().is_none_or(|(topic, _)| leaders.refresh(Some(&[topic])).is_err()) {
+        return;
+    }
+    // In this order, so that new records do not look like a transaction.
+    let ends = leaders.offsets(partitions, OffsetSpec::Latest, false).known();
+    let stable_ends = leaders.offsets(partitions, OffsetSpec::Latest, true).known();
+    if let Some(((_, index), offset)) = stable_ends.iter().find(|(at, stable)| ends.get(*at) > Some(*stable)) {
+        note(format_args!(
+            "Partition {index} has an open transaction at offset {offset}, so later records are not printed. To see them, add \
+             --isolation-level read_uncommitted."
+        ));
+    }
 }
 
 /// Returns the offsets at which a group would go on, without joining it.
@@ -272,6 +295,9 @@ fn write_record(
     if args.json || args.format == OutputFormat::Json {
         let (key, value) = (decoder.json(record, true), decoder.json(record, false));
         return write_line(out, partition, record, (key, value));
+    }
+    if let Some(mark) = record.transaction {
+        write!(out, "[{mark}]\t")?;
     }
     if args.headers {
         for (name, value) in &record.headers {

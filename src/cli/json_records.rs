@@ -16,6 +16,11 @@ use serde_json::Value;
 pub(super) fn parse_line(line: &str) -> Result<Parsed, String> {
     let parsed: Value = serde_json::from_str(line).map_err(|e| e.to_string().replace("line 1 column", "column"))?;
     let object = parsed.as_object().ok_or("expected a JSON object")?;
+    if let Some(mark) = object.get("transaction") {
+        return Err(format!(
+            "the record's transaction is {mark}, but it would be stored as committed: consume with read_committed"
+        ));
+    }
     // `coreline consume` prints the offset. The record gets another one.
     let known = ["key", "value", "headers", "partition", "timestamp", "offset"];
     if let Some(unknown) = object.keys().find(|name| !known.contains(&name.as_str())) {

@@ -9,7 +9,6 @@
 //! | durations and sizes | `units` |
 //! | tables; escaped output | `table`; `terminal` |
 
-mod aborted_records;
 mod acl;
 mod apply;
 mod audit;

@@ -1,6 +1,5 @@
 //! Prints the records that a reader returns, until a limit, a signal, or the end of the output's reader.
 
-use crate::aborted_records::AbortWatch;
 use crate::terminal::when_stdout_closes;
 use coreline_client::fetched_records::{Fetched, Record};
 use coreline_client::group_reader::GroupReader;
@@ -75,7 +74,7 @@ impl Source {
     }
 }
 
-/// When to stop, and when to warn.
+/// When to stop.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Limits {
     /// The number of records.
@@ -86,8 +85,6 @@ pub(super) struct Limits {
     pub at_end: bool,
     /// The longest time that a broker may not answer.
     pub outage: Option<Duration>,
-    /// Warn if records of aborted transactions are printed.
-    pub warns_of_aborted: bool,
 }
 
 /// Becomes true when SIGTERM, SIGINT or the end of the output's reader asks to stop.
@@ -145,7 +142,7 @@ fn print_until_stopped(
     count: &mut u64,
 ) -> Result<(), String> {
     let max = limits.records.unwrap_or(u64::MAX);
-    let (mut last, mut aborted) = (Instant::now(), limits.warns_of_aborted.then(AbortWatch::default));
+    let mut last = Instant::now();
     while *count < max && !stop.is_asked() && !(limits.at_end && source.at_end()) {
         let left = limits.idle.map(|idle| idle.saturating_sub(last.elapsed()));
         if left.is_some_and(|left| left.is_zero()) {
@@ -158,10 +155,7 @@ fn print_until_stopped(
         let before = *count;
         let written = write_parts(&parts, max, out, write, count).and_then(|printed| out.flush().map(|()| printed));
         match written {
-            Ok(printed) => parts.iter().zip(printed).for_each(|(part, count)| {
-                source.processed(part, count);
-                aborted.iter_mut().for_each(|watch| watch.printed(part, count));
-            }),
+            Ok(printed) => parts.iter().zip(printed).for_each(|(part, count)| source.processed(part, count)),
             Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(()),
             Err(e) if e.kind() == ErrorKind::InvalidData => return Err(e.to_string()),
             Err(e) => return Err(format!("failed to write to standard output: {e}")),
@@ -170,7 +164,6 @@ fn print_until_stopped(
             last = Instant::now();
         }
     }
-    aborted.iter().for_each(AbortWatch::finish);
     Ok(())
 }
 

@@ -1,9 +1,8 @@
 //! Decodes the records that a broker has sent.
 
 use bytes::Bytes;
-use coreline_connection::{FetchedBatch, FetchedBatches};
+use coreline_connection::{FetchedBatch, FetchedBatches, Marks};
 use coreline_formats::log::batch::{BatchError, Compression, RecordBatchHeader, check_crc, for_each_record};
-use coreline_formats::log::txn_marker::read_marker;
 use std::collections::BTreeMap;
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
@@ -23,15 +22,8 @@ pub struct Record {
     pub value: Option<Bytes>,
     /// Name and value of each header, in order. Several may have the same name.
     pub headers: Vec<(String, Option<Bytes>)>,
-}
-
-/// A batch of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionStep {
-    /// Records, with the offset of the first one that was returned.
-    Records { first: i64 },
-    /// The marker.
-    End { is_aborted: bool },
+    /// Its word of [`Marks`], if the reader marks the records that are not committed.
+    pub transaction: Option<&'static str>,
 }
 
 /// The result of a fetch for one partition.
@@ -45,8 +37,6 @@ pub struct Fetched {
     pub next_offset: Option<i64>,
     /// For a share group, the last offset and the delivery count of each acquired range.
     pub deliveries: BTreeMap<i64, i16>,
-    /// The batches of transactions, in order, each with its producer id.
-    pub transactions: Vec<(i64, TransactionStep)>,
 }
 
 impl Fetched {
@@ -56,21 +46,17 @@ impl Fetched {
     /// # Errors
     /// The first batch is damaged.
     pub fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, String> {
+        Self::decode_marked(fetched, from, &Marks::new())
+    }
+
+    /// Does the same, and gives the records their marks.
+    pub(crate) fn decode_marked(fetched: FetchedBatches, from: i64, marks: &Marks) -> Result<Self, String> {
         let (topic, partition) = (fetched.topic.clone(), fetched.partition);
         let mut found = Self { topic, partition, ..Self::default() };
         for batch in fetched.complete() {
             let decoded = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
                 let bytes = fetched.batches.slice(range);
-                let records = if is_hidden { Vec::new() } else { decode_batch(&header, &bytes, from)? };
-                let step = match records.first() {
-                    Some(first) => {
-                        header.is_transactional().then_some(TransactionStep::Records { first: first.offset })
-                    }
-                    None => {
-                        read_marker(&header, &bytes).map(|marker| TransactionStep::End { is_aborted: !marker.commit })
-                    }
-                };
-                found.transactions.extend(step.map(|step| (header.producer_id.0, step)));
+                let records = if is_hidden { Vec::new() } else { decode_batch(&header, &bytes, from, marks)? };
                 Ok((records, header.next_offset().0))
             });
             match decoded {
@@ -87,7 +73,12 @@ impl Fetched {
 }
 
 /// Returns the records of a batch from offset `from` on.
-fn decode_batch(header: &RecordBatchHeader, batch: &Bytes, from: i64) -> Result<Vec<Record>, BatchError> {
+fn decode_batch(
+    header: &RecordBatchHeader,
+    batch: &Bytes,
+    from: i64,
+    marks: &Marks,
+) -> Result<Vec<Record>, BatchError> {
     check_crc(header, batch)?;
     let is_plain = header.compression()? == Compression::None;
     let part = |bytes: &[u8]| if is_plain { batch.slice_ref(bytes) } else { Bytes::copy_from_slice(bytes) };
@@ -107,6 +98,7 @@ fn decode_batch(header: &RecordBatchHeader, batch: &Bytes, from: i64) -> Result<
             key: record.key.map(part),
             value: record.value.map(part),
             headers: headers.collect(),
+            transaction: marks.get(&header.base_offset.0).copied(),
         });
     })?;
     damage.map_or(Ok(found), Err)

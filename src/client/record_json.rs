@@ -21,6 +21,8 @@ struct Printed<'a> {
     offset: i64,
     partition: i32,
     timestamp: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transaction: Option<&'static str>,
     value: Value,
 }
 
@@ -40,8 +42,9 @@ pub fn write_line(
     record: &Record,
     (key, value): (Value, Value),
 ) -> io::Result<()> {
-    let (headers, offset, timestamp) = (PrintedHeaders(&record.headers), record.offset, record.timestamp);
-    serde_json::to_writer(&mut *out, &Printed { headers, key, offset, partition, timestamp, value })?;
+    let (headers, offset, transaction) = (PrintedHeaders(&record.headers), record.offset, record.transaction);
+    let timestamp = record.append_time.unwrap_or(record.timestamp);
+    serde_json::to_writer(&mut *out, &Printed { headers, key, offset, partition, timestamp, transaction, value })?;
     out.write_all(b"\n")
 }
 
@@ -58,4 +61,16 @@ pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
 pub fn to_hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_the_broker_replaces_that_of_the_producer() {
+        let (record, mut line) = (Record { timestamp: 5, append_time: Some(9), ..Record::default() }, Vec::new());
+        write_line(&mut line, 0, &record, (Value::Null, Value::Null)).expect("to memory");
+        assert_eq!(serde_json::from_slice::<Value>(&line).expect("JSON")["timestamp"], 9);
+    }
 }

@@ -6,7 +6,7 @@ use super::groups::TopicPartition;
 use super::leaders::{Leaders, Topics, trouble};
 use super::{Outage, RETRY, Trouble, error_reason};
 use clap::ValueEnum;
-use coreline_connection::{Client, FetchLimits, FetchedBatches, OffsetSpec, Positions};
+use coreline_connection::{Client, FetchLimits, FetchedBatches, Marks, OffsetSpec, Positions};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -72,11 +72,13 @@ pub struct Reader {
     /// An error that is returned after the records that came with it.
     failed: Option<String>,
     outage: Outage,
+    /// Records that are not committed get their marks.
+    marks: bool,
 }
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 /// Decodes the batches of a partition from an offset on. Returns the offset after the last one, if there is one, with the result.
-type Decode<T> = fn(FetchedBatches, i64) -> Result<(Option<i64>, T), String>;
+type Decode<T> = fn(FetchedBatches, i64, &Marks) -> Result<(Option<i64>, T), String>;
 
 impl Reader {
     /// Creates a reader without partitions.
@@ -93,7 +95,15 @@ impl Reader {
             followed: None,
             failed: None,
             outage: Outage::default(),
+            marks: false,
         }
+    }
+
+    /// Makes a reader with [`IsolationLevel::ReadUncommitted`] mark the records that are not committed. It then fetches those of
+    /// transactions twice.
+    #[must_use]
+    pub fn with_marks(self) -> Self {
+        Self { marks: !self.is_read_committed(), ..self }
     }
 
     /// Returns the metadata, to look up partitions.
@@ -227,12 +237,14 @@ impl Reader {
     /// Fetches the next records. Waits up to `wait` for the first byte. Returns no records while a broker does not
     /// answer.
     pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
-        self.poll_with(wait, |part, from| Fetched::decode(part, from).map(|part| (part.next_offset, part)))
+        self.poll_with(wait, |part, from, marks| {
+            Fetched::decode_marked(part, from, marks).map(|part| (part.next_offset, part))
+        })
     }
 
     /// Does the same for a caller that decodes the batches itself. The first one may begin before the position.
     pub fn poll_batches(&mut self, wait: Duration) -> Result<Vec<FetchedBatches>, String> {
-        self.poll_with(wait, |part, _| {
+        self.poll_with(wait, |part, _, _| {
             let last = part.complete().map_while(Result::ok).last();
             Ok((last.map(|batch| batch.header.next_offset().0), part))
         })
@@ -316,11 +328,14 @@ impl Reader {
         }
         let wait = wait / u32::try_from(by_leader.len().max(1)).unwrap_or(u32::MAX);
         let limits = FetchLimits { wait, partition_bytes: self.options.partition_bytes };
-        let (is_read_committed, mut found) = (self.is_read_committed(), Vec::new());
+        let (is_read_committed, marks, mut found) = (self.is_read_committed(), self.marks, Vec::new());
         for (node, positions) in by_leader {
             let request = |client: &mut Client| {
+                if marks {
+                    return client.fetch_marked(&positions, limits);
+                }
                 client.read_committed(is_read_committed);
-                client.fetch_batches(&positions, limits)
+                Ok(client.fetch_batches(&positions, limits)?.into_iter().map(|part| (part, Marks::new())).collect())
             };
             let fetched = match self.leaders.call(node, request) {
                 Ok(fetched) => fetched,
@@ -329,8 +344,8 @@ impl Reader {
                     continue;
                 }
             };
-            for part in fetched {
-                match self.accept(part, decode) {
+            for (part, marks) in fetched {
+                match self.accept(part, &marks, decode) {
                     Ok(part) => found.extend(part),
                     Err(error) => trouble = Some(error),
                 }
@@ -345,13 +360,13 @@ impl Reader {
 
     /// Decodes the records of a partition, and moves the position behind them. Returns `None` if the partition has an error that
     /// the next fetch will not meet again.
-    fn accept<T>(&mut self, part: FetchedBatches, decode: Decode<T>) -> Result<Option<T>, Trouble> {
+    fn accept<T>(&mut self, part: FetchedBatches, marks: &Marks, decode: Decode<T>) -> Result<Option<T>, Trouble> {
         let key = (part.topic.clone(), part.partition);
         let name = format!("{}-{}", part.topic, part.partition);
         match part.error_code {
             0 => {
                 let Some(at) = self.positions.get_mut(&key) else { return Ok(None) };
-                let (next, part) = decode(part, *at)?;
+                let (next, part) = decode(part, *at, marks)?;
                 *at = next.unwrap_or(*at);
                 Ok(Some(part))
             }

@@ -13,6 +13,7 @@
 //! | `metadata` | brokers, topics and leaders |
 //! | `produce` | Produce requests |
 //! | `fetch` | Fetch and ListOffsets requests |
+//! | `uncommitted` | which fetched records are not committed |
 //! | `coordinator` | find a coordinator, and commit offsets |
 //! | `member` | a member of a group |
 //! | `retry` | repeat a call during an outage |
@@ -36,6 +37,7 @@ mod retry;
 mod route;
 mod security;
 mod socket;
+mod uncommitted;
 
 pub use connection::{Client, ConnectOptions};
 pub use coordinator::{
@@ -59,3 +61,4 @@ pub use retry::retry;
 pub use route::{Route, RoutedSocket};
 pub use security::{Login, NextToken, Security, Tls};
 pub use socket::{Socket, TlsSocket};
+pub use uncommitted::{Marks, Unmarked};

@@ -7,6 +7,7 @@ use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, check_
 use coreline_formats::log::fetched_batches::FetchedBatch;
 use coreline_formats::log::schema_ids::id_headers;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 pub use coreline_formats::log::fetched_batches::FetchedBatches;
 
@@ -67,13 +68,23 @@ pub struct Page {
     limit: Size,
     text_bytes: usize,
     is_full: bool,
+    marks: BTreeMap<i64, &'static str>,
 }
 
 impl Page {
     /// Creates an empty page.
     pub const fn new(layout: Layout, format: Format, limit: Size) -> Self {
         let size = Size { bytes: 0, records: 0 };
-        Self { layout, format, text: Vec::new(), size, limit, text_bytes: TEXT_BYTES, is_full: false }
+        Self {
+            layout,
+            format,
+            text: Vec::new(),
+            size,
+            limit,
+            text_bytes: TEXT_BYTES,
+            is_full: false,
+            marks: BTreeMap::new(),
+        }
     }
 
     /// Replaces the limit [`TEXT_BYTES`].
@@ -106,6 +117,11 @@ impl Page {
         self.text
     }
 
+    /// Sets the words that the events of the next partition get in the field `transaction`, by the base offset of their batch.
+    pub fn mark(&mut self, marks: BTreeMap<i64, &'static str>) {
+        self.marks = marks;
+    }
+
     /// Adds the records from offset `from` on, except control records and those of aborted transactions.
     pub fn add(&mut self, fetched: &FetchedBatches, from: i64, decode: Decode<'_>) -> Progress {
         let FetchedBatches { topic, partition, batches: all, .. } = fetched;
@@ -118,7 +134,11 @@ impl Page {
         for batch in fetched.complete() {
             let added = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
                 if !is_hidden && !self.is_full {
-                    self.add_batch(&header, &all[range], &place, decode, &mut progress)?;
+                    let marked = self
+                        .marks
+                        .get(&header.base_offset.0)
+                        .map(|mark| [&place, &b",\"transaction\":\""[..], mark.as_bytes(), b"\""].concat());
+                    self.add_batch(&header, &all[range], marked.as_ref().unwrap_or(&place), decode, &mut progress)?;
                 }
                 Ok(header.next_offset().0)
             });

@@ -56,7 +56,8 @@ pub(super) async fn open(request: &Request<'_>) -> Result<Answer, ApiError> {
     let format = Format::parse(query.get("format").unwrap_or("string"));
     let format =
         format.ok_or_else(|| invalid("format: expected string, json, binary, avro, jsonschema or protobuf"))?;
-    let is_read_committed = fetch::is_read_committed(query.get("isolation.level")).map_err(invalid)?;
+    let is_read_committed =
+        fetch::is_read_committed(query.get("isolation.level").or(Some("read_committed"))).map_err(invalid)?;
     let (only, remaining) = (request.number("partition")?, request.number("limit")?.unwrap_or(usize::MAX));
     let open = caller.limits.streams.reserve(1)?;
     let topic = Arc::clone(caller.topic(&*caller.newest_image().await?, Operation::Read, request.names.topic, only)?);

@@ -4,8 +4,8 @@ use super::caller::{Caller, RETRY_BACKOFF, incomplete, leader_of};
 use super::schemas::Decoders;
 use coreline_client::groups::TopicPartition;
 use coreline_connection::{
-    FETCH_VERSION, FetchLimits, FetchedBatches, LIST_OFFSETS_VERSION, OffsetSpec, Positions, fetch_request, fetched,
-    list_offsets_request, listed_offsets,
+    FETCH_VERSION, FetchLimits, FetchedBatches, LIST_OFFSETS_VERSION, Marks, OffsetSpec, Positions, Unmarked,
+    fetch_request, fetched, list_offsets_request, listed_offsets,
 };
 use coreline_formats::error_code::ErrorCode;
 use coreline_rest::page::{Layout, Page, Progress, Size, TEXT_BYTES, Undecoded};
@@ -47,8 +47,9 @@ impl Polled {
     }
 
     /// Moves batches, each with the offset at which to begin, to the page. Stops at a record whose schema `decoders` lack.
-    fn render(&mut self, parts: &mut VecDeque<(FetchedBatches, i64)>, decoders: &Decoders) {
-        while let Some((part, from)) = parts.pop_front() {
+    fn render(&mut self, parts: &mut VecDeque<(FetchedBatches, Marks, i64)>, decoders: &Decoders) {
+        while let Some((part, marks, from)) = parts.pop_front() {
+            self.page.mark(marks.clone());
             let decode = |side: &str, bytes: &[u8], out: &mut Vec<u8>| decoders.decode(&part.topic, side, bytes, out);
             let Progress { next, error } = self.page.add(&part, from, &decode);
             if next > from {
@@ -56,7 +57,7 @@ impl Polled {
             }
             match error {
                 None => {}
-                Some(Undecoded::SchemaNeeded) => return parts.push_front((part, next)),
+                Some(Undecoded::SchemaNeeded) => return parts.push_front((part, marks, next)),
                 Some(Undecoded::Invalid(why)) => {
                     let message =
                         format!("cannot read {}-{} at offset {next}: {why}; seek past it", part.topic, part.partition);
@@ -175,19 +176,33 @@ impl Fetcher {
         let is_queued = self.layout == Layout::Events && request.max_wait_ms == 0;
         let _of_streams = if is_queued { caller.shared.stream_fetches.acquire().await.ok() } else { None };
         let permit = if request.max_wait_ms == 0 { fetches.acquire().await.ok() } else { None };
+        // Consumers get what the REST Proxy of Confluent gives them, which has no marks.
+        let again =
+            (self.layout == Layout::Events && !self.is_read_committed).then(|| request.clone().with_isolation_level(1));
         let response = match caller.call(leader, FETCH_VERSION, request).await {
             Err(error) if error.is_retriable() => return Ok(polled),
             response => response?,
         };
         // One batch may wake all waiting fetches at once. Those that find no permit drop it, and fetch it again in their turn.
         let Some(_permit) = permit.or_else(|| fetches.try_acquire().ok()) else { return Ok(polled) };
+        let marked = if let Some(again) = again {
+            let all = Unmarked::new(response);
+            let outcomes =
+                if all.needs_outcomes() { Some(caller.call(leader, FETCH_VERSION, again).await) } else { None };
+            match outcomes.transpose() {
+                Err(error) if error.is_retriable() => return Ok(polled),
+                outcomes => all.mark(outcomes?),
+            }
+        } else {
+            fetched(response).map(|part| (part, Marks::new())).collect()
+        };
         let mut parts = VecDeque::new();
-        for part in fetched(response) {
+        for (part, marks) in marked {
             let at = (part.topic.clone(), part.partition);
             let from = *positions.get(&at).ok_or_else(incomplete)?;
             match ApiError::check(part.error_code, None) {
                 Ok(()) if part.batches.is_empty() => {}
-                Ok(()) => parts.push_back((part, from)),
+                Ok(()) => parts.push_back((part, marks, from)),
                 Err(_) if part.error_code == ErrorCode::OffsetOutOfRange.code() => polled.out_of_range.push(at),
                 Err(error) if error.is_retriable() || error.code == code::TOPIC_NOT_FOUND => {}
                 Err(error) => polled.error = Some(error.at(format_args!("{}-{}", at.0, at.1))),

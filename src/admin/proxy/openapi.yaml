@@ -272,7 +272,10 @@ paths:
           schema: { type: string, pattern: "^(earliest|latest|[0-9]+:[0-9]+(,[0-9]+:[0-9]+)*)$", default: latest }
         - { name: partition, in: query, description: The only partition to read., schema: *index }
         - { name: limit, in: query, description: The stream ends after this number of records., schema: *index }
-        - { name: isolation.level, in: query, schema: &isolation { enum: [read_uncommitted, read_committed], default: read_uncommitted } }
+        - name: isolation.level
+          in: query
+          description: With read_uncommitted, the field transaction marks records as aborted or undecided.
+          schema: { enum: [read_uncommitted, read_committed], default: read_committed }
         - { name: Last-Event-ID, in: header, description: It replaces the parameter from., schema: *text }
       responses:
         "200": { description: One event for each record., content: { text/event-stream: {} } }
@@ -332,7 +335,7 @@ paths:
                 auto.commit.enable: { enum: [true, false, "true", "false"], default: true }
                 fetch.min.bytes: { type: [integer, string], default: 1 }
                 consumer.request.timeout.ms: { type: [integer, string], default: 1000 }
-                isolation.level: *isolation
+                isolation.level: { enum: [read_uncommitted, read_committed], default: read_uncommitted }
       responses:
         "200":
           description: The instance.

@@ -294,6 +294,7 @@ mod tests {
             offset: 7,
             timestamp: 99,
             append_time: None,
+            transaction: None,
             leader_epoch: 3,
             key: None,
             value: Some(Bytes::from_static(&[0, 0, 0, 5])),

@@ -104,6 +104,7 @@ async fn plan(input: Input) -> Result<Plan, Refusal> {
             "The selected range of " strong { (name) } " holds about " (counted(number(available), "record")) ". At most "
             (number(limit.into())) @if wanted.is_filter() { " that match the filter" } " will be downloaded, one partition after the other, as "
             (if is_csv { "CSV. Text that a spreadsheet would run as a formula gets a leading apostrophe." } else { "lines of JSON." })
+            " Records of aborted and open transactions are left out."
         }
         @if is_csv || wanted.is_filter() { p.muted { "The command prints JSON, and does not filter." } }
     };
@@ -174,8 +175,8 @@ impl Visitor for Writer<'_> {
         self.left > 0 && self.failure.is_none() && self.work.may_go_on()
     }
 
-    fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>) {
-        if self.left == 0 || self.failure.is_some() || !self.wanted.fits(record, self.decode) {
+    fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>, mark: Option<&'static str>) {
+        if mark.is_some() || self.left == 0 || self.failure.is_some() || !self.wanted.fits(record, self.decode) {
             return;
         }
         let too_large =
@@ -199,6 +200,7 @@ impl Visitor for Writer<'_> {
             key: None,
             value: None,
             headers,
+            transaction: None,
         };
         if self.is_csv {
             self.out.extend(csv_row(self.partition, &record, fields).bytes());

@@ -6,7 +6,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::partition_lookups::Size;
 use coreline_client::{ClusterAccess, Trouble};
 use coreline_config::PAGE_BATCH_BYTES;
-use coreline_connection::{FetchLimits, OffsetSpec, Positions};
+use coreline_connection::{FetchLimits, Marks, OffsetSpec, Positions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -38,8 +38,8 @@ pub(super) struct Logs {
 pub(super) trait Visitor {
     /// Returns false to end reading.
     fn may_go_on(&self) -> bool;
-    /// Gets each record, in the order of offsets.
-    fn see(&mut self, batch: &RecordBatchHeader, record: &Record<'_>);
+    /// Gets each record, in the order of offsets. One that is not known to be committed has its word of [`Marks`].
+    fn see(&mut self, batch: &RecordBatchHeader, record: &Record<'_>, mark: Option<&'static str>);
     /// Gets the reason why some records cannot be read.
     fn miss(&mut self, why: String);
     /// Learns that the next records have been deleted meanwhile. Reading continues at the log start offset.
@@ -97,8 +97,9 @@ impl Logs {
                 return Ok(false);
             }
             let positions = Positions::from([(self.topic.clone(), BTreeMap::from([(partition, next)]))]);
-            let fetched = self.leaders.client(leader)?.fetch_batches(&positions, limits)?;
-            let fetched = fetched.into_iter().next().ok_or("the Fetch response does not have the partition")?;
+            let fetched = self.leaders.client(leader)?.fetch_marked(&positions, limits)?;
+            let (fetched, marks) =
+                fetched.into_iter().next().ok_or("the Fetch response does not have the partition")?;
             match fetched.error_code {
                 0 => {}
                 code if code == ErrorCode::OffsetOutOfRange.code() => {
@@ -111,7 +112,7 @@ impl Logs {
                 code => return Err(Trouble::with_reason(code, None)),
             }
             // The batch at the log start offset may begin with deleted records.
-            let after = read_batches(&fetched.batches, &(next..offsets.end), visitor);
+            let after = read_batches(&fetched.batches, &marks, &(next..offsets.end), visitor);
             // Without a whole batch, there is no further record.
             next = after.filter(|after| *after > next).unwrap_or(offsets.end);
         }
@@ -121,7 +122,7 @@ impl Logs {
 
 /// Shows the records of whole batches that have these offsets. Returns the offset after the last batch that
 /// was read.
-fn read_batches(bytes: &[u8], offsets: &Range<i64>, visitor: &mut dyn Visitor) -> Option<i64> {
+fn read_batches(bytes: &[u8], marks: &Marks, offsets: &Range<i64>, visitor: &mut dyn Visitor) -> Option<i64> {
     let mut next = None;
     for (header, range) in batches(bytes).map_while(Result::ok) {
         next = Some(header.next_offset().0);
@@ -132,7 +133,7 @@ fn read_batches(bytes: &[u8], offsets: &Range<i64>, visitor: &mut dyn Visitor) -
         let mut show = |bytes_max| {
             for_each_record(&header, &bytes[range.clone()], bytes_max, |record| {
                 if offsets.contains(&record.offset.0) {
-                    visitor.see(&header, record);
+                    visitor.see(&header, record, marks.get(&header.base_offset.0).copied());
                 }
             })
         };
@@ -175,7 +176,7 @@ mod tests {
             !self.has_left
         }
 
-        fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>) {
+        fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>, _mark: Option<&'static str>) {
             self.offsets.push(record.offset.0);
             self.alone.extend(LARGE_BATCH.try_lock().is_err().then_some(record.offset.0));
         }
@@ -207,14 +208,14 @@ mod tests {
             &cut[..70],
         ];
         let mut notes = Notes::default();
-        assert_eq!(read_batches(&parts.concat(), &(11..21), &mut notes), Some(22));
+        assert_eq!(read_batches(&parts.concat(), &Marks::new(), &(11..21), &mut notes), Some(22));
         assert_eq!(notes.offsets, [11, 12, 13, 14, 15, 19, 20]);
         assert!(
             notes.missed.len() == 1 && notes.missed[0].starts_with("records from offset 16 to 18: "),
             "{:?}",
             notes.missed
         );
-        assert_eq!(read_batches(&cut[..70], &(0..99), &mut Notes::default()), None);
+        assert_eq!(read_batches(&cut[..70], &Marks::new(), &(0..99), &mut Notes::default()), None);
     }
 
     #[test]
@@ -223,9 +224,12 @@ mod tests {
         let large = encode_batch(&[record], Compression::Zstd, None).expect("encodes");
         let bytes = [&large[..], &batch(1, Compression::Zstd)].concat();
         let mut notes = Notes::default();
-        assert_eq!(read_batches(&bytes, &(0..9), &mut notes), Some(4));
+        assert_eq!(read_batches(&bytes, &Marks::new(), &(0..9), &mut notes), Some(4));
         assert_eq!((notes.offsets, notes.alone), (vec![0, 1, 2, 3], vec![0]));
-        assert_eq!(read_batches(&bytes, &(0..9), &mut Notes { has_left: true, ..Notes::default() }), Some(1));
+        assert_eq!(
+            read_batches(&bytes, &Marks::new(), &(0..9), &mut Notes { has_left: true, ..Notes::default() }),
+            Some(1)
+        );
     }
 
     proptest! {
@@ -236,7 +240,7 @@ mod tests {
                 for (byte, damage) in bytes.iter_mut().skip(at).zip(&damage) {
                     *byte = *damage;
                 }
-                read_batches(&bytes, &(0..i64::MAX), &mut Notes::default());
+                read_batches(&bytes, &Marks::new(), &(0..i64::MAX), &mut Notes::default());
             }
         }
     }

@@ -1,6 +1,6 @@
 //! One record, with everything that is known of it.
 
-use super::super::page_elements::{address, bytes, facts};
+use super::super::page_elements::{Mood, address, bytes, facts, notice};
 use super::super::{Page, Tab};
 use super::logs::{Logs, Visitor};
 use super::record_display::{ALONE, Content, Decode, IN_LIST};
@@ -27,6 +27,7 @@ struct Whole {
     headers: Vec<(Content, Content)>,
     header_count: usize,
     batch: RecordBatchHeader,
+    mark: Option<&'static str>,
 }
 
 /// Reads one record.
@@ -41,7 +42,7 @@ impl Visitor for Reading<'_> {
         true
     }
 
-    fn see(&mut self, batch: &RecordBatchHeader, record: &Record<'_>) {
+    fn see(&mut self, batch: &RecordBatchHeader, record: &Record<'_>, mark: Option<&'static str>) {
         let content = |is_key| Content::of_record(record, is_key, self.decode, ALONE);
         // Headers have no schema, and seldom much to say.
         let plain = |bytes| Content::read(bytes, &|_| None, IN_LIST);
@@ -57,6 +58,7 @@ impl Visitor for Reading<'_> {
                 .map(|(key, value)| (plain(Some(key)), plain(value)))
                 .collect(),
             batch: *batch,
+            mark,
         });
     }
 
@@ -111,6 +113,9 @@ fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Html 
     let size = |content: &Content| bytes(content.size as u64);
     let batch = &whole.batch;
     html! {
+        @if let Some(mark) = whole.mark {
+            (notice(Mood::Doubtful, format!("The transaction of this record is {mark}, so consumers with read_committed do not get it.")))
+        }
         h2 { "Key" }
         (whole.key.to_markup(false))
         h2 { "Value" }
@@ -154,7 +159,7 @@ mod tests {
         let batch = builder.build(Offset(5), LeaderEpoch(0));
         let header = parse_header(&batch).expect("ours");
         let mut reading = Reading { decode: &|_| None, found: None, trouble: None };
-        for_each_record(&header, &batch, 1 << 20, |record| reading.see(&header, record)).expect("ours");
+        for_each_record(&header, &batch, 1 << 20, |record| reading.see(&header, record, None)).expect("ours");
         let whole = reading.found.expect("one record");
         let page = content("t", (0, 5), &whole).into_string();
         assert!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;") && !page.contains("<script"), "{page}");

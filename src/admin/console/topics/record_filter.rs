@@ -67,6 +67,8 @@ pub(super) struct Wanted {
     pub start: Start,
     /// Where to go on in each partition; `None` for the first page.
     pub rest: Option<BTreeMap<i32, i64>>,
+    /// Also those of aborted and open transactions.
+    pub shows_uncommitted: bool,
     key: Option<String>,
     text: Option<Regex>,
 }
@@ -83,6 +85,7 @@ impl Wanted {
         Ok(Self {
             start: Start::read(query)?,
             rest: query.get("rest").map(read_rest).transpose()?,
+            shows_uncommitted: query.get("transactions") == Some("all"),
             key: query.get("key").map(str::to_owned),
             text: text.transpose()?,
         })

@@ -38,6 +38,7 @@ struct Row {
     key: Content,
     value: Content,
     headers: usize,
+    mark: Option<&'static str>,
 }
 
 /// The result of a search.
@@ -67,12 +68,12 @@ impl Visitor for Reading<'_> {
         self.work.may_go_on()
     }
 
-    fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>) {
+    fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>, mark: Option<&'static str>) {
         self.window.see(record.timestamp);
-        if self.wanted.fits(record, self.decode) {
+        if (mark.is_none() || self.wanted.shows_uncommitted) && self.wanted.fits(record, self.decode) {
             let content = |is_key| Content::of_record(record, is_key, self.decode, IN_LIST);
             let headers = record.header_fields().map_or(0, |headers| headers.len());
-            let row = Row { key: content(true), value: content(false), headers };
+            let row = Row { key: content(true), value: content(false), headers, mark };
             self.window.find(record.offset.0, record.timestamp, row);
         }
     }
@@ -199,6 +200,13 @@ fn form(query: &Params) -> Html {
                 label { "Offset or time" input name="value" placeholder="7, or 2026-01-31 12:00" value=(value); }
                 label { "Key" input name="key" value=(field("key")); }
                 label { "Text" input type="search" name="q" placeholder="in keys, values and headers" value=(field("q")); }
+                label {
+                    "Transactions"
+                    select name="transactions" {
+                        option value="committed" { "committed" }
+                        option value="all" selected[field("transactions") == "all"] { "also aborted and open" }
+                    }
+                }
                 button { "Show" }
             }
         }
@@ -219,7 +227,7 @@ fn table(topic: &str, records: &[Found<Row>]) -> Html {
                         tr {
                             td.number { (found.partition) }
                             td.number { a href=(page(found)) { (found.offset) } }
-                            td { (timestamp(found.time)) }
+                            td { (timestamp(found.time)) @if let Some(mark) = found.record.mark { br; span.doubtful { (mark) } } }
                             td { (found.record.key.to_markup(true)) }
                             td {
                                 (found.record.value.to_markup(true))

@@ -25,7 +25,8 @@ class Audit:
 
     def _consume(self, topic: str) -> list[Read]:
         reads: dict[int, Read] = {}
-        for record in map(json.loads, self._deployment.do("consume", topic, "--offset", "beginning", "--exit", "--json").splitlines()):
+        lines = self._deployment.do("consume", topic, "--offset", "beginning", "--exit", "--json", "--isolation-level", "read_uncommitted")
+        for record in map(json.loads, lines.splitlines()):
             read = reads.setdefault(record["partition"], Read("command", f"{topic}-{record['partition']}", []))
             read.records.append((record["offset"], (record["value"] or "").partition("|")[0]))
         return list(reads.values())

@@ -230,6 +230,12 @@ class Consume(unittest.TestCase):
             end(PATIENCE_S)
         for level, expected in (("read_committed", [2]), ("read_uncommitted", [1, 2])):
             self.assertEqual(values(http.read(http.consumer(level, ["transactions"], {"isolation.level": level}), len(expected))), expected)
+        for query, marked in (("limit=1", [("2", None)]), ("limit=2&isolation.level=read_uncommitted", [("1", "aborted"), ("2", None)])):
+            records, _ = events(http.send("GET", f"/topics/transactions/events?from=earliest&{query}").text)
+            self.assertEqual([(record["value"], record.get("transaction")) for record in records], marked)
+        pages = [http.send("GET", f"/console/topics/transactions/records{path}").text for path in ("", "?transactions=all", "/0/0")]
+        self.assertEqual([("/records/0/0" in page, ">aborted<" in page) for page in pages[:2]], [(False, False), (True, True)])
+        self.assertIn("is aborted", pages[2])
 
     def test_too_few_bytes_are_returned_after_the_timeout(self):
         http.create_topic("few")

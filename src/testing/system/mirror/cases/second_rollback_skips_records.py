@@ -21,7 +21,7 @@ with old, new:
     producer.init_transactions(30)
     for n in range(10):
         producer.begin_transaction(), producer.produce("out", f"p{n}".encode(), partition=0), producer.commit_transaction(30)
-    records = [json.loads(line) for line in new.run("consume", "out", "--exit", "--format", "json").splitlines()]
+    records = [json.loads(line) for line in new.run("consume", "out", "--exit", "--json", "--isolation-level", "read_uncommitted").splitlines()]
     commit(new, "sink", out=next(r["offset"] for r in records if r["value"] == "p3") + 1)
     codes = [copy(new, "out lines", "sink")] if CONTROL else [copy(new, "out", ""), copy(new, "lines", "workers sink")]
     read = old.run("consume", "out", "--exit", "--group", "sink", "--dry-run").split()

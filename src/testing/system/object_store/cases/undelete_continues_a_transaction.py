@@ -4,7 +4,7 @@ Expected: the transaction commits. With --control, the topic is not deleted.
 """
 
 from confluent_kafka import Producer
-from harness.cases.three_nodes import CONTROL, ONE, Cluster, finish
+from harness.cases.three_nodes import CONTROL, ONE, Cluster, finish, until
 
 with Cluster(*ONE, "coreline.topic.trash.ms=3600000", "coreline.topic.trash.min.free.percent=0", count=1) as cluster:
     cluster.begin()
@@ -34,5 +34,5 @@ with Cluster(*ONE, "coreline.topic.trash.ms=3600000", "coreline.topic.trash.min.
     producer.begin_transaction()
     send(producer, "third")
     producer.commit_transaction(60)
-    values = cluster.run("consume", "orders", "--exit").split()
+    values = until("the markers are written", lambda: "third" in (read := cluster.run("consume", "orders", "--exit").split()) and read)
 finish(values[-2:] == ["second", "third"], f"the topic has {values}")

@@ -2,13 +2,14 @@
 
 A topic with 3 partitions has committed and aborted records, with binary values, tombstones and headers.
 
-Expected: the copy has the committed ones, in the same partitions. `consume` without an isolation level warns of the others.
-With --control, no transaction is aborted, and `consume` does not warn.
+Expected: the copy has the committed ones, in the same partitions. With read_uncommitted, `consume` marks the others, and those of an
+open transaction. With --control, no transaction is aborted.
 """
 
 import json
 import os
 import re
+from collections import Counter
 from pathlib import Path
 
 from confluent_kafka import Producer
@@ -40,5 +41,10 @@ with Cluster(*ONE, count=1) as cluster:
     assert (copied.returncode, copied.stderr) == (0, ""), copied
     assert cluster.command(1, "topic", "describe", "copy-of-orders")[0]["configs"] == {"retention.ms": "-1"}
     is_exact = committed("copy-of-orders") == committed("orders")
-    warns = "aborted" in attempt(BINARY, "consume", "orders", "--exit", "--bootstrap-server", cluster.servers).stderr
-finish(is_exact and warns != CONTROL, f"the copy is exact: {is_exact}; consume warns: {warns}")
+    producer.begin_transaction()
+    producer.produce("orders", "open", partition=0)
+    producer.flush(60)
+    lines = cluster.run("consume", "orders", "--exit", "--json", "--isolation-level", "read_uncommitted").splitlines()
+    marks = Counter(json.loads(line).get("transaction") for line in lines)
+    assert "open transaction" in attempt(BINARY, "consume", "orders", "--exit", "--json", "--bootstrap-server", cluster.servers).stderr
+finish(is_exact and marks == Counter({None: 12, "aborted": 0 if CONTROL else 12, "undecided": 1}), f"the copy is exact: {is_exact}; the marks are {marks}")
