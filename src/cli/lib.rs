@@ -30,6 +30,7 @@ mod disk;
 mod disk_locality;
 mod dry_run;
 mod feature;
+mod file_modes;
 mod group;
 mod host_facts;
 mod import;
@@ -248,6 +249,18 @@ fn dry_run_of(matches: &ArgMatches) -> Option<String> {
 }
 
 fn run(command: Command) -> ExitCode {
+    // These write to data directories or to an object store, as a node does.
+    if matches!(
+        command,
+        Command::Import(_)
+            | Command::Restore(_)
+            | Command::Log(_)
+            | Command::Quorum(_)
+            | Command::Tier(_)
+            | Command::Backup(_)
+    ) {
+        file_modes::close_new_files();
+    }
     let done = match command {
         #[cfg(feature = "uring")]
         Command::Start(args) => return start::run(&args),

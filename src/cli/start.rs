@@ -10,7 +10,7 @@ mod zookeeper;
 
 use super::config::load::{Loaded, environment, load};
 use super::disk_locality::numa_nodes_of_disks;
-use super::kerberos_environment;
+use super::{file_modes, kerberos_environment};
 use crate::table::joined;
 use coreline_admin as admin;
 use coreline_broker::fatal::{ExitReason, end_process};
@@ -154,6 +154,8 @@ fn prepare_and_serve(args: &StartArgs) -> ExitCode {
         Ok(backend) => backend,
         Err(problem) => return fail(ExitReason::Host, &problem),
     };
+    file_modes::close_new_files();
+    file_modes::close_directories(&config);
     if let Err(cause) = std::fs::create_dir_all(&config.data_dir) {
         return fail_for_directory(&format!("cannot create the data directory {}: {cause}", config.data_dir.display()));
     }

@@ -40,7 +40,7 @@ use std::io::{self, BufReader, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 /// The directory for old files, in the data directory.
-const SET_ASIDE: &str = "set-aside";
+pub(crate) const SET_ASIDE: &str = "set-aside";
 
 /// Drop the corrupt parts of a journal or of the metadata log.
 #[derive(Debug, clap::Args)]
