@@ -11,10 +11,10 @@ use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe}
 use coreline_client::in_words::{not_found, printable};
 use coreline_client::{call_coreline, error_reason};
 use coreline_connection::Client;
-use coreline_desired_state::access::ineffective_denial;
+use coreline_desired_state::access::dormant_denial;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
-use coreline_security::{Acl, Principal};
+use coreline_security::{Acl, Principal, acl_mistakes};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -91,7 +91,9 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
             ("", found)
         }
         Action::Add { resources, entries, dry_run } => {
-            let (wanted, mut client) = (wanted(resources, entries, true)?, connect()?);
+            let wanted = wanted(resources, entries, true)?;
+            check_meaning(&wanted, entries)?;
+            let mut client = connect()?;
             if dry_run.is_on {
                 // This fails if the cluster has no authorizer.
                 describe(&mut client, &wanted.keys().cloned().collect(), error_reason)?;
@@ -100,7 +102,7 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
                     .iter()
                     .try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
             }
-            warn_of_ineffective_denials(&mut client, &wanted);
+            warn_of_dormant_denials(&mut client, &wanted);
             (dry_run.words("Added:\n", "Would add:\n"), wanted)
         }
         Action::Remove { resources, entries, all, dry_run } => {
@@ -138,18 +140,33 @@ pub(crate) fn acl_of(resource: &Resource, entry: &Entry) -> Option<Acl> {
     })
 }
 
-/// Warns of denials that match no client or no resource. Kafka accepts them, so they are added all the same.
-fn warn_of_ineffective_denials(client: &mut Client, added: &Bindings) {
-    let all =
-        added.iter().flat_map(|(resource, entries)| entries.iter().filter_map(move |entry| acl_of(resource, entry)));
-    let denials: Vec<Acl> = all.filter(|acl| acl.permission == Permission::Deny).collect();
+fn acls_of(bindings: &Bindings) -> impl Iterator<Item = Acl> {
+    bindings.iter().flat_map(|(resource, entries)| entries.iter().filter_map(move |entry| acl_of(resource, entry)))
+}
+
+/// Refuses ACLs whose effect is not what their flags seem to say. `kafka-acls` adds them, as the original does.
+fn check_meaning(added: &Bindings, flags: &EntryFlags) -> Result<(), String> {
+    acls_of(added).try_for_each(|acl| acl_mistakes::check(&acl)).map_err(|why| printable(&why))?;
+    match acls_of(added).find(|acl| acl.resource == ResourceKind::Group && acl.pattern == PatternKind::Prefixed) {
+        Some(Acl { name, .. }) if flags.consumer => Err(format!(
+            "with --consumer, the pattern type would also allow every group whose name begins with {name}. Use --operation \
+             Read instead, in one command for the topics and in another for --group {name}; give that one \
+             --resource-pattern-type prefixed only if you mean all these groups",
+            name = printable(&name)
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn warn_of_dormant_denials(client: &mut Client, added: &Bindings) {
+    let warnings: Vec<_> = acls_of(added).filter_map(|acl| Some((dormant_denial(&acl)?, acl.principal.name))).collect();
     // Kafka closes the connection instead of answering. Its authorizer may be one that knows groups.
-    let are_groups_off = denials.iter().find(|acl| acl.principal.is_group()).is_some_and(|acl| {
-        let request = DescribeRolesRequest { role: acl.principal.name.clone(), user: String::new() };
+    let are_groups_off = warnings.first().is_some_and(|(_, role)| {
+        let request = DescribeRolesRequest { role: role.clone(), user: String::new() };
         call_coreline(client, &request).is_ok_and(|roles| roles.error_code == 0 && !roles.is_enabled)
     });
-    for warning in denials.iter().filter_map(|acl| ineffective_denial(acl, are_groups_off)) {
-        note(format_args!("WARNING: {}", printable(&warning)));
+    for (warning, _) in warnings.iter().filter(|_| are_groups_off) {
+        note(format_args!("WARNING: {}", printable(warning)));
     }
 }
 

@@ -4,54 +4,21 @@ use crate::plan::Plan;
 use crate::state::State;
 use crate::summary::acl_in_words;
 use crate::write::resource_key;
-use coreline_formats::protocol::topic_name;
-use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
-use coreline_security::acl_hosts::{Hosts, address};
+use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
+use coreline_security::acl_hosts::address;
 use coreline_security::acl_matching::{Client, Verdict};
 use coreline_security::roles::ENABLE;
 use coreline_security::{Acl, Acls, Groups, Principal};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Says why a denial denies nothing, and what to write instead. `are_groups_off` is true if that is known.
-pub fn ineffective_denial(acl: &Acl, are_groups_off: bool) -> Option<String> {
-    let (Principal { kind, name: who }, name) = (&acl.principal, &acl.name);
-    let is_wildcard = acl.pattern == PatternKind::Literal && name == WILDCARD;
-    let why = if acl.permission != Permission::Deny {
-        return None;
-    } else if !acl.principal.is_user() && !acl.principal.is_group() {
-        let right = if ["group", "role"].contains(&kind.trim().to_lowercase().as_str()) { "Group" } else { "User" };
-        format!("no client has the type {kind:?}; write {right}:{}", who.trim())
-    } else if who != who.trim() {
-        format!("spaces are part of a name; write {kind}:{}", who.trim())
-    } else if who.contains('*') && who != WILDCARD {
-        format!("* in a principal is not a pattern; name each user, put them into a role, or write {kind}:*")
-    } else if acl.principal.is_group() && are_groups_off {
-        format!("groups and roles are off; run 'coreline setting set {ENABLE}=true'")
-    } else if let Some((prefix, _)) = name.split_once('*').filter(|_| !is_wildcard) {
-        match prefix {
-            "" => "* stands for all names only by itself, and not as a prefix; write the literal name *".to_owned(),
-            _ => format!(
-                "* in a name is not a pattern; write the prefix {prefix}, with --resource-pattern-type prefixed or, in a file, as \
-                 {}",
-                resource_key(&Acl { pattern: PatternKind::Prefixed, ..acl.clone() })
-            ),
-        }
-    } else if acl.resource == ResourceKind::Topic
-        && !is_wildcard
-        && topic_name::check(&format!("_{name}")).is_err_and(is_characters)
-    {
-        "no topic can have this name; name one topic in each ACL".to_owned()
-    } else if Hosts::parse(&acl.host) == Hosts::One(None) {
-        "host names are not resolved; write an IP address, a range such as 10.0.0.0/8, or *".to_owned()
-    } else {
-        return None;
-    };
-    Some(format!("'{}' denies nothing: {why}", acl_in_words(acl)))
-}
-
-fn is_characters(error: topic_name::TopicNameError) -> bool {
-    matches!(error, topic_name::TopicNameError::Characters(_))
+/// Says that a denial for a group has no effect while groups are off. That is no mistake: with the denials in place first, enabling
+/// groups opens nothing that they should close.
+pub fn dormant_denial(acl: &Acl) -> Option<String> {
+    (acl.permission == Permission::Deny && acl.principal.is_group()).then(|| {
+        let acl = acl_in_words(acl);
+        format!("'{acl}' denies nothing: groups and roles are off; run 'coreline setting set {ENABLE}=true'")
+    })
 }
 
 /// The ACLs and roles of a cluster, as its authorizer sees them.

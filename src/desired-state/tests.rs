@@ -1,6 +1,6 @@
 //! Files, plans and rights, from text to text.
 
-use crate::access::{Rights, User, ineffective_denial};
+use crate::access::{Rights, User};
 use crate::plan::{Plan, plan};
 use crate::read::{Units, read};
 use crate::state::{File, Prefixes, State, Topic, is_secret};
@@ -196,27 +196,6 @@ fn the_user_is_never_locked_out() {
         let plan = planned(&format!("{{prefixes: [''], roles: {{r: [{members}]}}, acls: [{after}]}}"), &cluster, true);
         let found = Rights::of(&file(&cluster).state, true).locked_out(&plan, user).map(|who| who.to_string());
         assert_eq!(found.as_deref(), expected, "{user:?}: {before} -> {after}");
-    }
-}
-
-#[test]
-fn a_denial_that_denies_nothing_gets_its_right_form() {
-    for (fields, expected) in [
-        ("deny: 'User:bob', topic: 'pii-*'", Some("the prefix pii-,")),
-        ("deny: 'User:bob', topic-prefix: '*'", Some("the literal name *")),
-        ("deny: 'User:bob', topic: 'a,b'", Some("one topic")),
-        ("deny: 'user:bob', topic: t", Some("write User:bob")),
-        ("deny: 'User: bob', topic: t", Some("write User:bob")),
-        ("deny: 'User:app-*', topic: t", Some("name each user")),
-        ("deny: 'Group:staff', topic: t", Some("coreline.acl.groups.enable=true")),
-        ("deny: 'User:bob', topic: t, host: laptop", Some("IP address")),
-        ("deny: 'User:*', topic: '*', host: 10.0.0.0/8", None),
-        ("deny: 'User:bob', topic-prefix: .", None),
-    ] {
-        let acls = file(&format!("acls: [{{operations: Read, {fields}}}]")).state.acls.expect("the section");
-        let found = ineffective_denial(acls.first().expect("one"), true);
-        assert_eq!(found.is_some(), expected.is_some(), "{fields}: {found:?}");
-        assert!(found.as_ref().zip(expected).is_none_or(|(found, words)| found.contains(words)), "{found:?}");
     }
 }
 

@@ -29,6 +29,7 @@
 //! | `acl_binding`, `acl_matching` | one ACL; all of them, with an index |
 //! | `roles` | the groups of a user, from a token's claim and from roles |
 //! | `acl_hosts` | the addresses and ranges in ACLs |
+//! | `acl_mistakes` | finds ACLs that match nothing |
 //! | `authorizer` | decides what the client of a request may do |
 //! | `required_rights` | what each API asks for |
 //! | `quota` | quotas, and whom they are for |
@@ -40,6 +41,7 @@
 pub mod acl_binding;
 pub mod acl_hosts;
 pub mod acl_matching;
+pub mod acl_mistakes;
 mod adapted_certificate;
 pub mod authorizer;
 pub mod certificate_authority;

@@ -10,12 +10,13 @@ use coreline_client::{call_coreline, record_json};
 use coreline_config::Source;
 use coreline_config::retention::{Changes, Cut};
 use coreline_connection::{Client, ConnectOptions};
-use coreline_desired_state::access::{Rights, User, ineffective_denial};
+use coreline_desired_state::access::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, State};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
 use coreline_security::Principal;
 use coreline_security::acl_binding::Operation;
+use coreline_security::acl_mistakes;
 use coreline_security::roles::ENABLE;
 use kafka_protocol::messages::DescribeClusterRequest;
 use std::net::SocketAddr;
@@ -51,9 +52,13 @@ pub(super) fn check(
     let rights = Rights::of(now, cluster.are_groups_on == Some(true));
     let are_groups_off = cluster.are_groups_on.is_some() && !rights.are_groups_on_after(plan);
     for acl in file.state.acls.iter().flatten() {
-        found
-            .warnings
-            .extend(ineffective_denial(acl, are_groups_off).map(|why| file.problem(&Item::Acl(acl.clone()), why)));
+        let problem = |why: String| file.problem(&Item::Acl(acl.clone()), why);
+        match acl_mistakes::check(acl) {
+            Err(why) if plan.added_acls.contains(acl) => found.problems.push(problem(why)),
+            // An export of the cluster must stay applicable.
+            Err(why) => found.warnings.push(problem(why)),
+            Ok(()) => found.warnings.extend(dormant_denial(acl).filter(|_| are_groups_off).map(problem)),
+        }
     }
     if are_groups_off && !plan.added_members.is_empty() {
         let why = format!("roles have no effect without the setting {ENABLE}: true");

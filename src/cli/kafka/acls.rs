@@ -107,7 +107,7 @@ pub(crate) struct EntryFlags {
     producer: bool,
     /// The permissions that a consumer needs: Read and Describe on --topic, Read on --group.
     #[arg(long)]
-    consumer: bool,
+    pub(crate) consumer: bool,
     /// With --producer: also IdempotentWrite on the cluster, which older producers need.
     #[arg(long)]
     idempotent: bool,

@@ -11,7 +11,7 @@ use coreline_client::acls::{Entry, Resource, create, delete};
 use coreline_client::error_reason;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::check_host;
-use coreline_security::{Acl, Principal};
+use coreline_security::{Acl, Principal, acl_mistakes};
 use maud::html;
 use std::collections::BTreeSet;
 
@@ -122,7 +122,7 @@ fn plan(input: &Input, adds: bool) -> Result<Plan, Refusal> {
         return Err(conflict(if adds { "this ACL already exists" } else { "this ACL does not exist" }));
     }
     if adds {
-        check_host(&acl.host).map_err(Refusal::wrong)?;
+        check_host(&acl.host).and_then(|()| acl_mistakes::check(&acl)).map_err(Refusal::wrong)?;
     }
     if adds && operation != Operation::All && !resource.operations().contains(&operation) {
         let expected: Vec<_> = resource.operations().iter().map(|operation| operation.name()).collect();

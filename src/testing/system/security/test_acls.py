@@ -51,3 +51,18 @@ def test_a_denial_takes_precedence_until_it_is_removed(node):
     admin("acl remove --deny-principal User:alice --operation Write --topic orders")
     alice("produce orders", input="allowed\n")
     assert alice("consume orders --exit") == "allowed\n"
+
+
+def test_an_acl_that_would_not_do_what_it_says_is_refused(node, home):
+    admin = user(node, "admin")
+    for flags, advice in [
+        ("--deny-principal User:bob --topic pii-*", "the prefix pii-"),
+        ("--allow-principal user:bob --topic orders", "write User:bob"),
+        ("--allow-principal User:bob --consumer --topic pii- --group billing --resource-pattern-type prefixed", "begins with billing"),
+    ]:
+        with pytest.raises(Failure, match=advice):
+            admin(f"acl add {flags}")
+    (home / "acls.yaml").write_text("acls: [{deny: 'User:bob', operations: Read, topic: 'pii-*'}]")
+    with pytest.raises(Failure, match="the prefix pii-"):
+        admin(f"apply {home / 'acls.yaml'}")
+    assert admin("acl list --json").strip() == "[]"
