@@ -308,14 +308,19 @@ async fn answer_metered<R: Runtime>(
         Received { identity: &identity, rights: &rights, request: &header, bytes: frame.len(), core_nanos: 0 };
     let usage = handlers
         .look(|image| security.usage(&shard.runtime, &image.security.quotas, &KnownQuotas::default(), received));
+    let is_fetch = header.api.key == ApiKey::Fetch;
+    if is_fetch {
+        security.http_turns.lend(&usage);
+    }
     let response = if let Some(broker) = other_broker(shard, &request.to) {
         let response = forward(shard, &broker, request).await?;
-        let is_held_back = header.api.key == ApiKey::Fetch && usage.holds_back(response.len(), shard.runtime.now());
+        let is_held_back = is_fetch && usage.holds_back(response.len(), shard.runtime.now());
         (!is_held_back).then_some(response)
     } else {
         let answer = pin!(answer_here(handlers, security, memory, request, usage.clone()));
         Some(usage.measure(&shard.runtime, answer).await?)
     };
+    security.http_turns.keep(&usage);
     usage.count_time(&shard.runtime);
     Ok(Metered { response, throttle: usage.wait().map_or(Duration::ZERO, |(_, wait)| wait) })
 }

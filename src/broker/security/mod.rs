@@ -52,7 +52,7 @@ use kerberos::TicketCheck;
 use limited_log::LimitedLog;
 use password_guard::{PasswordCounts, PasswordGuard};
 use quota_ledger::Ledger;
-use quota_usage::{KnownQuotas, Received, Usage};
+use quota_usage::{HttpTurns, KnownQuotas, Received, Usage};
 use sasl_gate::{Gate, LoggedIn};
 use shared_authentication_state::Logins;
 use std::net::{IpAddr, SocketAddr};
@@ -91,6 +91,7 @@ pub struct ServerSecurity {
     closed: LimitedLog,
     /// What the clients have used of their quotas.
     ledger: Arc<Ledger>,
+    pub(crate) http_turns: HttpTurns,
 }
 
 impl ServerSecurity {
@@ -115,6 +116,7 @@ impl ServerSecurity {
             http_passwords: OnceLock::new(),
             closed,
             ledger: Arc::default(),
+            http_turns: HttpTurns::default(),
         })
     }
 

@@ -4,7 +4,7 @@
 //! | quota | what is counted | when it is too much |
 //! | --- | --- | --- |
 //! | `producer_byte_rate` | bytes of Produce requests | the client waits |
-//! | `consumer_byte_rate` | bytes of records in Fetch responses | the response has no records, and the client waits |
+//! | `consumer_byte_rate` | bytes of records in Fetch responses | the response has no records, and the client waits for its turn |
 //! | `request_percentage` | time for which a request holds cores | the client waits, at most for a window |
 //! | `controller_mutation_rate` | created and deleted partitions | the change is refused, and the client waits |
 //!
@@ -21,7 +21,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 /// The first version of AddPartitionsToTxn that only brokers send (KIP-890).
@@ -73,6 +73,8 @@ struct Known {
     owners: BTreeMap<QuotaKey, Owner>,
     time: TimeQuota,
     ledger: Arc<Ledger>,
+    /// When the wait ends for which records were held back. See [`Usage::holds_back`].
+    turn: Cell<Option<Monotonic>>,
 }
 
 impl Known {
@@ -92,6 +94,7 @@ impl Known {
             owners,
             time: time.unwrap_or_default(),
             ledger: Arc::clone(ledger),
+            turn: Cell::default(),
         }
     }
 
@@ -139,6 +142,32 @@ impl KnownQuotas {
             *known = Some(Rc::new(Known::find(ledger, quotas, identity, client_id)));
         }
         known.as_ref().filter(|known| !known.owners.is_empty()).cloned()
+    }
+}
+
+/// The [turns](Usage::holds_back) of the users of the REST proxy, who have no connection that could remember them.
+#[derive(Debug, Default)]
+pub(crate) struct HttpTurns(Mutex<BTreeMap<String, Monotonic>>);
+
+impl HttpTurns {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, Monotonic>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives a fetch the turn of its user.
+    pub(crate) fn lend(&self, usage: &Usage) {
+        if let Some(Counted { known, .. }) = usage.0.as_deref() {
+            known.turn.set(self.all().remove(&known.principal.name));
+        }
+    }
+
+    /// Keeps the turn that a fetch has got, or has not used.
+    pub(crate) fn keep(&self, usage: &Usage) {
+        if let Some(Counted { known, .. }) = usage.0.as_deref()
+            && let Some(turn) = known.turn.get()
+        {
+            self.all().insert(known.principal.name.clone(), turn);
+        }
     }
 }
 
@@ -246,9 +275,24 @@ impl Usage {
 
     /// Counts records that a Fetch response would hold. Returns true if they must not be sent now: the client gets an
     /// empty response, and asks again later.
+    ///
+    /// A client that has waited as it was told gets its records even if others who share the quota have taken the room meanwhile.
+    /// Otherwise, those with smaller responses would always come first. The debt then makes all of them wait.
     pub fn holds_back(&self, bytes: usize, now: Monotonic) -> bool {
         let Some(counted) = self.0.as_ref().filter(|_| bytes > 0) else { return false };
-        !counted.try_spend(QuotaKey::ConsumerByteRate, now, bytes as f64, bytes as f64)
+        let Known { owners, ledger, turn, .. } = &*counted.known;
+        let Some(owner) = owners.get(&QuotaKey::ConsumerByteRate) else { return false };
+        let before = turn.take();
+        if before.is_some_and(|turn| turn <= now) {
+            ledger.spend(owner, now, bytes as f64);
+            return false;
+        }
+        let Err(wait) = ledger.try_spend(owner, now, bytes as f64, bytes as f64) else { return false };
+        let next = before.unwrap_or(now.plus(wait));
+        turn.set(Some(next));
+        // The client must be told that it has to wait, or it would take the response for a complete one.
+        counted.delay(QuotaKey::ConsumerByteRate, wait.min(next.since(now)).max(WAIT_MIN));
+        true
     }
 
     /// Counts records that a ShareFetch response would hold. Returns false if the quota is used up already, and they must not
@@ -369,6 +413,8 @@ mod tests {
         clock: TestClock,
         ledger: Arc<Ledger>,
         known: KnownQuotas,
+        /// The same for all requests, if that matters.
+        identity: Option<Identity>,
         /// Present if there is an authorizer.
         authorizer: Option<Arc<AuthorizerRules>>,
     }
@@ -378,7 +424,7 @@ mod tests {
             let client_id = Some(Arc::from("app"));
             let header = RequestHeader { api_key: key as i16, api_version, correlation_id: 1, client_id };
             let request = Request { api: Api::of(key), header, fallback: false };
-            let identity = &Identity::anonymous(SecurityProtocol::Plaintext);
+            let identity = &self.identity.clone().unwrap_or_else(|| Identity::anonymous(SecurityProtocol::Plaintext));
             let limited = |rules| Rights::new(rules, &Arc::default(), identity, &Arc::from("/10.0.0.1"));
             let rights = &self.authorizer.as_ref().map_or_else(Rights::unlimited, limited);
             let received = Received { identity, rights, request: &request, bytes, core_nanos: 0 };
@@ -458,6 +504,41 @@ mod tests {
         assert_eq!(usage.wait(), Some((QuotaKey::ConsumerByteRate, 3 * SECOND)));
         assert!(!fetch().holds_back(0, now), "there is nothing to hold back");
         assert!(!fetch().holds_back(3000, now.plus(3 * SECOND)));
+    }
+
+    #[test]
+    fn consumers_that_share_a_quota_all_advance() {
+        for is_http in [false, true] {
+            let (quotas, ledger) = (quotas("app", &[(QuotaKey::ConsumerByteRate, 1000.0)]), Arc::<Ledger>::default());
+            let (identity, turns) = (Identity::anonymous(SecurityProtocol::Plaintext), HttpTurns::default());
+            let connect = || Connection {
+                ledger: Arc::clone(&ledger),
+                identity: Some(identity.clone()),
+                ..Connection::default()
+            };
+            // A connection, the size of its responses, when it asks again, and what it has got.
+            let mut consumers = [500, 1000].map(|size| (connect(), size, Monotonic::default(), 0));
+            let end = Monotonic::default().plus(100 * SECOND);
+            while let Some((connection, size, now, got)) =
+                consumers.iter_mut().filter(|one| one.2 < end).min_by_key(|one| one.2)
+            {
+                let by_http = is_http && *size == 1000;
+                if by_http {
+                    *connection = connect();
+                }
+                let usage = connection.begin(&quotas, (ApiKey::Fetch, 12), 100);
+                if by_http {
+                    turns.lend(&usage);
+                }
+                *got += if usage.holds_back(*size, *now) { 0 } else { *size };
+                if by_http {
+                    turns.keep(&usage);
+                }
+                *now = now.plus(usage.wait().map_or(WAIT_MIN, |(_, wait)| wait));
+            }
+            let [small, large] = consumers.map(|(.., got)| got);
+            assert!(small.min(large) > 25_000 && (100_000..=112_000).contains(&(small + large)), "{small} and {large}");
+        }
     }
 
     #[test]
