@@ -82,6 +82,8 @@ pub struct User {
     address: SocketAddr,
     granted: Granted,
     has_session: bool,
+    /// The SCRAM credential that the user's password has matched, if it has.
+    scram: Option<ScramHash>,
 }
 
 impl User {
@@ -93,6 +95,7 @@ impl User {
             address,
             granted: Granted::Nothing,
             has_session: false,
+            scram: None,
         }
     }
 
@@ -113,6 +116,11 @@ impl User {
     /// Returns true for somebody who must log in, and has not.
     pub(super) fn is_stranger(&self) -> bool {
         matches!(self.granted, Granted::Nothing)
+    }
+
+    /// Returns true if the credential with which the user has authenticated no longer exists. A stream outlasts its login.
+    pub(super) fn is_deleted(&self, known: &SecurityImage) -> bool {
+        self.scram.is_some_and(|hash| !known.scram.contains_key(&(self.name().to_owned(), hash)))
     }
 
     /// Returns true if the user has come through the login page, and so can log out.
@@ -220,6 +228,10 @@ impl Proof {
                 !roles.are_enabled() || claim.as_deref() == Some(roles.claim())
             }
         }
+    }
+
+    fn scram(&self) -> Option<ScramHash> {
+        if let Self::Scram(hash, _) = self { Some(*hash) } else { None }
     }
 
     fn groups(&self) -> Groups {
@@ -360,14 +372,15 @@ impl Logins {
             return Ok(self.user_in(name, groups, known, head.peer));
         }
         if let Some((name, password)) = credentials(head) {
-            self.check_password(head, &name, &password, known).await?;
-            return Ok(self.user(name, known, head.peer));
+            let scram = self.check_password(head, &name, &password, known).await?.scram();
+            return Ok(User { scram, ..self.user(name, known, head.peer) });
         }
         let sessions = self.sessions();
         let session = cookie(head, &self.cookie_name).and_then(|cookie| sessions.find(cookie, now()));
         match session.filter(|(name, proof)| head.header("authorization").is_none() && proof.holds(name, known)) {
             Some((name, proof)) => {
-                Ok(User { has_session: true, ..self.user_in(name.to_owned(), proof.groups(), known, head.peer) })
+                let user = self.user_in(name.to_owned(), proof.groups(), known, head.peer);
+                Ok(User { has_session: true, scram: proof.scram(), ..user })
             }
             // Credentials that could not be read must not fall back to another user.
             None => match head.certified_user.as_deref().filter(|_| !head.headers.contains_key("authorization")) {
@@ -515,6 +528,7 @@ impl Logins {
             address,
             granted: rights.map_or(Granted::Everything, Granted::ByAcls),
             has_session: false,
+            scram: None,
         }
     }
 

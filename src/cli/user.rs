@@ -44,7 +44,7 @@ enum Action {
         #[arg(long)]
         create: bool,
     },
-    /// Delete the credentials of a user. Its ACLs, roles and quotas remain, and so do its connections until 'user disconnect'.
+    /// Delete the credentials of a user, which ends the connections that have used them. Its ACLs, roles and quotas remain.
     Delete {
         /// The name of the user, without User:.
         name: String,
@@ -121,8 +121,6 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
                 return Err(format!("{} for user {}", not_found("credential", hash.name()), printable(name)));
             }
             dry_run.or_else(|| delete_credentials(&mut client, name, &deleted))?;
-            let command = format!("coreline user disconnect {}", printable(name));
-            terminal::note(format_args!("Its connections stay open until you run '{command}'."));
             (name, dry_run.words("Deleted", "Would delete"), deleted)
         }
     };

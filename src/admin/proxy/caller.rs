@@ -15,6 +15,7 @@ use coreline_formats::protocol::client_frame::decode_answer;
 use coreline_rest::{ApiError, code, quoted};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
+use hyper::StatusCode;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest, RequestHeader};
 use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use std::cell::RefCell;
@@ -112,14 +113,21 @@ impl Caller {
     pub(super) async fn image(&self) -> Result<Arc<ClusterImage>, ApiError> {
         let cached = self.shared.image.borrow().clone();
         match cached {
-            Some((since, image)) if since.elapsed() < IMAGE_AGE_MAX => Ok(image),
+            // They may be older than the user.
+            Some((since, image)) if since.elapsed() < IMAGE_AGE_MAX && !self.user.is_deleted(&image.security) => {
+                Ok(image)
+            }
             _ => self.newest_image().await,
         }
     }
 
+    /// Fails once the user is deleted. That ends its streams, which ask for metadata in each round.
     pub(super) async fn newest_image(&self) -> Result<Arc<ClusterImage>, ApiError> {
         let image = self.shared.app.metadata().await.map_err(|refusal| of_refusal(&refusal))?;
         self.shared.image.replace(Some((Instant::now(), Arc::clone(&image))));
+        if self.user.is_deleted(&image.security) {
+            return Err(of_refusal(&Refusal::new(StatusCode::UNAUTHORIZED, "the user's credential was deleted")));
+        }
         Ok(image)
     }
 

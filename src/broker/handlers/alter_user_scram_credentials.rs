@@ -5,13 +5,14 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{ScramAlteration, SecurityCommand};
 use coreline_cluster::controller::security::ScramUsers;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::{ITERATIONS, ScramCredential};
-use coreline_security::{Resource, Secret};
+use coreline_security::{Mechanism, Resource, Secret};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -64,7 +65,7 @@ async fn alter<R: Runtime>(
     let mut results = BTreeMap::new();
     let (mut users, mut alterations) = (Vec::new(), Vec::new());
     for (user, checked) in check_all(request, &image.security.scram) {
-        match checked {
+        match checked.and_then(|alteration| keep_own_login(alteration, node.config)) {
             Ok(alteration) => {
                 users.push(user);
                 alterations.push(alteration);
@@ -110,6 +111,24 @@ fn check_deletion(deletion: &ScramCredentialDeletion, known: &ScramUsers) -> Res
         return Err(CommandError::new(ErrorCode::ResourceNotFound, message));
     }
     Ok(ScramAlteration { user: key.0, hash, credential: None })
+}
+
+/// Refuses to delete the credential of the nodes. Their connections would end, and without those it could not be created again.
+pub(super) fn keep_own_login(
+    alteration: ScramAlteration,
+    config: &BrokerConfig,
+) -> Result<ScramAlteration, CommandError> {
+    let ScramAlteration { user, hash, credential } = &alteration;
+    let mut logins = [&config.to_brokers, &config.to_controllers].into_iter().filter_map(|to| to.login.as_ref());
+    if credential.is_none() && logins.any(|login| login.user == *user && login.mechanism == Mechanism::Scram(*hash)) {
+        let message = format!(
+            "Node {} authenticates to other nodes as {user:?} by {}: restart the nodes with another user in sasl.jaas.config first",
+            config.node_id,
+            hash.name()
+        );
+        return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(alteration)
 }
 
 fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<ScramAlteration, CommandError> {

@@ -8,7 +8,7 @@
 //! The connection moves once all responses are written, and takes the bytes of later requests along that were already read.
 //!
 //! A listener with SASL has a gate in front of the service: it answers the requests with which a client authenticates, and
-//! closes the connection at any other one before that.
+//! closes the connection at any other one before that. The connection ends when the SCRAM credential of its login is deleted.
 //!
 //! A handler may ask to be told when the client has gone (`disconnect_detection.rs`). Only then is the socket read during a request.
 //!
@@ -30,10 +30,11 @@ use crate::cores::connection_hand_over::{ConnectionMover, Served};
 use crate::cores::connection_steering::Steering;
 use crate::metrics::{Latencies, Meters, RequestInfo};
 use crate::security::quota_usage::{KnownQuotas, Received, Usage};
-use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, Message};
+use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, LoggedIn, Message};
 use crate::security::{ServerSecurity, audit};
 use bytes::{Bytes, BytesMut};
 use coreline_audit::{Actor, Login};
+use coreline_cluster::controller::security::ScramUsers;
 use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_connections::ConnectionRow;
@@ -45,7 +46,7 @@ use coreline_monitoring::traffic::{Client, Slot};
 use coreline_security::quota::QuotaKey;
 use coreline_security::server_login::{Expected, Turn};
 use coreline_security::time_quota::on_core;
-use coreline_security::{Principal, Rights};
+use coreline_security::{Mechanism, Principal, Rights};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
@@ -55,7 +56,7 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -93,6 +94,8 @@ pub(crate) struct Connection<S> {
     session: Rc<RefCell<Session>>,
     /// Present on listeners with SASL.
     gate: Option<Gate>,
+    /// The users among which the client's credential was last found. Changed ones have another address, as long as this exists.
+    found_in: RefCell<Weak<ScramUsers>>,
     slot: ConnectionSlot,
     quotas: KnownQuotas,
     presence: Presence,
@@ -132,6 +135,7 @@ impl<S: Stream> Connection<S> {
             pipeline: Pipeline::default(),
             session: Rc::new(RefCell::new(session)),
             gate,
+            found_in: RefCell::default(),
             slot,
             quotas: KnownQuotas::default(),
             presence: Presence::default(),
@@ -226,6 +230,32 @@ impl<S: Stream> Connection<S> {
             tracing::debug!(peer = %self.peer(), "connection closed: idle for {} ms", idle.as_millis());
             self.close_now();
         }
+    }
+
+    /// Closes the connection if the SCRAM credential with which its client has authenticated is deleted, and returns true then.
+    /// While the users do not change, this only compares two addresses.
+    pub(super) fn close_if_deleted(&self, service: &impl Service) -> bool {
+        let Session { login, identity, peer, .. } = &*self.session.borrow();
+        let Some(LoggedIn { mechanism: Mechanism::Scram(hash), .. }) = *login else { return false };
+        let is_deleted = !identity.by_token
+            && service.look(|image| {
+                let users = &image.security.scram;
+                if std::ptr::eq(self.found_in.borrow().as_ptr(), Arc::as_ptr(users)) {
+                    return false;
+                }
+                let exists = users.contains_key(&(identity.principal.name.clone(), hash));
+                if exists {
+                    self.found_in.replace(Arc::downgrade(users));
+                }
+                !exists
+            });
+        if is_deleted && !self.closing.get() {
+            tracing::info!(%peer, user = identity.principal.name.as_str(), "connection closed: the user's credential was deleted");
+        }
+        if is_deleted {
+            self.close_now();
+        }
+        is_deleted
     }
 
     /// Serves the connection until it ends or moves to another shard. Logs one line if it ends with an error. `unread` are
@@ -473,6 +503,10 @@ impl<S: Stream> Connection<S> {
             timeline.mark_now(Stage::Queue, || runtime.now().nanos);
         }
         if let Some(gate) = &self.gate {
+            // The listener's search misses a connection that is just logging in, or moving to another shard.
+            if self.close_if_deleted(&*shard.service) {
+                return Err(End::Closed);
+            }
             let turn = gate.turn(&request, self.session.borrow().software.is_some(), runtime.now());
             if turn != Turn::Handler {
                 drop(memory);

@@ -1,5 +1,5 @@
 //! Accepts the connections of one shard, has TLS handshakes completed, takes over connections from other shards, and
-//! closes idle ones. How many may open is decided in `max_connections.rs`.
+//! closes idle ones and those of deleted users. How many may open is decided in `max_connections.rs`.
 
 use super::connection::{Connection, ConnectionLimits};
 use super::max_connections::{ConnectionSlot, ConnectionSlots, Refused};
@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long to wait before the next accept when the node has no free connection slot, or after an error.
@@ -192,8 +193,9 @@ pub(crate) async fn serve<R: Runtime, V: Service>(
     assert!(!listeners.is_empty(), "a node has a listener");
     let accepting = pin!(join_all(listeners.iter().map(|listener| server.accept(listener))));
     let (receiving, closing_idle) = (pin!(server.receive()), pin!(server.close_idle()));
-    let publishing = pin!(server.publish_load());
-    select(select(select(accepting, publishing), select(receiving, closing_idle)), &mut stop).await;
+    let (publishing, closing_deleted) = (pin!(server.publish_load()), pin!(server.close_deleted()));
+    let closing = select(closing_idle, closing_deleted);
+    select(select(select(accepting, publishing), select(receiving, closing)), &mut stop).await;
     if let Some(mover) = &server.options.mover {
         mover.arrivals.close();
     }
@@ -450,6 +452,24 @@ impl<R: Runtime, V: Service> Server<R, V> {
                 mover.send(&server.runtime, leaving.to, moving).await;
             }
         });
+    }
+
+    /// Closes the connections of deleted users that send no request: they are idle, or wait for records.
+    async fn close_deleted(&self) {
+        if !self.options.limits.security.accepts_scram() {
+            return std::future::pending().await;
+        }
+        let mut searched = Weak::new();
+        loop {
+            self.runtime.sleep(SEARCH_AGAIN).await;
+            let users = self.service.look(|image| Arc::downgrade(&image.security.scram));
+            if !users.ptr_eq(&searched) {
+                searched = users;
+                self.connections.for_each(|connection| {
+                    connection.close_if_deleted(&*self.service);
+                });
+            }
+        }
     }
 
     /// Closes connections that were not used for `connections.max.idle.ms`.

@@ -45,7 +45,7 @@ use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::quota::{QuotaKey, Quotas};
 use coreline_security::quota_throttling::QuotaWindows;
 use coreline_security::settings::{ListenerSecurity, TokenCheck};
-use coreline_security::{Acls, Identity, Rights};
+use coreline_security::{Acls, Identity, Mechanism, Rights};
 use coreline_shards::Blocking;
 use issuer_keys::IssuerKeys;
 use kerberos::TicketCheck;
@@ -193,6 +193,13 @@ impl ServerSecurity {
     /// Returns how clients of a listener connect; `None` if all listeners are PLAINTEXT.
     fn of(&self, listener: ListenerId) -> Option<&Arc<ListenerSecurity>> {
         if self.listeners.is_empty() { None } else { Some(&self.listeners[listener.0]) }
+    }
+
+    /// Returns true if a listener lets clients authenticate by SCRAM.
+    pub(crate) fn accepts_scram(&self) -> bool {
+        let mut mechanisms =
+            self.listeners.iter().filter_map(|listener| listener.sasl.as_ref()).flat_map(|sasl| &sasl.mechanisms);
+        mechanisms.any(|mechanism| matches!(mechanism, Mechanism::Scram(_)))
     }
 
     /// Returns true if a client of the listener begins with a TLS handshake.

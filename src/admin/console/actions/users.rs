@@ -91,7 +91,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let loss = if name == input.user.name() {
         "This is your own user: you will not be able to log in with its SCRAM password again."
     } else {
-        "Clients of this user will not be able to authenticate by SCRAM."
+        "Clients of this user will be disconnected, and will not be able to authenticate by SCRAM."
     };
     Ok(Plan::leading_to(address(&["console", "security"], &[]), effect, command, apply).destroying(loss, name))
 }

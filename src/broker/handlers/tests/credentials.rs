@@ -1,11 +1,15 @@
 //! Passwords for SCRAM and delegation tokens: clients get them by requests, and log in with them.
 
 use super::harness::*;
+use crate::handlers::alter_user_scram_credentials::keep_own_login;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use coreline_cluster::controller::commands::ScramAlteration;
+use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_io::Clock;
 use coreline_security::client_login::ClientExchange;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::salted_password;
@@ -87,12 +91,61 @@ fn a_user_logs_in_with_its_password_until_that_is_removed() {
         let described = admin.ask(0, &m::DescribeUserScramCredentialsRequest::default().with_users(None)).await;
         let infos = described.results[0].credential_infos.iter().map(|info| (info.mechanism, info.iterations));
         assert_eq!(infos.collect::<Vec<_>>(), [(1, 4096), (2, 4096)]);
-        let deletion = ScramCredentialDeletion::default().with_name(text("ali,ce=")).with_mechanism(1);
-        let request = m::AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
-        assert_eq!(admin.ask(0, &request).await.results[0].error_code, 0);
+        assert_eq!(admin.ask(0, &deletion("ali,ce=", ScramHash::Sha256)).await.results[0].error_code, 0);
         assert!(log_in(&node, &login(SHA_256, "ali,ce=", "one")).await.is_err());
         assert!(log_in(&node, &login(SHA_512, "ali,ce=", "two")).await.is_ok(), "the other one stays");
     });
+}
+
+#[test]
+fn the_connections_of_a_user_end_with_its_credential() {
+    let node = Node::start(1, SECURE);
+    node.world.block_on(async {
+        let mut admin = log_in(&node, &login(Mechanism::Plain, "admin", "a")).await.expect("the password is right");
+        for hash in [ScramHash::Sha256, ScramHash::Sha512] {
+            admin.ask(0, &password("alice", hash, "one")).await;
+        }
+        let connect = async |mechanism| log_in(&node, &login(mechanism, "alice", "one")).await.expect("it exists");
+        let (mut busy, mut idle, mut other) = (connect(SHA_256).await, connect(SHA_256).await, connect(SHA_512).await);
+        let metadata = m::MetadataRequest::default();
+        busy.ask(12, &metadata).await;
+        admin.ask(0, &password("alice", ScramHash::Sha512, "two")).await;
+        assert_eq!(admin.ask(0, &deletion("alice", ScramHash::Sha256)).await.results[0].error_code, 0);
+        let deleted = node.runtime().now();
+        busy.send(12, &metadata).await;
+        assert!(busy.receive::<m::MetadataRequest>(12).await.is_none());
+        assert!(idle.receive::<m::MetadataRequest>(12).await.is_none());
+        assert!(node.runtime().now().since(deleted).as_secs() < 2, "it was closed only for being idle");
+        // Its credential has only got another password.
+        other.ask(12, &metadata).await;
+    });
+}
+
+#[test]
+fn the_credential_of_the_nodes_cannot_be_deleted() {
+    let own = [
+        ("inter.broker.listener.name", "SASL_PLAINTEXT"),
+        ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256"),
+        (
+            "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config",
+            "ScramLoginModule required username=\"node\" password=\"one\";",
+        ),
+        ("process.roles", "broker"),
+        ("controller.listener.names", "C"),
+        ("listener.security.protocol.map", "SASL_PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,C:PLAINTEXT"),
+        ("controller.quorum.bootstrap.servers", "localhost:9093"),
+    ];
+    let config = BrokerConfig::of(&[SECURE, &own[..]].concat());
+    let is_refused = |user: &str, hash| {
+        keep_own_login(ScramAlteration { user: user.to_owned(), hash, credential: None }, &config).is_err()
+    };
+    assert!(is_refused("node", ScramHash::Sha256));
+    assert!(!is_refused("node", ScramHash::Sha512) && !is_refused("alice", ScramHash::Sha256));
+}
+
+fn deletion(user: &str, hash: ScramHash) -> m::AlterUserScramCredentialsRequest {
+    let deletion = ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(hash.code());
+    m::AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])
 }
 
 fn new_token(owner: Option<&str>, renewer: (&str, &str)) -> m::CreateDelegationTokenRequest {

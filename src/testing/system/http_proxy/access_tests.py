@@ -5,6 +5,7 @@ import re
 import ssl
 import subprocess
 import unittest
+from base64 import b64encode
 from http.client import HTTPSConnection
 
 import pytest
@@ -139,6 +140,20 @@ class Users(unittest.TestCase):
 
 
 class Credentials(unittest.TestCase):
+    def test_a_stream_ends_with_its_user(self):
+        listeners = {"listeners": "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms": "SCRAM-SHA-256"}
+        node = Node(listeners)
+        self.addCleanup(node.close)
+        node.start().run("user", "create", "ada", input="ada-secret\n")
+        node.run("topic", "create", "salaries")
+        connection = node.http.connect()
+        self.addCleanup(connection.close)
+        connection.request("GET", "/topics/salaries/events", headers={"Authorization": "Basic " + b64encode(b"ada:ada-secret").decode()})
+        stream = connection.getresponse()
+        self.assertEqual(stream.status, 200)
+        node.run("user", "delete", "ada")
+        self.assertIn(b'event: error\ndata: {"error_code":401', b"".join(stream.readline() for _ in range(8)))
+
     def test_plain_users_of_the_inter_broker_listener_are_rejected(self):
         settings = {
             "listeners": "INNER://127.0.0.1:0,OUTER://127.0.0.1:0",

@@ -100,7 +100,7 @@ def test_partitions_and_replicas_are_added_together(cluster):
 
 
 @pytest.mark.rotating
-def test_a_deleted_user_is_disconnected_from_all_brokers(home):
+def test_a_user_is_disconnected_from_all_brokers(home):
     with Cluster("coreline.journal.preallocate=off", home=home) as cluster:
         for n, node in cluster.nodes.items():
             node.configure(
@@ -123,14 +123,16 @@ def test_a_deleted_user_is_disconnected_from_all_brokers(home):
             return cluster.command(1, "user", "disconnect", name, "--dry-run")["connections"]
 
         producers = {}
-        for name in "alice", "alice2":
+        for name in "alice", "alice2", "bob":
             cluster.run("user", "create", name, input="secret\n")
             login = {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "SCRAM-SHA-256", "sasl_username": name, "sasl_password": "secret"}
             producers[name] = Producer(cluster.client(bootstrap_servers=cluster.address(1, 4), **login))
             assert writable(producers[name], 60) == 3
-        for name in producers:
-            cluster.run("user", "delete", name)
-        until("all brokers know it", lambda: all("alice" not in cluster[n].run("user", "list") for n in cluster.ids))
+        cluster.run("user", "set-password", "alice", input="another\n")
+        # A broker that knows of the deletion knows the new password, too.
+        cluster.run("user", "delete", "bob")
+        until("the deleted user is disconnected", lambda: connections("bob") == 0)
+        assert writable(producers["bob"], 2) == 0
         assert connections("alice") >= 3 and writable(producers["alice"], 60) == 3
         assert cluster.command(1, "user", "disconnect", "User:alice")["connections"] >= 3
         assert (connections("alice"), writable(producers["alice"], 2), writable(producers["alice2"], 60)) == (0, 0, 3)
