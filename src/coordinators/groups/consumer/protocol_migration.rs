@@ -13,6 +13,18 @@ use super::state::ConsumerGroup;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use std::sync::Arc;
 
+/// A member of a classic group that is upgraded.
+struct Upgraded {
+    id: Arc<str>,
+    info: MemberInfo,
+    epoch: i32,
+    /// What the leader has last assigned to it.
+    assigned: Assignment,
+    /// What it owned at its last join. In a cooperative rebalance, a partition that moves is assigned to nobody until its
+    /// owner has joined again without it.
+    owned: Assignment,
+}
+
 impl ConsumerGroup {
     /// Upgrades a classic group with members. This writes the records and leaves `classic` unchanged. The members keep
     /// their partitions and their generation until they are asked to rejoin.
@@ -66,35 +78,36 @@ impl ConsumerGroup {
             };
             // After a downgrade, a member that has not joined again knows only the epoch that it had before.
             let epoch = member.had_epoch.unwrap_or(classic.generation()).max(1);
-            members.push((member.id.clone(), info, to_assignment(&assigned, cx.topics), epoch));
+            let (assigned, owned) =
+                (to_assignment(&assigned, cx.topics), to_assignment(&subscription.owned, cx.topics));
+            members.push(Upgraded { id: member.id.clone(), info, epoch, assigned, owned });
         }
         classic.tombstone(cx);
         Ok(Self::with_classic_members(cx, id, classic.generation(), members))
     }
 
-    fn with_classic_members(
-        cx: &mut Context<'_>,
-        id: &Arc<str>,
-        generation: i32,
-        members: Vec<(Arc<str>, MemberInfo, Assignment, i32)>,
-    ) -> Self {
+    fn with_classic_members(cx: &mut Context<'_>, id: &Arc<str>, generation: i32, members: Vec<Upgraded>) -> Self {
         let mut group = Self::new(id.clone());
         // Epoch 0 stands for a group that has not started.
         let epoch = generation.max(1);
-        for (member, info, ..) in &members {
-            group.put_member(cx, member, info.clone());
+        for member in &members {
+            group.put_member(cx, &member.id, member.info.clone());
         }
         // Without the hash of the topics, the heartbeat that upgrades the group begins a new epoch, also if it comes from a
         // static member with an unchanged subscription. The classic leader may not have assigned all partitions: some may
         // be newer than its metadata, or those of a member that has just left.
         group.put_group(cx, epoch, 0);
-        for (member, _, assigned, _) in &members {
-            group.put_target(cx, member, assigned.clone());
+        for member in &members {
+            group.put_target(cx, &member.id, member.assigned.clone());
         }
         group.put_assignment_epoch(cx, epoch);
-        for (member, _, assigned, epoch) in members {
+        let all_assigned = Assignment::from_pairs(members.iter().flat_map(|member| member.assigned.pairs()));
+        for Upgraded { id: member, epoch, assigned, owned, .. } in members {
+            // It keeps them until its next join, when it is told to revoke those that are not in its target.
+            let moving = owned.filter(|topic, partition| !all_assigned.contains(topic, partition));
             // A leader may have assigned a partition twice: the first member gets it.
-            let assigned = assigned.filter(|topic, partition| group.is_free_for(&member, topic, partition));
+            let assigned =
+                assigned.union(&moving).filter(|topic, partition| group.is_free_for(&member, topic, partition));
             let current = CurrentAssignment { epoch, previous_epoch: epoch, assigned, ..CurrentAssignment::default() };
             group.put_current(cx, &member, current);
             group.start_session(cx, &member);

@@ -405,6 +405,25 @@ fn a_group_that_is_upgraded_between_two_rebalances_takes_no_partitions_from_its_
 }
 
 #[test]
+fn a_partition_that_moves_stays_with_its_owner_during_an_upgrade() {
+    let mut bed = TestBed::new();
+    let t = bed.topics.set("t", 2);
+    let token = bed.post(3, Request::JoinGroup(classic_join("", &[("t", &[0, 1])])));
+    bed.wait(3_000);
+    let c = joined(&mut bed, token).member_id.to_string();
+    // The first round of a cooperative rebalance: partition 1 is assigned to nobody.
+    let kept = encode_assignment(&set(t, &[0]), 1, &bed.topics);
+    let given = SyncGroupRequestAssignment::default().with_member_id(text(&c)).with_assignment(kept);
+    bed.ask(5, Request::SyncGroup(sync_request(&c, 1).with_assignments(vec![given])));
+    assert_eq!(assigned(&bed.ok(join("a", &["t"]))), Some(Assignment::EMPTY));
+    bed.reload();
+    assert_eq!(classic_heartbeat(&mut bed, &c, 1), ErrorCode::RebalanceInProgress);
+    assert_eq!(join_now(&mut bed, classic_join(&c, &[("t", &[0])])).generation_id, 2);
+    assert_eq!(sync(&mut bed, &c, 2), Ok(set(t, &[0])));
+    assert_eq!(assigned(&bed.ok(heartbeat("a", 2))), Some(set(t, &[1])));
+}
+
+#[test]
 fn partitions_that_the_classic_leader_has_not_assigned_get_a_reader() {
     let mut bed = TestBed::new();
     let t = bed.topics.set("t", 1);
