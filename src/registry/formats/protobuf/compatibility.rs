@@ -126,8 +126,7 @@ impl Comparison<'_> {
         }
         let required = reader.message.fields.iter().filter(|field| field.is_required);
         for field in required.filter(|field| writer.message.field(field.number).is_none()) {
-            let message = format!("the field `{}` is required, but records may lack it; make it optional", field.name);
-            self.add("REQUIRED_FIELD_ADDED", reader.path_of(field), message);
+            self.add_required(reader, field);
         }
         self.add_messages(&reader.message.members.messages, &writer.message.members.messages);
     }
@@ -164,14 +163,22 @@ impl Comparison<'_> {
             }
         }
         let is_number = !matches!(now.kind, Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Message(_));
-        if let (Some(label), Some(written)) = (reader.label(now), writer.label(before))
-            && is_number
-            && encoding(now) == encoding(before)
-            && label != written
-        {
+        let labels = (reader.label(now), writer.label(before));
+        // A list of numbers may be packed, which the reader of a single number skips.
+        let is_relabelled = matches!(labels, (Some(label), Some(written)) if label != written)
+            || before.is_repeated() && !now.is_repeated();
+        if is_number && encoding(now) == encoding(before) && is_relabelled {
+            let [label, written] = [labels.0, labels.1].map(|label| label.unwrap_or("singular"));
             let message = format!("the number `{}` was {written}, not {label}", now.name);
             self.add("FIELD_NUMERIC_LABEL_CHANGED", reader.path_of(now), message);
+        } else if now.is_required && !before.is_required {
+            self.add_required(reader, now);
         }
+    }
+
+    fn add_required(&mut self, reader: Side<'_>, field: &Field) {
+        let message = format!("the field `{}` is required, but records may lack it; make it optional", field.name);
+        self.add("REQUIRED_FIELD_ADDED", reader.path_of(field), message);
     }
 
     /// Returns the kind of a problem, with what is read and what was written.

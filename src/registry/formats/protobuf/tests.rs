@@ -90,6 +90,28 @@ const RULES: &[(&str, &str, &str)] = &[
     ),
     ("message M { repeated int32 a = 1; }", "message M { optional int32 a = 1; }", "FIELD_NUMERIC_LABEL_CHANGED #/M/1"),
     ("message M { repeated string a = 1; }", "message M { optional string a = 1; }", ""),
+    ("message M { int32 a = 1; }", "message M { repeated int32 a = 1; }", "FIELD_NUMERIC_LABEL_CHANGED #/M/1"),
+    (
+        "message M { oneof o { bool a = 1; } }",
+        "message M { repeated bool a = 1; }",
+        "FIELD_NUMERIC_LABEL_CHANGED #/M/o/1",
+    ),
+    ("message M { repeated int32 a = 1; }", "message M { int32 a = 1; }", ""),
+    (
+        r#"syntax = "proto2"; message M { required string a = 1; }"#,
+        r#"syntax = "proto2"; message M { optional string a = 1; }"#,
+        "REQUIRED_FIELD_ADDED #/M/1",
+    ),
+    (
+        r#"syntax = "proto2"; message M { required int32 a = 1; }"#,
+        "message M { int32 a = 1; }",
+        "REQUIRED_FIELD_ADDED #/M/1",
+    ),
+    (
+        r#"syntax = "proto2"; message M { optional string a = 1; }"#,
+        r#"syntax = "proto2"; message M { required string a = 1; }"#,
+        "",
+    ),
     (
         r#"syntax = "proto2"; message M { required int32 a = 1; }"#,
         r#"syntax = "proto2"; message M {}"#,
