@@ -152,6 +152,10 @@ impl ObjectStore for Cloud {
                     Ok(Some((found.bytes().await?, version)))
                 }
                 Err(Error::NotFound { .. }) => Ok(None),
+                // The object is truncated, which its reader finds out as it does in a directory: from the missing bytes.
+                Err(error) if Rejection::behind(&error).is_some_and(|rejection| rejection.is_beyond_end) => {
+                    Ok(Some((Bytes::new(), Version::default())))
+                }
                 Err(error) => Err(error),
             }
         })

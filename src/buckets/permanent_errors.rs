@@ -16,6 +16,8 @@ const DETAIL_CHARS_MAX: usize = 300;
 #[derive(Debug)]
 pub(crate) struct Rejection {
     pub(crate) is_lasting: bool,
+    /// The object ends before the range of the request begins.
+    pub(crate) is_beyond_end: bool,
     message: String,
 }
 
@@ -26,7 +28,7 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 impl Rejection {
     /// Returns `None` for the responses that `object_store` handles well.
     pub(crate) fn of(request: &str, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<Self> {
-        if !matches!(status.as_u16(), 301 | 400 | 401 | 403 | 407 | 501) {
+        if !matches!(status.as_u16(), 301 | 400 | 401 | 403 | 407 | 416 | 501) {
             return None;
         }
         let body = String::from_utf8_lossy(body);
@@ -43,7 +45,7 @@ impl Rejection {
             None => message += &format!(". The bucket is in another region: check {REGION} and {ENDPOINT}"),
         }
         let is_passing = code.is_some_and(|code| PASSING.iter().any(|part| code.contains(part)));
-        Some(Self { is_lasting: !is_passing, message })
+        Some(Self { is_lasting: !is_passing, is_beyond_end: status == StatusCode::RANGE_NOT_SATISFIABLE, message })
     }
 
     /// Adds the rejection of a second attempt, if it says something else. `how` tells what was different in that attempt.

@@ -107,6 +107,13 @@ fn lasting_errors_are_told_from_passing_ones() {
 }
 
 #[test]
+fn a_range_beyond_the_end_of_an_object_is_empty() {
+    let server = Server::start(&[(416, "<Code>InvalidRange</Code>")]);
+    let found = block_on(server.client(&[]).get("k", Some(10..20)));
+    assert_eq!(found.map(|found| found.map(|(bytes, _)| bytes.len())), Ok(Some(0)));
+}
+
+#[test]
 fn entity_tags_lose_their_quotes_only_for_a_server_that_rejects_the_right_one() {
     let (right, old, stale) = ("\"t\"", "\"old\"", format!("{:032}", 1));
     let usual = Server::start(&[FAILED, OK, OK, FAILED]);
