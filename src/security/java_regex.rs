@@ -82,6 +82,13 @@ impl Replacement {
         pieces.map(Self).ok_or("expected a replacement in which $ precedes the number or {name} of a group")
     }
 
+    /// Replaces a whole text; `None` unless the pattern that belongs to this matches all of it.
+    pub(super) fn replace_whole(&self, pattern: &Pattern, text: &str) -> Option<String> {
+        let (groups, mut replaced) = (pattern.whole.captures(text)?, String::new());
+        self.0.iter().for_each(|piece| piece.write(&groups, &mut replaced));
+        Some(replaced)
+    }
+
     /// Replaces the matches of the pattern that belongs to this, `most` of them.
     pub(super) fn replace(&self, pattern: &Pattern, text: &str, most: usize) -> String {
         let (mut replaced, mut copied, mut at, mut left) = (String::new(), 0, 0, most);

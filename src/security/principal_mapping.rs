@@ -6,7 +6,7 @@
 //! CN=Duke,OU=Sales,C=US        ─▶ CN=Duke,OU=Sales,C=US
 //! ```
 //!
-//! The first rule whose pattern matches the whole subject counts. Patterns and replacements are those of Java, except
+//! The first rule whose pattern matches the whole subject counts, and replaces all of it. Patterns and replacements are those of Java, except
 //! that the crate `regex` has no look-around and no back-references in patterns.
 
 use super::java_regex::{Case, MissingGroup, Pattern, Replacement};
@@ -55,7 +55,7 @@ impl PrincipalMapping {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
             Rule::Replace { pattern, replacement, case } => {
-                pattern.matches(subject).then(|| case.apply(replacement.replace(pattern, subject, usize::MAX)))
+                replacement.replace_whole(pattern, subject).map(|name| case.apply(name))
             }
         })
     }
@@ -135,9 +135,10 @@ mod tests {
             ("RULE:(a)(b)/$12$4$0/", "ab", Some("a2$4ab")),
             ("RULE:(?<x>a)(b)/${x}/", "ab", Some("a")),
             ("RULE:a(b)?/<$1>/", "a", Some("<>")),
-            // All matches are replaced, and an empty one may follow another.
-            ("RULE:[ab]*/x/", "ab", Some("xx")),
-            ("RULE:a|b|ab/x/", "ab", Some("xx")),
+            // The whole subject is replaced once, although the pattern also matches parts of it.
+            ("RULE:[ab]*/x/", "ab", Some("x")),
+            ("RULE:a|b|ab/x/", "ab", Some("x")),
+            ("RULE:CN=(.*?)/$1@eu/", "CN=a,CN=b", Some("a,CN=b@eu")),
             // The pattern must match everything.
             ("RULE:a/x/", "ab", None),
             (r"RULE:\<a\>/x/", "<a>", Some("x")),
