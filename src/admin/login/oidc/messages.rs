@@ -68,11 +68,6 @@ pub(super) struct Metadata {
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
     code_challenge_methods_supported: Option<Vec<String>>,
     authorization_response_iss_parameter_supported: Option<bool>,
-    /// This and the next are only hints, so a wrong type must not prevent logins.
-    #[serde(default)]
-    claims_supported: Value,
-    #[serde(default)]
-    claims_parameter_supported: Value,
 }
 
 /// Returns true if a provider has a list of methods, and this one is not in it.
@@ -145,15 +140,6 @@ impl Metadata {
             url.query_pairs_mut().append_pair("id_token_hint", &String::from_utf8_lossy(token.expose()));
         }
         Some(url.into())
-    }
-
-    /// Returns true if a user may be able to get `email` without `email_verified`, although the provider has both: it lists the
-    /// flag, or it lists no claims and lets a request choose single ones.
-    pub(super) fn may_withhold_verification(&self) -> bool {
-        match self.claims_supported.as_array() {
-            Some(claims) => claims.iter().any(|claim| claim == "email_verified"),
-            None => self.claims_parameter_supported == true,
-        }
     }
 
     /// Returns the authorization code that a browser brings from the provider. `iss` (RFC 9207) keeps the code of another
@@ -452,19 +438,6 @@ mod tests {
         }
         assert_outcome(user_info_in(br#"{"sub": "ada"}"#, id_token), "");
         assert_outcome(user_info_in(br#"{"sub": "bob"}"#, id_token), "about the user of the ID token");
-    }
-
-    #[test]
-    fn the_metadata_tell_whether_addresses_have_a_flag() {
-        for (changes, expected) in [
-            (json!({}), false),
-            (json!({"claims_supported": "email"}), false),
-            (json!({"claims_supported": ["email"], "claims_parameter_supported": true}), false),
-            (json!({"claims_supported": ["email", "email_verified"]}), true),
-            (json!({"claims_parameter_supported": true}), true),
-        ] {
-            assert_eq!(metadata(&changes).expect("valid").may_withhold_verification(), expected, "{changes}");
-        }
     }
 
     #[test]

@@ -150,7 +150,6 @@ impl Provider {
             id_token,
             user_info: UserInfo::NotAsked,
             scope: tokens.scope,
-            may_withhold_verification: metadata.may_withhold_verification(),
         };
         // A provider may keep all claims of the scopes for its UserInfo endpoint.
         if let Some(url) = metadata.userinfo_endpoint.as_ref().filter(|_| evidence.needs_user_info()) {

@@ -1,16 +1,17 @@
 //! Reads the name and the groups of a user from what the identity provider has sent. No I/O.
 //!
-//! The groups come from the ID token, or else from the UserInfo endpoint, or else from the access token, which is the only place
-//! where Keycloak puts roles by default. If none of them has the claim, the node warns, and the user has:
+//! The groups are all that the ID token, the UserInfo endpoint and the access token name. The last is the only place where Keycloak
+//! puts roles by default. They are [unknown](Groups::unknown) if there is a sign of more: a withheld scope, or an access token
+//! that cannot be used. If no source has the claim, the node warns, and the user has:
 //!
 //! - no groups, if the provider has kept nothing back. Many providers omit an empty claim.
-//! - [unknown groups](Groups::unknown), and so the denials of all groups, in every other case.
+//! - unknown groups, and so the denials of all groups, in every other case.
 
 use super::messages::{AccessClaims, Claims};
 use super::scopes::{Grant, Granted};
 use coreline_config::OidcSettings;
 use coreline_security::Groups;
-use coreline_security::roles::{CLAIM, Roles};
+use coreline_security::roles::{CLAIM, GROUPS_MAX, Roles};
 use serde_json::Value;
 
 /// The longest name of a user: that of `sub` in the specification.
@@ -46,8 +47,6 @@ pub(super) struct Evidence<'a> {
     pub access_token: AccessClaims,
     /// The `scope` of the token response.
     pub scope: Option<String>,
-    /// See [`super::messages::Metadata::may_withhold_verification`].
-    pub may_withhold_verification: bool,
 }
 
 impl Evidence<'_> {
@@ -79,11 +78,9 @@ impl Evidence<'_> {
         self.settings.user_claim == "email" && self.claim("email_verified").is_none()
     }
 
-    /// Returns true if the ID token lacks a claim on which the name or the groups depend.
+    /// Returns true if the ID token lacks a claim on which the name depends, or if there can be more groups.
     pub(super) fn needs_user_info(&self) -> bool {
-        self.claim(&self.settings.user_claim).is_none()
-            || self.lacks_verification()
-            || self.uses_groups() && self.roles.groups_in(&self.id_token).is_ok_and(|groups| groups.is_empty())
+        self.claim(&self.settings.user_claim).is_none() || self.lacks_verification() || self.uses_groups()
     }
 
     /// Returns what the audit log calls a user who is turned away: the name, even an invalid one, or else the subject.
@@ -119,34 +116,20 @@ impl Evidence<'_> {
         // Some providers write this flag as a string.
         let is_true = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
         let flag = self.claim("email_verified").or_else(|| self.verified_access_token()?.get("email_verified"));
-        if claim == "email" && flag.is_some_and(|flag| !is_true(flag)) {
-            return Err("the identity provider has not verified the user's email address".to_owned());
+        match flag.map(is_true) {
+            Some(false) if claim == "email" => {
+                Err("the identity provider has not verified the user's email address".to_owned())
+            }
+            // The user may have asked the provider to leave it out.
+            None if claim == "email" => {
+                let refusal = self.refusal().map(|refusal| format!(", and {refusal}")).unwrap_or_default();
+                Err(format!(
+                    "the identity provider has sent no claim email_verified{refusal}: check coreline.http.oidc.scopes, or \
+                     choose another coreline.http.oidc.user.claim"
+                ))
+            }
+            _ => Ok(format!("{}{name}", self.settings.user_prefix)),
         }
-        if let Some(doubt) = self.doubt_about_verification() {
-            return Err(format!(
-                "the identity provider has sent no claim email_verified, and {doubt}: check coreline.http.oidc.scopes, \
-                 or choose another coreline.http.oidc.user.claim"
-            ));
-        }
-        Ok(format!("{}{name}", self.settings.user_prefix))
-    }
-
-    /// Returns why a missing `email_verified` could be false. Some providers have no such flag at all.
-    fn doubt_about_verification(&self) -> Option<String> {
-        if !self.lacks_verification() {
-            return None;
-        }
-        // Without the standard scope, the address comes with any of the others.
-        let all = self.settings.scope.as_str();
-        let scopes = if all.split(' ').any(|scope| scope == "email") { "email" } else { all };
-        let granted = self.granted();
-        let doubt = scopes.split(' ').find(|scope| match granted.of(scope) {
-            Grant::Confirmed => false,
-            Grant::Renamed | Grant::Unstated => self.may_withhold_verification,
-            Grant::Withheld => true,
-        });
-        let doubt = doubt.map(|scope| format!("has not confirmed the scope {scope}"));
-        doubt.or_else(|| self.refusal().filter(|_| self.may_withhold_verification))
     }
 
     /// Returns the groups, and a warning.
@@ -154,53 +137,57 @@ impl Evidence<'_> {
         if !self.uses_groups() {
             return Ok((Groups::unknown(), None));
         }
-        let mut has_empty_claim = false;
-        for claims in self.identity_claims() {
-            let groups = self.roles.groups_in(claims)?;
-            if !groups.is_empty() {
-                return Ok((groups, None));
-            }
-            has_empty_claim |= !self.roles.is_claim_missing(claims);
+        let mut sources =
+            self.identity_claims().map(|claims| self.roles.groups_in(claims)).collect::<Result<Vec<_>, _>>()?;
+        let mut doubt = self.withheld_scope();
+        match self.verified_access_token().map(|claims| self.roles.groups_in(claims)) {
+            Some(Err(why)) => doubt = Some(format!("its access token cannot be read: {why}")),
+            groups => sources.extend(groups.and_then(Result::ok)),
         }
-        let access_token = self.verified_access_token().filter(|claims| !self.roles.is_claim_missing(claims));
-        let doubt = match access_token.map(|claims| self.roles.groups_in(claims)) {
-            Some(Ok(groups)) if !groups.is_empty() && self.withheld_scope().is_none() => return Ok((groups, None)),
-            Some(Err(why)) => Some(format!("its access token cannot be read: {why}")),
-            _ => self.withheld_scope().or_else(|| self.doubt_about_groups(has_empty_claim)),
-        };
+        let groups: Groups = sources.iter().flat_map(Groups::names).collect();
+        if groups.names().len() > GROUPS_MAX {
+            return Err(format!("the user has {} groups; the limit is {GROUPS_MAX}", groups.names().len()));
+        }
+        let has_claim = |claims: &Claims| !self.roles.is_claim_missing(claims);
+        // An access token may have an empty claim whatever the scopes are.
+        let has_response = !groups.is_empty() || self.identity_claims().any(has_claim);
+        let doubt = doubt
+            .or_else(|| self.foreign_groups(&groups))
+            .or_else(|| self.doubt_about_claim().filter(|_| !has_response));
         let claim = self.roles.claim();
         if let Some(doubt) = doubt {
             let warning = format!(
-                "the denials of all groups apply to this session: the identity provider has named no group in the claim \
-                 {claim} ({CLAIM}) of the ID token or UserInfo, and {doubt}"
+                "the denials of all groups apply to this session: the identity provider may not have named all groups in the \
+                 claim {claim} ({CLAIM}) of the ID token or UserInfo, and {doubt}"
             );
             return Ok((Groups::unknown(), Some(warning)));
         }
-        let warning = (!has_empty_claim && access_token.is_none()).then(|| {
+        let warning = (!has_response && !self.verified_access_token().is_some_and(has_claim)).then(|| {
             format!(
                 "the identity provider has sent no claim {claim}, so ACLs for its groups, including denials, do not apply \
                  to this session; if the user has groups, check {CLAIM} and coreline.http.oidc.scopes"
             )
         });
-        Ok((Groups::default().with_claim(Some(claim)), warning))
+        Ok((groups.with_claim(Some(claim)), warning))
     }
 
-    /// Describes a scope that the user may have removed. The access token can then have only some of the groups.
+    /// Describes a scope that the user may have removed. Some of the groups may come only with it.
     fn withheld_scope(&self) -> Option<String> {
         let granted = self.granted();
         self.settings.scope.split(' ').find(|scope| granted.of(scope) == Grant::Withheld).map(unconfirmed)
     }
 
-    /// Returns why a user for whom the provider has named no group could have one. `has_empty_claim` is that of the ID token or
-    /// the UserInfo response: an access token may have an empty claim whatever the scopes are.
-    fn doubt_about_groups(&self, has_empty_claim: bool) -> Option<String> {
-        let has_groups = |claims| !self.roles.groups_in(claims).is_ok_and(|groups| groups.is_empty());
-        if matches!(&self.access_token, AccessClaims::Foreign(claims) if has_groups(claims)) {
-            let why = "its access token has the claim, but not the signature, issuer and subject of the ID token";
-            return Some(format!("{why}: have the provider add the claim to ID tokens"));
-        }
-        let doubt = self.refusal().or_else(|| self.granted().in_doubt(&self.settings.scope).map(unconfirmed));
-        doubt.filter(|_| !has_empty_claim)
+    /// Describes an access token that proves nothing, but names other groups than those that are `known`.
+    fn foreign_groups(&self, known: &Groups) -> Option<String> {
+        let AccessClaims::Foreign(claims) = &self.access_token else { return None };
+        let is_known = self.roles.groups_in(claims).is_ok_and(|groups| groups.names().all(|name| known.contains(name)));
+        let why = "its access token has the claim, but not the signature, issuer and subject of the ID token";
+        (!is_known).then(|| format!("{why}: have the provider add the claim to ID tokens"))
+    }
+
+    /// Returns why the provider could have kept the claim back.
+    fn doubt_about_claim(&self) -> Option<String> {
+        self.refusal().or_else(|| self.granted().in_doubt(&self.settings.scope).map(unconfirmed))
     }
 }
 
@@ -214,6 +201,7 @@ mod tests {
     use coreline_config::BrokerConfig;
     use coreline_security::roles::ENABLE;
     use serde_json::json;
+    use std::collections::BTreeSet;
 
     /// Runs a check on a login that differs from a plain one in the members of `login`. A number is a status of UserInfo.
     fn with<T>(login: &Value, check: impl FnOnce(&Evidence<'_>) -> T) -> T {
@@ -229,6 +217,9 @@ mod tests {
         roles.configure(ENABLE, Some("true"));
         let claims = |name: &str| login[name].as_object().cloned();
         let mut id_token = Claims::from_iter([("sub".to_owned(), json!("1")), ("email".to_owned(), json!("a@b"))]);
+        if login["has_flag"] != false {
+            id_token.insert("email_verified".to_owned(), json!(true));
+        }
         id_token.extend(claims("id").unwrap_or_default());
         let refused = login["info"].as_u64().map(|status| UserInfo::Refused(status.to_string()));
         let foreign = claims("foreign").map(AccessClaims::Foreign);
@@ -239,14 +230,16 @@ mod tests {
             user_info: claims("info").map(UserInfo::Claims).or(refused).unwrap_or(UserInfo::NotAsked),
             access_token: claims("access").map(AccessClaims::Verified).or(foreign).unwrap_or(AccessClaims::Opaque),
             scope: login.get("scope").map_or(Some("openid email groups"), Value::as_str).map(str::to_owned),
-            may_withhold_verification: login["has_flag"] == true,
         })
     }
 
     #[test]
     fn a_missing_claim_keeps_all_denials_or_causes_a_warning() {
         for (login, expected, warning) in [
-            (json!({"id": {"groups": ["a"]}, "access": {"groups": ["b"]}}), "a", ""),
+            (json!({"id": {"groups": ["a"]}, "info": {"groups": ["a", "b"]}, "access": {"groups": ["c"]}}), "abc", ""),
+            (json!({"id": {"groups": ["a"]}, "info": 401, "foreign": {"groups": ["a"]}}), "a", ""),
+            (json!({"id": {"groups": ["a"]}, "foreign": {"groups": ["b"]}}), "unknown", "add the claim to ID tokens"),
+            (json!({"id": {"groups": ["a"]}, "scope": "openid email"}), "unknown", "the scope groups"),
             (json!({"id": {"groups": null}, "info": {"groups": ["b"]}}), "b", ""),
             (json!({"id": {"groups": []}, "access": {"groups": ["c"]}}), "c", ""),
             (json!({"info": 401, "access": {"groups": ["c"]}, "scope": null}), "c", ""),
@@ -270,7 +263,8 @@ mod tests {
             (json!({"id": {"groups": []}, "scope": "openid email"}), "unknown", "the scope groups"),
         ] {
             let user = with(&login, |evidence| evidence.user()).expect("admitted");
-            let groups = if user.groups.are_unknown() { "unknown".to_owned() } else { user.groups.names().collect() };
+            let names: BTreeSet<&str> = user.groups.names().collect();
+            let groups = if user.groups.are_unknown() { "unknown".to_owned() } else { names.into_iter().collect() };
             let logged = user.warning.unwrap_or_default();
             assert_eq!(groups, expected, "{login}");
             assert!(logged.contains(warning) && logged.is_empty() == warning.is_empty(), "{login}: {logged}");
@@ -280,22 +274,21 @@ mod tests {
     #[test]
     fn a_name_is_plain_and_not_possibly_unverified() {
         for (login, expected) in [
-            (json!({"info": {"email_verified": "true"}, "has_flag": true, "scope": "openid"}), "oidc:a@b"),
-            (json!({"has_flag": true}), "oidc:a@b"),
-            (json!({"scope": "openid email"}), "oidc:a@b"),
             (json!({"scope": null, "info": 401}), "oidc:a@b"),
-            (json!({"scope": "openid urn:idp:email"}), "oidc:a@b"),
-            (json!({"info": {"email_verified": false}}), "not verified"),
-            (json!({"scope": "openid groups"}), "has not confirmed the scope email"),
-            (json!({"scope": null, "has_flag": true}), "has not confirmed the scope email"),
-            (json!({"info": 401, "has_flag": true}), "UserInfo endpoint cannot be used"),
+            (json!({"has_flag": false, "info": {"email_verified": "true"}, "scope": "openid"}), "oidc:a@b"),
+            (json!({"has_flag": false, "info": {"email_verified": false}}), "not verified"),
+            (json!({"has_flag": false}), "no claim email_verified"),
+            (
+                json!({"has_flag": false, "info": 401}),
+                "no claim email_verified, and the UserInfo endpoint cannot be used",
+            ),
             (json!({"id": {"email": ""}}), "in the claim email"),
             (json!({"id": {"email": " a"}}), "in the claim email"),
             (json!({"id": {"email": "a\nb"}}), "in the claim email"),
             (json!({"id": {"email": "a".repeat(256)}}), "in the claim email"),
             (json!({"id": {"email": 7}, "info": 401}), "in the claim email, and the UserInfo endpoint"),
             (json!({"id": {"groups": [7]}}), "groups cannot be read"),
-            (json!({"info": 403, "access": {"email_verified": false}}), "not verified"),
+            (json!({"has_flag": false, "info": 403, "access": {"email_verified": false}}), "not verified"),
         ] {
             let outcome = with(&login, |evidence| evidence.user()).map_or_else(|why| why, |user| user.name);
             assert!(outcome.contains(expected), "{login}: {outcome}");
@@ -303,11 +296,8 @@ mod tests {
     }
 
     #[test]
-    fn user_info_is_asked_unless_the_id_token_names_a_group() {
-        for (groups, expected) in [(json!(null), true), (json!([]), true), (json!(["a"]), false)] {
-            let login = json!({"id": {"groups": groups, "email_verified": true}});
-            assert_eq!(with(&login, |evidence| evidence.needs_user_info()), expected, "{login}");
-        }
+    fn user_info_is_asked_although_the_id_token_names_a_group() {
+        assert!(with(&json!({"id": {"groups": ["a"]}}), |evidence| evidence.needs_user_info()));
     }
 
     #[test]

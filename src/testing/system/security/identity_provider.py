@@ -60,7 +60,7 @@ class Handler(BaseHTTPRequestHandler):
             self.reply({}, 200 if dict(parse_qsl(asked.query)).get("id_token_hint") in provider.id_tokens else 400)
         else:
             paths = {"authorization_endpoint": "/authorize", "token_endpoint": "/token", "jwks_uri": "/keys", "userinfo_endpoint": "/userinfo"}
-            self.reply({"issuer": url, "end_session_endpoint": f"{url}/logout", **{name: url + path for name, path in paths.items()}, **provider.metadata})
+            self.reply({"issuer": url, "end_session_endpoint": f"{url}/logout", **{name: url + path for name, path in paths.items()}})
 
     def do_POST(self) -> None:
         provider, form = self.server, dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
@@ -91,7 +91,6 @@ class Provider(ThreadingHTTPServer):
         self.tells_scope = True
         self.rename_scopes: Callable[[list[str]], list[str]] = list
         self.user_info_status, self.media_type_of_keys = 200, "application/json"
-        self.metadata: Claims = {}
         self.id_tokens: list[str] = []
         threading.Thread(target=self.serve_forever, daemon=True).start()
 

@@ -37,7 +37,7 @@ with secured("coreline.http.oidc.user.claim=email") as cluster:
     found = {
         "another group": (status("alice", groups=["staff"]), 200),
         "no group": (status("carol"), 200),
-        "a provider without the flag": (status("carol", email_verified=None), 200),
+        "a provider without the flag": (status("carol", email_verified=None), 401),
         "denied, without groups": (status("bob", {"scope": "openid email"}, groups=["contractors"]), 403),
         "the same on another topic": (status("bob", {"scope": "openid email"}, "news", groups=["contractors"]), 200),
         "unverified, without email": (status("eve", {"scope": "openid groups", "claims": ONLY_EMAIL}, email_verified=False, groups=["staff"]), 401),
