@@ -76,7 +76,7 @@ pub fn can_replicate<'a>(brokers: impl Iterator<Item = (i32, &'a str)>) -> bool 
 
 /// What to do about topics with a single replica.
 pub const FOR_SINGLE_REPLICA: &str = "If a broker's disk fails, its records are lost. Add replicas with `coreline topic \
-    alter TOPIC --replication-factor N`, and set default.replication.factor on the controllers for new topics.";
+    alter TOPIC --replication-factor N`.";
 
 #[cfg(test)]
 mod tests {

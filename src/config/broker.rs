@@ -146,8 +146,6 @@ pub struct BrokerConfig {
     pub(super) several_dirs: Vec<PathBuf>,
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `default.replication.factor` at startup. [`Self::effective_integer`] has the value that counts.
-    pub default_replication_factor: i16,
     /// `auto.create.topics.enable` at startup. [`Self::flag`] has the value that counts.
     pub auto_create_topics: bool,
     /// `delete.topic.enable`.

@@ -34,7 +34,7 @@ pub(super) const ZSTD_LEVELS: Rule = Rule::Between(-131_072, 22);
 pub(super) const ZSTD_DOC: &str = "Compression level with compression.type=zstd.";
 pub(super) const UNCLEAN_DOC: &str = "Whether a replica that is not in the ISR may be elected leader as a last resort. This can lose acknowledged \
      records.";
-pub(super) const MIN_IN_SYNC_DOC: &str = "The minimum number of in-sync replicas required to accept a write with acks=all. The effective value is capped at the replication factor of the partition.";
+pub(super) const MIN_IN_SYNC_DOC: &str = "The minimum number of in-sync replicas required to accept a write with acks=all. The effective value is capped at the replication factor of the partition. Unless it is set, it is 2 for a topic with at least 3 replicas that was created after version 0.5.0.";
 const LEADER_RATE_DOC: &str = "The maximum rate, in bytes per second, at which this broker sends data to out-of-sync followers of the partitions in leader.replication.throttled.replicas. As in Kafka, it takes effect only if it is set dynamically.";
 const FOLLOWER_RATE_DOC: &str = "The maximum rate, in bytes per second, at which this broker fetches data for its out-of-sync replicas in follower.replication.throttled.replicas. As in Kafka, it takes effect only if it is set dynamically.";
 pub(super) const LOCAL_MS_DOC: &str = "How long the segments of a tiered topic stay on the local disk; -2 uses retention.ms. A segment is never deleted before it is uploaded.";
@@ -302,10 +302,10 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
     key(
         "default.replication.factor",
         Kind::Int,
-        Some("1"),
+        Some("3"),
         Rule::AtLeast(1),
         true,
-        "The default replication factor of a new topic.",
+        "The default replication factor of a new topic. Unless it is set, a cluster with fewer than 3 brokers places one replica on each broker.",
     ),
     key("min.insync.replicas", Kind::Int, Some("1"), Rule::AtLeast(1), true, MIN_IN_SYNC_DOC),
     key("unclean.leader.election.enable", Kind::Boolean, Some("false"), Rule::Any, true, UNCLEAN_DOC),

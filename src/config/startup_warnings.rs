@@ -75,7 +75,6 @@ impl BrokerConfig {
             self.controller_host_notice(),
             self.controller_port_notice(),
             if self.quorum.is_alone() { self.one_replica_notice() } else { self.in_sync_notice() },
-            self.default_replicas_notice(),
             self.selector_notice(),
             self.users_notice(),
             self.believed_notice(),
@@ -181,19 +180,6 @@ impl BrokerConfig {
                 "writes with acks=all will be rejected whenever one broker is down, because min.insync.replicas={min} \
                  is not less than default.replication.factor={factor}: decrease the first or increase the second"
             )
-        })
-    }
-
-    /// Returns a notice if topics of a cluster get Kafka's default of one replica without anybody having chosen that. The
-    /// setting of the active controller counts.
-    fn default_replicas_notice(&self) -> Option<String> {
-        let is_default = self.explicit("default.replication.factor").is_none() && self.in_sync_notice().is_none();
-        let is_default = is_default && !self.has_stored_factor();
-        (self.quorum.needs_others() && self.quorum.is_controller && is_default).then(|| {
-            "new topics get a single replica, and lose records if one disk fails, because default.replication.factor is \
-             not set: with three or more brokers, set default.replication.factor=3 and min.insync.replicas=2, unless the \
-             cluster has stored them"
-                .to_owned()
         })
     }
 
@@ -414,12 +400,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_the_default_of_one_replica_is_told() {
+    fn the_default_replicas_need_no_notice() {
         let member = "listeners=PLAINTEXT://h:9092,C://h:9093 controller.listener.names=C \
                       controller.quorum.voters=1@h:9093,2@b:9093,3@c:9093";
         for (more, expected) in [
-            ("node.id=1", &["new topics get a single replica"][..]),
-            ("min.insync.replicas=2", &["topics have one replica by default"]),
+            ("min.insync.replicas=3", &["writes with acks=all will be rejected"][..]),
+            ("node.id=1", &[]),
+            ("min.insync.replicas=2", &[]),
             ("default.replication.factor=1", &[]),
         ] {
             let told = read(&format!("{member} {more}")).notices();

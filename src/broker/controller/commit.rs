@@ -45,6 +45,7 @@ use std::rc::Rc;
 
 /// An entry takes no more commands once its records have this size: it has to fit into a message to other nodes.
 const ENTRY_BYTES: usize = 4 << 20;
+const FACTOR: &str = "default.replication.factor";
 
 /// Commands that were evaluated, each on the image that results from those before it.
 struct Evaluated {
@@ -308,10 +309,10 @@ impl<R: Runtime> Committer<R> {
         };
         let disk_of = |id: BrokerId| self.brokers.disk_of(id);
         let reports = self.comparison.reports();
+        let factor = self.node.config.explicit(FACTOR).map(|_| self.node.config.integer(FACTOR));
         let mut context = Context {
             num_partitions: self.node.config.num_partitions,
-            replication_factor: i16::try_from(self.node.config.integer("default.replication.factor"))
-                .unwrap_or(i16::MAX),
+            replication_factor: factor.map_or(-1, |factor| i16::try_from(factor).unwrap_or(i16::MAX)),
             delete_topics: self.node.config.delete_topics,
             now_ms: self.node.runtime.wall_ms(),
             elections,

@@ -2,6 +2,7 @@
 
 use super::support::controller_mutation_quota;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::default_replicas::describe_for_topic;
 use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::{describe_topic, validate_effective};
@@ -148,7 +149,8 @@ fn result<R: Runtime>(node: &MetadataAccess<'_, R>, outcome: &TopicOutcome, topi
         return created.with_topic_config_error_code(code).with_configs(Some(Vec::new()));
     }
     let image = node.image();
-    let entries = describe_topic(node.config, dynamic_values(&image, node.node_id()), &topic.configs);
+    let mut entries = describe_topic(node.config, dynamic_values(&image, node.node_id()), &topic.configs);
+    describe_for_topic(&mut entries, outcome.id, usize::try_from(replicas).unwrap_or(0));
     let entry = |d: &coreline_config::Described| {
         CreatableTopicConfigs::default()
             .with_name(text(&d.name))

@@ -29,7 +29,7 @@ pub(super) struct Minimums {
     cap: Option<usize>,
 }
 
-/// Returns a minimum among the settings that differ from the defaults.
+/// Returns a minimum among the settings of a topic.
 fn minimum(settings: &[(String, String)], key: &str) -> usize {
     settings.iter().find(|(name, _)| name == key).and_then(|(_, value)| value.trim().parse().ok()).unwrap_or(1)
 }
@@ -57,7 +57,7 @@ impl Minimums {
     /// Returns the minimums of a topic with these settings.
     pub(super) fn of_topic(&self, own: &[(String, String)]) -> ElectionSettings {
         let racks = RackSettings { min: minimum(own, MIN_RACKS), cap: self.cap, keeps: false };
-        ElectionSettings { min_in_sync: minimum(own, "min.insync.replicas"), unclean: false, racks }
+        ElectionSettings { min_in_sync: minimum(own, "min.insync.replicas"), racks, ..ElectionSettings::default() }
     }
 
     pub(super) fn standing(

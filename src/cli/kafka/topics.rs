@@ -248,8 +248,12 @@ fn partitions_of(client: &mut Client, name: &str) -> Result<Vec<Partition>, Stri
     Ok(found.into_iter().flat_map(|t| t.partitions).collect())
 }
 
-/// Returns the settings of each topic that differ from the defaults, in the broker's order.
-fn settings(client: &mut Client, names: &[String]) -> Result<BTreeMap<String, Vec<(String, String)>>, String> {
+/// Returns the settings of each topic, in the broker's order. Unless `with_defaults`, only those that are set.
+fn settings(
+    client: &mut Client,
+    names: &[String],
+    with_defaults: bool,
+) -> Result<BTreeMap<String, Vec<(String, String)>>, String> {
     let resource =
         |n: &String| DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(str_bytes(n));
     let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
@@ -257,7 +261,7 @@ fn settings(client: &mut Client, names: &[String]) -> Result<BTreeMap<String, Ve
     let mut found = BTreeMap::new();
     for result in response.results {
         check_code(result.error_code, result.error_message.as_ref())?;
-        let own = result.configs.iter().filter(|c| c.config_source != DEFAULT_CONFIG);
+        let own = result.configs.iter().filter(|c| with_defaults || c.config_source != DEFAULT_CONFIG);
 
         found.insert(result.resource_name.to_string(), own.map(key_and_value).collect());
     }
@@ -281,12 +285,13 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
         return if silent { Ok(()) } else { Err(missing(args)) };
     }
     let names: Vec<String> = ids.keys().cloned().collect();
-    let (settings, going_on) = (settings(client, &names)?, visible_reassignments(client)?);
     let filtered = args.under_replicated_partitions
         || args.unavailable_partitions
         || args.under_min_isr_partitions
         || args.at_min_isr_partitions;
     let counts_in_sync = args.under_min_isr_partitions || args.at_min_isr_partitions;
+    // The default of `min.insync.replicas` differs between topics. The filters print no settings.
+    let (settings, going_on) = (settings(client, &names, counts_in_sync)?, visible_reassignments(client)?);
     let minimums = if counts_in_sync { Minimums::ask(client, settings.values())? } else { Minimums::default() };
     let (mut out, mut without_leader) = (String::new(), Vec::new());
     for topic in describe_topics(client, &names, args.partition_size_limit_per_response)? {

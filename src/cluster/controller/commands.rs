@@ -564,7 +564,7 @@ pub enum Outcome {
 pub struct Context<'a> {
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `default.replication.factor`.
+    /// `default.replication.factor`; -1 if the controller's file does not set it.
     pub replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topics: bool,

@@ -38,6 +38,7 @@ pub(crate) use super::leaders_to_replace::successor_with_room;
 pub use super::leaders_to_replace::{displaced, led_in_maintenance, without_room};
 
 use super::broker_list::BrokerList;
+use super::default_replicas::follows_factor;
 use super::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::leader_racks::LeaderRacks;
@@ -60,6 +61,8 @@ const UNCLEAN: &str = "unclean.leader.election.enable";
 pub struct ElectionSettings {
     /// `min.insync.replicas`.
     pub min_in_sync: usize,
+    /// Nothing sets `min.insync.replicas`, so the [default for the replication factor](super::default_replicas) applies.
+    pub min_follows_factor: bool,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
     /// The settings about racks.
@@ -68,7 +71,7 @@ pub struct ElectionSettings {
 
 impl Default for ElectionSettings {
     fn default() -> Self {
-        Self { min_in_sync: 1, unclean: false, racks: RackSettings::default() }
+        Self { min_in_sync: 1, min_follows_factor: false, unclean: false, racks: RackSettings::default() }
     }
 }
 
@@ -77,6 +80,7 @@ impl ElectionSettings {
     pub fn of_node(config: &BrokerConfig) -> Self {
         Self {
             min_in_sync: usize::try_from(config.integer(MIN_IN_SYNC)).unwrap_or(1),
+            min_follows_factor: config.explicit(MIN_IN_SYNC).is_none(),
             unclean: config.flag(DynamicValues::default(), UNCLEAN),
             racks: RackSettings::of_node(config),
         }
@@ -93,6 +97,7 @@ impl ElectionSettings {
         let may_lose = &*topic.name != STATE_TOPIC || topic.configs.contains_key(UNCLEAN);
         Self {
             min_in_sync: value(MIN_IN_SYNC).and_then(|text| text.parse().ok()).unwrap_or(self.min_in_sync),
+            min_follows_factor: self.min_follows_factor && follows_factor(topic.id) && value(MIN_IN_SYNC).is_none(),
             unclean: may_lose && value(UNCLEAN).map_or(self.unclean, |text| text.eq_ignore_ascii_case("true")),
             racks: self.racks.of_topic(image, &topic.configs),
         }
@@ -103,7 +108,8 @@ impl ElectionSettings {
     pub fn of_topic_on(self, leader: BrokerId, image: &ClusterImage, topic: &TopicImage) -> Self {
         let settings = self.of_topic(image, topic);
         let own = topic.configs.get(MIN_IN_SYNC).or_else(|| image.broker_configs.get(&Some(leader))?.get(MIN_IN_SYNC));
-        Self { min_in_sync: own.and_then(|text| text.trim().parse().ok()).unwrap_or(settings.min_in_sync), ..settings }
+        let own = own.and_then(|text| text.trim().parse().ok());
+        own.map_or(settings, |min_in_sync| Self { min_in_sync, min_follows_factor: false, ..settings })
     }
 
     /// Returns true if a record changes a setting that decides which replicas may lead.

@@ -16,6 +16,7 @@
 //! that a partition has: the promise would end without notice when a broker returns in another rack. A broker without a
 //! rack is in none.
 
+use super::default_replicas;
 use super::elections::ElectionSettings;
 use super::image::{ClusterImage, PartitionImage};
 use super::rack_settings::rack_of;
@@ -81,7 +82,12 @@ impl InSyncRule {
             Some((*id, *replicas.iter().find(|first| rack_of(**first) == Some(rack))?))
         };
         let racks = replicas.iter().filter_map(with_rack).collect();
-        Self { min_replicas: partition.min_in_sync(settings.min_in_sync), min_racks, keeps_racks, racks }
+        let wanted = if settings.min_follows_factor {
+            default_replicas::min_in_sync(partition.factor())
+        } else {
+            settings.min_in_sync
+        };
+        Self { min_replicas: partition.min_in_sync(wanted), min_racks, keeps_racks, racks }
     }
 
     /// Returns the number of racks that these replicas are in.
@@ -160,7 +166,7 @@ impl PartitionImage {
     /// Returns the effective `min.insync.replicas`: `wanted`, or all replicas if there are fewer. Replicas that are being
     /// added do not count: otherwise nobody could write until the first of them has all records.
     pub fn min_in_sync(&self, wanted: usize) -> usize {
-        wanted.min(self.replicas.len().saturating_sub(self.adding.len())).max(1)
+        wanted.min(self.factor()).max(1)
     }
 }
 
@@ -177,7 +183,11 @@ mod tests {
     fn rule(racks: &str, min_in_sync: usize, settings: RackSettings) -> InSyncRule {
         let partition = PartitionImage { replicas: ids(&"12345"[..racks.len()]).into(), ..PartitionImage::default() };
         let rack_of = |id: BrokerId| Some(&racks[id.0 as usize - 1..id.0 as usize]).filter(|rack| *rack != "-");
-        InSyncRule::new(ElectionSettings { min_in_sync, unclean: false, racks: settings }, &partition, rack_of)
+        InSyncRule::new(
+            ElectionSettings { min_in_sync, racks: settings, ..ElectionSettings::default() },
+            &partition,
+            rack_of,
+        )
     }
 
     fn in_racks(min: usize) -> RackSettings {

@@ -15,6 +15,7 @@
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
 //! | `log_comparison`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | whether the in-sync replicas are enough, in number and in racks |
+//! | `default_replicas` | the replication factor and `min.insync.replicas` where nothing sets them |
 //! | `rack_settings` | what a topic's settings say about racks |
 //! | `rack_spread`, `rack_survey` | how brokers without a rack count in placement; what the loss of each rack would mean |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
@@ -52,6 +53,7 @@ pub mod core_balancing;
 mod core_loads;
 pub mod core_placement;
 pub mod credential_encryption;
+pub mod default_replicas;
 pub mod departed_replicas;
 pub mod elections;
 mod encoding;

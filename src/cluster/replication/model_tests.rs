@@ -148,7 +148,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(min_in_sync: usize, racks: RackSettings) -> Self {
-        let settings = ElectionSettings { min_in_sync, unclean: false, racks };
+        let settings = ElectionSettings { min_in_sync, racks, ..ElectionSettings::default() };
         let mut cluster = Self { settings, ..Self::default() };
         let all: Vec<BrokerId> = (0..NODES).map(id).collect();
         cluster.partition =

@@ -111,7 +111,6 @@ impl Reader<'_> {
             data_dir,
             several_dirs,
             num_partitions: self.integer("num.partitions") as i32,
-            default_replication_factor: i16::try_from(self.integer("default.replication.factor")).unwrap_or(i16::MAX),
             auto_create_topics: self.boolean("auto.create.topics.enable"),
             delete_topics: self.boolean("delete.topic.enable"),
             request_bytes_max: self.size("socket.request.max.bytes"),

@@ -105,9 +105,11 @@ impl Replication {
     }
 }
 
-/// Returns the settings with which internal topics have one replica, as all others have by default.
+/// Returns the settings with which all topics have one replica.
 fn without_replicas() -> Vec<(&'static str, String)> {
-    ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"].map(|key| (key, "1".into())).into()
+    ["default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor"]
+        .map(|key| (key, "1".into()))
+        .into()
 }
 
 /// Returns the settings with which servers and clients log in by PLAIN, each with its name as password, and again after

@@ -131,21 +131,17 @@ fn a_new_cluster_begins_by_the_voters_whatever_controllers_advertise() {
 /// One cluster for several cases, because it takes seconds to start.
 #[test]
 fn status_and_console_fit_the_state_of_the_cluster() {
-    let cluster = formatted("");
+    let cluster = formatted("default.replication.factor=1");
     let [first, second, third] = cluster.start_all();
     let run = |name: &str, arguments: &[&str]| {
         let (code, said) = tool(&cluster.home(1), name, &[arguments, &["--bootstrap-server", &first.address]].concat());
         assert_eq!(code, Some(0), "{name} {arguments:?}: {said}");
     };
 
-    // No file sets default.replication.factor.
     let file = cluster.home(1).join("server.properties");
     let checked =
         text(&coreline().args(["config", "check", "--config"]).arg(&file).output().expect("the binary runs").stdout);
-    assert!(
-        checked.contains("default.replication.factor is not set") && !checked.contains("storage format"),
-        "{checked}"
-    );
+    assert!(!checked.contains("storage format"), "{checked}");
     let created = first.run(&["topic", "create", "orders", "--partitions", "3"], "");
     assert!(text(&created.stderr).contains("orders has a single replica"), "{created:?}");
     assert_eq!(text(&first.run(&["topic", "create", "wanted", "--replication-factor", "1"], "").stderr), "");

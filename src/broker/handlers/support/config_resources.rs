@@ -3,6 +3,7 @@
 use super::metadata_access::MetadataAccess;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ResourceRef;
+use coreline_cluster::controller::default_replicas::{describe_for_broker, describe_for_topic};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::{
     CORDONED_KEY, ConfigError, Described, ONLY_FOR_ALL_BROKERS, Source, backup, client_metrics, describe_broker,
@@ -140,7 +141,11 @@ pub(in crate::handlers) fn describe<R: Runtime>(
     let dynamic = dynamic_values(image, node.node_id());
     match resource {
         ResourceRef::Topic(name) => match image.topic(name) {
-            Some(topic) => Ok(describe_topic(node.config, dynamic, &topic.configs)),
+            Some(topic) => {
+                let mut all = describe_topic(node.config, dynamic, &topic.configs);
+                describe_for_topic(&mut all, topic.id, topic.partitions.first().map_or(0, |first| first.factor()));
+                Ok(all)
+            }
             None => refuse(ErrorCode::UnknownTopicOrPartition, no_topic(name)),
         },
         ResourceRef::Group(id) => {
@@ -148,7 +153,11 @@ pub(in crate::handlers) fn describe<R: Runtime>(
             Ok(describe_group(node.config, own.unwrap_or(&BTreeMap::new())))
         }
         ResourceRef::ClientMetrics(_) => Ok(client_metrics::describe(&own_values(image, resource))),
-        ResourceRef::Broker(Some(_)) => Ok(describe_broker(node.config, dynamic)),
+        ResourceRef::Broker(Some(_)) => {
+            let mut all = describe_broker(node.config, dynamic);
+            describe_for_broker(&mut all, image);
+            Ok(all)
+        }
         // The resource that stands for all brokers lists only the settings that were made for all brokers.
         ResourceRef::Broker(None) => {
             let set = dynamic.default;

@@ -4,6 +4,7 @@ use super::create_partitions::{check_partition_limit, count_names, place_partiti
 use super::new_replica_assignment::replicas_of_new_topic;
 use super::{CommandError, Context, Evaluated, NewTopic, Outcome, ResourceRef, TopicOutcome, rack_checks};
 use crate::controller::core_placement::Placer;
+use crate::controller::default_replicas;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::mirrors::read_only_message;
 use crate::controller::mirrors::schemas::{local_logs, mirror_of_schemas, own_log};
@@ -161,7 +162,7 @@ pub(super) fn check_name_is_free(image: &ClusterImage, name: &str) -> Result<(),
 fn new_topic_id(image: &ClusterImage, context: &mut Context<'_>) -> TopicId {
     loop {
         let (high, low) = ((context.random)(), (context.random)());
-        let id = TopicId(uuid::Builder::from_random_bytes(Uuid::from_u64_pair(high, low).into_bytes()).into_uuid());
+        let id = default_replicas::topic_id(Uuid::from_u64_pair(high, low));
         // As in Kafka: no id that starts with `-`, which command lines would take for an option, and no id twice.
         let looks_like_option = id.0.as_bytes()[0] >> 2 == 62;
         if !looks_like_option && image.topic_by_id(id).is_none() {

@@ -3,6 +3,7 @@
 
 use super::reassignments::target_factor;
 use super::{CommandError, Context, NewTopic};
+use crate::controller::default_replicas;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::replica_placement::{candidates, place_preferring};
@@ -30,11 +31,16 @@ pub(super) fn replicas_of_new_topic(
     Ok(all)
 }
 
-/// Returns `default.replication.factor`: as stored for the cluster, or else as in the file of the active controller.
+/// Returns `default.replication.factor`: as stored for the cluster, as in the file of the active controller, or by
+/// the number of brokers.
 pub(super) fn default_factor(image: &ClusterImage, context: &Context<'_>) -> i16 {
     let stored = image.broker_configs.get(&None).and_then(|all| all.get("default.replication.factor"));
     let stored = stored.and_then(|text| text.trim().parse::<i32>().ok());
-    stored.map_or(context.replication_factor, |factor| i16::try_from(factor).unwrap_or(i16::MAX))
+    match (stored, context.replication_factor) {
+        (Some(factor), _) => i16::try_from(factor).unwrap_or(i16::MAX),
+        (None, -1) => default_replicas::replication_factor(image),
+        (None, of_file) => of_file,
+    }
 }
 
 /// Returns the replicas that the controller chooses for a new topic's partitions.

@@ -16,7 +16,7 @@ impl Cluster {
     /// Creates brokers 1, 2, … in these racks, where `-` is none. `min` is the `min.insync.racks` in the controller's file.
     fn in_racks(racks: &str, replicas: &[i32], min: usize) -> Self {
         let settings = RackSettings { min, ..RackSettings::default() };
-        let mut cluster = Self::new(0, &[], ElectionSettings { min_in_sync: 1, unclean: false, racks: settings });
+        let mut cluster = Self::new(0, &[], ElectionSettings { racks: settings, ..ElectionSettings::default() });
         cluster.racks =
             (1..).zip(racks.chars()).filter(|(_, rack)| *rack != '-').map(|(id, rack)| (id, rack.into())).collect();
         (1..=racks.len() as i32).for_each(|id| cluster.start(id, true));
