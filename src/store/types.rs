@@ -353,6 +353,9 @@ pub type CommitHook = Rc<dyn Fn(PartitionId, Offset)>;
 /// Returns true if another broker may lead a partition in the place of this one. Must not block.
 pub type DoubtHook = Rc<dyn Fn(PartitionId) -> bool>;
 
+/// Returns true while the leadership of a partition is being handed over. Must not block, or call the store.
+pub type HandOverHook = Rc<dyn Fn(PartitionId) -> bool>;
+
 /// What a follower does with fetched batches that begin after the end of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeadingGap {

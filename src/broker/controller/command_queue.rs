@@ -1,5 +1,6 @@
 //! The commands that wait until this node, as the leader, commits them.
 
+use super::hand_over_claims::Claim;
 use coreline_cluster::controller::commands::{Command, CommandError, Outcome};
 use coreline_cluster::controller::node_messages::Ticket;
 use coreline_cluster::controller::voters::Voter;
@@ -45,6 +46,8 @@ pub(super) struct Waiting {
     pub(super) ticket: Option<Ticket>,
     /// That node's defaults of topic settings, for policies.
     pub(super) defaults: Settings,
+    /// Present if the command replaces working leaders.
+    pub(super) claim: Option<Claim>,
     pub(super) answer: OneshotSender<Done>,
 }
 
@@ -87,7 +90,7 @@ impl CommandQueue {
             return Err(NotDone::Stopping);
         }
         let (answer, answered) = oneshot();
-        self.waiting.borrow_mut().push(Waiting { work, ticket, defaults, answer });
+        self.waiting.borrow_mut().push(Waiting { work, ticket, defaults, claim: None, answer });
         self.arrived.notify_all();
         // The committer answers whatever it has taken out of the queue.
         answered.await.unwrap_or(Err(NotDone::Stopping))
@@ -127,6 +130,15 @@ impl CommandQueue {
     /// Returns commands to the head of the queue, in their order.
     pub(super) fn put_back(&self, commands: Vec<Waiting>) {
         drop(self.waiting.borrow_mut().splice(..0, commands));
+    }
+
+    /// Queues a command again that was held back.
+    pub(super) fn resume(&self, command: Waiting) {
+        // Otherwise `enqueue` answers it.
+        if !self.ended.get() {
+            self.waiting.borrow_mut().push(command);
+            self.arrived.notify_all();
+        }
     }
 
     /// Ends the queue: the committer has ended.

@@ -7,12 +7,14 @@
 
 mod delegation_token_expiration;
 mod full_disk;
+mod planned_leader_changes;
 mod policy_violations;
 
 use super::brokers::Brokers;
 use super::command_queue::{CommandQueue, Done, NotDone, Waiting, Work};
 use super::data_loss_warnings::LostRecords;
 use super::first_users::FirstUsers;
+use super::hand_over_claims::SharedClaims;
 use super::log_comparison::LogComparison;
 use super::node::Node;
 use super::published_images::Publisher;
@@ -94,6 +96,7 @@ pub(super) struct Committer<R: Runtime> {
     /// How many leaders this node has made, as the active controller, that may lack records.
     unclean_elections: Cell<u64>,
     violations: RefCell<ViolationLog>,
+    claims: Rc<SharedClaims>,
 }
 
 impl<R: Runtime> Committer<R> {
@@ -121,6 +124,7 @@ impl<R: Runtime> Committer<R> {
             first_users,
             unclean_elections: Cell::new(0),
             violations: RefCell::new(ViolationLog::new()),
+            claims: Rc::default(),
         })
     }
 
@@ -175,7 +179,10 @@ impl<R: Runtime> Committer<R> {
             if batch.is_empty() {
                 return;
             }
-            let Evaluated { records, encoded, image, outcomes, lost } = self.evaluate(&base, &batch).await;
+            let Evaluated { records, encoded, image, outcomes, lost } = self.evaluate(&base, &mut batch).await;
+            if batch.is_empty() {
+                return;
+            }
             // Another leader may have changed the metadata during a pause.
             if replica.image().index != base.index {
                 continue;
@@ -209,6 +216,8 @@ impl<R: Runtime> Committer<R> {
             let Ok(fate) = replica.propose(encoded.freeze(), &context, image) else {
                 return refuse(batch, &NotDone::NotLeader);
             };
+            // The old leaders go on handing over until the records are committed.
+            let _claims: Vec<_> = batch.iter_mut().filter_map(|waiting| waiting.claim.take()).collect();
             let answers = batch.into_iter().map(|waiting| waiting.answer).zip(outcomes).collect();
             return self.finish(fate, Proposal { records, answers, lost }).await;
         }
@@ -257,20 +266,24 @@ impl<R: Runtime> Committer<R> {
         answers.into_iter().for_each(|(answer, outcome)| answer.send(result.clone().map(|index| (outcome, index))));
     }
 
-    /// Evaluates commands in order, as many as fit into an entry.
-    async fn evaluate(&self, base: &ClusterImage, batch: &[Waiting]) -> Evaluated {
+    /// Evaluates commands in order, as many as fit into an entry. Takes those out of the batch that must wait for hand-overs.
+    async fn evaluate(&self, base: &ClusterImage, batch: &mut Vec<Waiting>) -> Evaluated {
         let (outcomes, lost) = (Vec::with_capacity(batch.len()), LostRecords::default());
         let mut done = Evaluated { records: Vec::new(), encoded: BytesMut::new(), image: base.clone(), outcomes, lost };
         done.add(self.first_users.missing_in(base), &self.node.runtime).await;
         self.comparison.note_log_reports(base, batch);
         let elections = ElectionSettings::of_node(&self.node.config);
-        for waiting in batch {
+        while let Some(waiting) = batch.get_mut(done.outcomes.len()) {
             self.node.runtime.yield_if_due().await;
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
             let mut defaults = self.node.policy_defaults(&done.image, command);
             defaults.extend(waiting.defaults.clone());
             let policies = PolicyCheck::new(defaults);
             let (mut records, outcome) = self.evaluate_one((base, &done.image), command, (elections, &policies)).await;
+            if let Some(awaited) = self.awaited_hand_over(&done.image, command, &mut waiting.claim, &records) {
+                self.hold_back(batch.remove(done.outcomes.len()), awaited);
+                continue;
+            }
             self.violations.borrow_mut().note(self.node.now(), policies.finish());
             let keys = &self.node.config.credential_keys;
             credential_encryption::convert(&done.image, &mut records, keys, &mut || self.node.runtime.next_u64());

@@ -11,7 +11,7 @@ use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use coreline_shards::{Mesh, ShardId};
 use futures_util::future::{Either, LocalBoxFuture, select};
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,6 +39,8 @@ struct Inner {
     /// One for each service that clients of this node use.
     requesters: RefCell<Vec<FindRequester>>,
     audit: OnceCell<Recorder>,
+    /// How often this node has gone on waiting for the successors of its leaders.
+    late_hand_overs: Cell<u64>,
 }
 
 impl std::fmt::Debug for ControllerHandle {
@@ -57,7 +59,15 @@ impl ControllerHandle {
     ) -> Self {
         let (image, changed, requesters) = (RefCell::new(image), Notify::default(), RefCell::default());
         let (submit, call_quorum) = (Rc::new(submit), Rc::new(call_quorum));
-        Self(Rc::new(Inner { image, changed, submit, call_quorum, requesters, audit: OnceCell::new() }))
+        Self(Rc::new(Inner {
+            image,
+            changed,
+            submit,
+            call_quorum,
+            requesters,
+            audit: OnceCell::new(),
+            late_hand_overs: Cell::new(0),
+        }))
     }
 
     /// Lets the log name the clients that ask for changes. Call this once for each service that handles requests.
@@ -251,6 +261,16 @@ impl ControllerHandle {
             *newest = image;
         }
         self.0.changed.notify_all();
+    }
+
+    /// Notes that this node goes on waiting for the successors of its leaders.
+    pub(crate) fn hand_over_is_late(&self) {
+        self.0.late_hand_overs.update(|count| count + 1);
+    }
+
+    /// Returns how often it has done so.
+    pub(super) fn late_hand_overs(&self) -> u64 {
+        self.0.late_hand_overs.get()
     }
 
     /// Waits for the next image.

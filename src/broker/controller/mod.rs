@@ -15,6 +15,7 @@
 //! | `log`, `log_writer`, `outbox`, `unanswered_commands`, `replica` | `Replica` | this node's copy of the metadata, its files and Raft's messages |
 //! | `meta_properties`, `data_directory` | `DataDirectory` | the ids of the metadata directory |
 //! | `node` | `Node` | what all parts know of this node |
+//! | `hand_over_claims` | `SharedClaims` | the leaders that commands wait for, before they replace them |
 //! | `command_queue` | `CommandQueue` | commands that wait to be committed here |
 //! | `handle`, `published_images` | `Publisher` | brings new images to all shards |
 //! | `node_connections`, `contacts` | `Contacts` | where the other controllers are; sends to them; notices that the leader has ended |
@@ -31,7 +32,7 @@
 //! | `dynamic_stores` | | applies this node's dynamic key stores and trust stores |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
-//! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `status`, `stuck_jobs` | [`Controller`] | startup, requests of other nodes, metrics, the jobs of dedicated controllers |
+//! | `open`, `new_cluster`, `peer_requests`, `image_publishing_task`, `hand_over_lists`, `status`, `stuck_jobs` | [`Controller`] | startup, requests of other nodes, metrics, the jobs of dedicated controllers |
 //!
 //! `apply_image` says what an image means for the logs of a shard.
 
@@ -48,6 +49,8 @@ mod data_loss_warnings;
 mod dynamic_stores;
 mod error;
 mod first_users;
+mod hand_over_claims;
+mod hand_over_lists;
 mod handle;
 mod helper_threads;
 mod image_publishing_task;

@@ -23,6 +23,7 @@ pub(super) struct Lines<R: Runtime> {
     commands: Rc<Peers<R>>,
     heartbeats: Rc<Peers<R>>,
     stalls: Rc<Peers<R>>,
+    hand_overs: Rc<Peers<R>>,
     pub(super) questions: Rc<Peers<R>>,
 }
 
@@ -35,7 +36,7 @@ impl<R: Runtime> Lines<R> {
             Peers::secure(runtime, lookups.clone(), security, name, TaskGroup::Cluster)
         };
         let (raft, slow, fetches, commands, heartbeats, questions) = (line(), line(), line(), line(), line(), line());
-        Self { raft, slow, fetches, commands, heartbeats, stalls: line(), questions }
+        Self { raft, slow, fetches, commands, heartbeats, stalls: line(), hand_overs: line(), questions }
     }
 
     /// Returns the connections for a request with attachments of this size.
@@ -47,6 +48,7 @@ impl<R: Runtime> Lines<R> {
             NodeRequest::Submit { command: Command::Heartbeat { .. }, .. } => &self.heartbeats,
             NodeRequest::Submit { .. } => &self.commands,
             NodeRequest::Stalls { .. } => &self.stalls,
+            NodeRequest::HandOvers { .. } => &self.hand_overs,
             NodeRequest::Find { .. }
             | NodeRequest::Describe { .. }
             | NodeRequest::StuckJobs { .. }

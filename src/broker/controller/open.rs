@@ -226,6 +226,9 @@ impl<R: Runtime> Controller<R> {
             self.spawn(TaskGroup::Cluster, "stall reports", async |c| c.stalls.report_stalls().await);
             self.spawn(TaskGroup::Cluster, "metadata without the disk", async |c| c.stalls.follow_without_disk().await);
             self.spawn(TaskGroup::Cluster, "demotions", async |c| c.brokers.demote_brokers().await);
+            if self.node.config.quorum.is_broker {
+                self.spawn(TaskGroup::Cluster, "hand-overs", async |c| c.follow_hand_overs().await);
+            }
         }
     }
 

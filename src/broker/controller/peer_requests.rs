@@ -94,6 +94,10 @@ impl<R: Runtime> Controller<R> {
                 Some(usual_write) => NodeResponse::Compared { usual_write },
                 None => NodeResponse::Done,
             },
+            NodeRequest::HandOvers { node, ready, .. } => match self.next_hand_overs(node, ready).await {
+                Some(list) => NodeResponse::HandOvers(list),
+                None => NodeResponse::NotLeader(self.node.view()),
+            },
             NodeRequest::StuckJobs { .. } => NodeResponse::Stuck(self.stuck_jobs()),
             NodeRequest::Join { node } => self.answer_join(node).await,
             NodeRequest::Find { .. } => unreachable!("answered above"),

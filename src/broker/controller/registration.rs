@@ -116,7 +116,7 @@ impl<R: Runtime> OwnBroker<R> {
         self.forget_outdated().await;
         let served = self.node.directory.look(|properties| properties.broker_epoch).flatten();
         let incarnation = Uuid::from_u64_pair(self.node.runtime.next_u64(), self.node.runtime.next_u64());
-        let levels = SupportedLevels::default();
+        let levels = SupportedLevels::of_broker();
         let member = Member { directory: self.node.directory.id(), incarnation, listeners, levels };
         let command = Command::RegisterBroker {
             id: self.node.node_id(),

@@ -1,6 +1,7 @@
 //! Partitions that this broker leads: their high watermarks, and the changes of their in-sync replicas.
 
 mod follower_watch;
+mod hand_overs;
 mod lag_report;
 mod proof_of_leadership;
 mod stalled_followers;
@@ -65,6 +66,7 @@ pub(super) struct Leader<R: Runtime> {
     /// For so long, a fetch proves that its follower has not replaced this leader.
     followed_within: Duration,
     follower_watch: FollowerWatch,
+    hand_overs: RefCell<hand_overs::HandOvers>,
 }
 
 impl<R: Runtime> Leader<R> {
@@ -91,6 +93,7 @@ impl<R: Runtime> Leader<R> {
             // right after a request, and the replaced leader must not go on for longer than with a lease.
             followed_within: (fetch_wait + thresholds.silent() + thresholds.slow()).min(session / 2),
             follower_watch: FollowerWatch::new(thresholds),
+            hand_overs: RefCell::default(),
         })
     }
 

@@ -54,10 +54,10 @@ use coreline_cluster::settings::in_sync_settings;
 use coreline_cluster::stalls::missed_checks::MissedChecks;
 use coreline_cluster::stalls::self_check::CoreSample;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_formats::ids::PartitionId;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::{Monotonic, Runtime};
-use coreline_store::{CommitHook, DoubtHook, Offer, OfferHook};
+use coreline_store::{CommitHook, DoubtHook, HandOverHook, Offer, OfferHook};
 use corrupt_replica_repair::Repairs;
 use epoch_renewals::EpochRenewals;
 use first_copies::FirstCopies;
@@ -140,6 +140,9 @@ impl<R: Runtime> Replication<R> {
                 leader.offsets_moved(id);
             }
         }));
+        let asked = Rc::downgrade(&leader);
+        let hook: HandOverHook = Rc::new(move |id| asked.upgrade().is_some_and(|leader| leader.is_handing_over(id)));
+        shard.store.set_up(move |store| store.replicate_during_hand_overs(Rc::clone(&hook)));
         let consulted = Rc::downgrade(&leader);
         shard
             .lease
@@ -207,6 +210,11 @@ impl<R: Runtime> Replication<R> {
             self.shard.lease.renew(Monotonic::default());
         }
         has_stopped
+    }
+
+    /// Prepares the planned changes of leaders. Returns true if the successors have all that this shard has acknowledged.
+    pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> bool {
+        self.leader.hand_over(partitions).await
     }
 
     /// Resumes the replication of a partition whose move to another core has failed.

@@ -182,6 +182,15 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 handlers.shard().symptom.set(symptom);
                 reply.send(Reply::Checked(handlers.replication().check(lease, usual_write), Activity::own()));
             }
+            (Request::HandOver { partitions, is_late }, Some(handlers)) => {
+                if is_late {
+                    handlers.shard().controller.hand_over_is_late();
+                }
+                let handlers = handlers.clone();
+                self.runtime.spawn(TaskGroup::Replication, "hand-over", async move {
+                    reply.send(Reply::HandOver { is_ready: handlers.replication().hand_over(&partitions).await });
+                });
+            }
             (Request::Report, Some(handlers)) => {
                 let handlers = handlers.clone();
                 self.runtime.spawn(TaskGroup::Background, "metrics", async move {

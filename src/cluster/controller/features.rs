@@ -50,6 +50,9 @@ pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 /// [formats of 0.5.0](FeatureLevels::has_formats_of_0_5).
 pub const FORMAT_VERSION: &str = "coreline.format.version";
 
+/// Not a feature of the cluster: a broker that registers with level 1 takes part in [hand-overs](super::hand_overs).
+pub(super) const HAND_OVERS: &str = "coreline.hand.overs";
+
 /// A feature, and the levels of it that this version supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
@@ -122,6 +125,13 @@ impl FromIterator<(String, (i16, i16))> for SupportedLevels {
 }
 
 impl SupportedLevels {
+    /// Returns the levels with which a broker of this version registers.
+    pub fn of_broker() -> Self {
+        let mut levels = Self::default();
+        levels.0.insert(HAND_OVERS.to_owned(), (0, 1));
+        levels
+    }
+
     /// Returns the features by name, each with its lowest and its highest supported level.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (&str, (i16, i16))> {
         self.0.iter().map(|(name, levels)| (name.as_str(), *levels))

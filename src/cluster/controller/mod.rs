@@ -10,6 +10,7 @@
 //! | `features`, `feature_updates` | feature levels, and their changes |
 //! | `replica_placement`, `core_placement` | decide which brokers get a new partition, and which of their cores |
 //! | `elections` | the rules by which partitions get leaders |
+//! | `hand_overs` | when a planned change of leaders loses no record |
 //! | `leader_racks` | the order in which replicas lead |
 //! | `leaders_to_replace` | working leaders that should hand over |
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
@@ -60,6 +61,7 @@ mod encoding;
 pub mod feature_updates;
 pub mod features;
 pub mod format;
+pub mod hand_overs;
 pub mod image;
 pub mod image_queue;
 pub mod leader_racks;

@@ -14,6 +14,7 @@ use super::commands::{Command, CommandError, Outcome};
 use super::encoding::{DecodeError, Decoder, put_bytes};
 use super::features::SupportedLevels;
 use super::format::FIRST_INDEX;
+use super::hand_overs::{List, Version};
 use super::image::NamedAddress;
 use super::raft_wire::encode_without_snapshot;
 use super::voters::Voter;
@@ -91,6 +92,15 @@ pub enum NodeRequest {
         node: BrokerId,
         /// Its findings.
         report: Report,
+    },
+    /// The partitions that a broker is to hand over. Answered as soon as their list is another than `ready`.
+    HandOvers {
+        /// The sender's cluster.
+        cluster_id: String,
+        /// The sender's node id.
+        node: BrokerId,
+        /// The newest list for which the sender was ready.
+        ready: Version,
     },
     /// The stuck jobs of a controller that is no broker.
     StuckJobs {
@@ -184,6 +194,8 @@ pub enum NodeResponse {
     },
     /// To `Describe`, and to `ChangeVoters` once that is complete.
     Described(QuorumState),
+    /// To `HandOvers`.
+    HandOvers(List),
     /// To `StuckJobs`.
     Stuck(Vec<StuckJob>),
     /// To `Join`.
@@ -300,6 +312,7 @@ impl NodeRequest {
             | Self::Submit { cluster_id, .. }
             | Self::ChangeVoters { cluster_id, .. }
             | Self::Stalls { cluster_id, .. }
+            | Self::HandOvers { cluster_id, .. }
             | Self::StuckJobs { cluster_id }
             | Self::Describe { cluster_id } => cluster_id,
             Self::Join { .. } => "",

@@ -200,6 +200,11 @@ impl Leading {
         self.in_sync().chain(eligible)
     }
 
+    /// Returns true if a follower has committed all records below `end`.
+    pub fn has_reached(&self, id: BrokerId, end: i64) -> bool {
+        self.followers.iter().any(|follower| follower.id == id && follower.end >= end)
+    }
+
     /// Returns true if a follower may lead next.
     pub fn may_lead(&self, id: BrokerId) -> bool {
         self.next_leaders().any(|follower| follower.id == id)

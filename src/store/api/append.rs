@@ -6,8 +6,8 @@ use crate::LogStore;
 use crate::partition::pending_appends::{AnswerSender, Payload};
 use crate::partition::prefetch;
 use crate::types::{
-    AppendError, AppendOrigin, Appended, CommitHook, CommitTimes, HighWatermarkHook, MarkerHook, MirroredBatches,
-    OfferHook, ReadError, TxnAppend, TxnMarker, TxnState, UntilCommitted,
+    AppendError, AppendOrigin, Appended, CommitHook, CommitTimes, HandOverHook, HighWatermarkHook, MarkerHook,
+    MirroredBatches, OfferHook, ReadError, TxnAppend, TxnMarker, TxnState, UntilCommitted,
 };
 use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
@@ -207,6 +207,12 @@ impl<R: Runtime> LogStore<R> {
     /// loaded that leads or begins to lead. The hook must not call the store's `append`.
     pub fn on_commit(&self, hook: CommitHook) {
         self.commits.hooks().add_for_commits(hook);
+    }
+
+    /// Has every append to a leader's log wait for the in-sync replicas while the hook returns true. Only the first call has an
+    /// effect.
+    pub fn replicate_during_hand_overs(&self, hook: HandOverHook) {
+        self.commits.hooks().set_for_hand_overs(hook);
     }
 
     /// Lets followers fetch a leader's batches while it is still committing them. The hook must wake the followers, and get

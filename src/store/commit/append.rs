@@ -53,7 +53,9 @@ impl<R: Runtime> Committer<R> {
                 };
                 self.counters.add_producers(log.producers.states().len().saturating_sub(producers));
                 let sender = sender.take().expect("not answered yet");
-                log.wait_for(done.end, done.appended, entered, origin.acks == Acks::All, sender);
+                let for_all =
+                    origin.acks == Acks::All || spec.role == Role::Leader && self.hooks().is_handed_over(partition.id);
+                log.wait_for(done.end, done.appended, entered, for_all, sender);
                 offer = done.added.and_then(|_| self.offer(log, partition.has_light_batches.get()));
                 Ok(done)
             })

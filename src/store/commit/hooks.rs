@@ -1,20 +1,21 @@
 //! Hooks that are called when records are committed or become readable, and when transaction markers are committed.
 
-use crate::types::{CommitHook, EndOffsets, HighWatermarkHook, MarkerHook, TxnMarker};
+use crate::types::{CommitHook, EndOffsets, HandOverHook, HighWatermarkHook, MarkerHook, TxnMarker};
 use coreline_formats::ids::{Offset, PartitionId};
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
 pub(crate) struct CommitHooks {
     high_watermark: RefCell<Rc<[HighWatermarkHook]>>,
     commit: RefCell<Rc<[CommitHook]>>,
     marker: RefCell<Vec<MarkerHook>>,
+    hand_over: OnceCell<HandOverHook>,
 }
 
 impl Default for CommitHooks {
     fn default() -> Self {
         let (high_watermark, commit) = (RefCell::new(Rc::from([])), RefCell::new(Rc::from([])));
-        Self { high_watermark, commit, marker: RefCell::default() }
+        Self { high_watermark, commit, marker: RefCell::default(), hand_over: OnceCell::new() }
     }
 }
 
@@ -31,6 +32,14 @@ impl CommitHooks {
 
     pub(crate) fn add_for_markers(&self, hook: MarkerHook) {
         self.marker.borrow_mut().push(hook);
+    }
+
+    pub(crate) fn set_for_hand_overs(&self, hook: HandOverHook) {
+        self.hand_over.get_or_init(|| hook);
+    }
+
+    pub(super) fn is_handed_over(&self, id: PartitionId) -> bool {
+        self.hand_over.get().is_some_and(|hook| hook(id))
     }
 
     pub(super) fn high_watermark_moved(&self, id: PartitionId, ends: EndOffsets) {

@@ -15,18 +15,20 @@ use std::time::Duration;
 /// How long a broker that stops serves clients until its partitions have other leaders. Without an active controller they
 /// get none, and its logs are closed then.
 const LEAVES_WITHIN: Duration = Duration::from_millis(1500);
+/// How often that time begins while the new leaders are still catching up. The controller stops waiting for them a little earlier.
+const ROUNDS_MAX: usize = 5;
 
 impl<R: Runtime> OwnBroker<R> {
     /// Has clients sent elsewhere, before this broker stops: its partitions get other leaders. Returns once all shards
-    /// know them, or after `LEAVES_WITHIN`; they get no metadata after that. Another call does nothing.
+    /// know them, or when the time is over; they get no metadata after that. Another call does nothing.
     pub(crate) async fn stop_serving(&self) {
         if self.node.config.quorum.is_alone() || self.leaves.replace(true) {
             return;
         }
         self.leaving.notify_all();
-        if let Some(epoch) = self.node.epoch() {
+        if let Some((epoch, handle)) = self.node.epoch().zip(self.publisher.handle()) {
             let command = Command::Heartbeat { id: self.node.node_id(), epoch, serves: false, disk: self.disk.get() };
-            let _ = self.node.within(LEAVES_WITHIN, self.submitter.submit(command)).await;
+            select(pin!(self.submitter.submit(command)), pin!(handle.time_to_leave(&self.node.runtime))).await;
         }
         self.publisher.end();
     }
@@ -46,6 +48,17 @@ impl ControllerHandle {
                 self.changed().await;
             }
         };
-        select(pin!(is_fenced), pin!(runtime.sleep(LEAVES_WITHIN))).await;
+        select(pin!(is_fenced), pin!(self.time_to_leave(runtime))).await;
+    }
+
+    /// Waits as long as a broker that stops may take to leave.
+    async fn time_to_leave<R: Runtime>(&self, runtime: &R) {
+        for _ in 0..ROUNDS_MAX {
+            let before = self.late_hand_overs();
+            runtime.sleep(LEAVES_WITHIN).await;
+            if self.late_hand_overs() == before {
+                return;
+            }
+        }
     }
 }

@@ -21,7 +21,7 @@ use coreline_cluster::controller::core_balancing::LoadSummary;
 use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_cluster::stalls::self_check::{CoreSample, Symptom};
-use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::ids::{BrokerId, Offset, PartitionId};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsResponse;
 use coreline_formats::protocol::self_test::{Measurement, Step};
 use coreline_io::Monotonic;
@@ -73,6 +73,13 @@ pub enum Request {
     },
     /// From shard 0: one step of the move of a partition.
     MoveStep(MoveStep),
+    /// From shard 0: prepare the planned changes of leaders.
+    HandOver {
+        /// All partitions that this node is to hand over, each with its successor.
+        partitions: Arc<Vec<(PartitionId, BrokerId)>>,
+        /// Some shard was not ready after the last request for them.
+        is_late: bool,
+    },
     /// The log sizes of partitions of the receiver.
     LogSizes(Vec<PartitionId>),
     /// How long requests took on the receiver's connections.
@@ -160,6 +167,11 @@ pub enum Reply {
     },
     /// To `MoveStep`.
     MoveStep(MoveStepResult),
+    /// To `HandOver`.
+    HandOver {
+        /// True if the successors have all that the sender has acknowledged.
+        is_ready: bool,
+    },
     /// To `LogSizes`: bytes on the disk and, if known, in the object store. Partitions that cannot be read are left out.
     LogSizes(Vec<(PartitionId, u64, Option<u64>)>),
     /// To `Latencies`.

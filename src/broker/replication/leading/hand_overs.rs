@@ -1,0 +1,69 @@
+//! Prepares the planned [hand-overs](coreline_cluster::controller::hand_overs) of the partitions that this shard leads.
+
+use super::Leader;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
+use coreline_io::Runtime;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long one call waits for successors. The list may have changed by then.
+const WAIT: Duration = Duration::from_millis(100);
+const LOOK_AGAIN: Duration = Duration::from_millis(1);
+
+/// The partitions that are being handed over, each with the leader epoch and the log end at which that began. No later record
+/// is acknowledged before all in-sync replicas have it.
+pub(super) type HandOvers = BTreeMap<PartitionId, (LeaderEpoch, i64)>;
+
+impl<R: Runtime> Leader<R> {
+    /// Returns true if `acks=1` counts as `acks=all` in a partition.
+    pub(crate) fn is_handing_over(&self, id: PartitionId) -> bool {
+        self.hand_overs.borrow().contains_key(&id)
+    }
+
+    /// Begins the hand-overs of these partitions to their successors, and ends all others. Returns true once the successors
+    /// have all that was acknowledged, or false after a short time.
+    pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> bool {
+        let (shard, image) = (&self.shard, self.shard.image());
+        let (mut listed, mut awaited) = (HandOvers::new(), Vec::new());
+        for &(id, successor) in partitions {
+            let led =
+                image.partition(id).filter(|partition| partition.leader == shard.node_id() && shard.owns(partition));
+            if let Some(epoch) = led.map(|partition| partition.leader_epoch) {
+                let known = self.hand_overs.borrow().get(&id).copied().filter(|(known, _)| *known == epoch);
+                let begun = known.unwrap_or_else(|| (epoch, self.log_end(id)));
+                // Without a pause after the look at the log.
+                self.hand_overs.borrow_mut().insert(id, begun);
+                listed.insert(id, begun);
+                awaited.push((id, successor, begun.1));
+            }
+            shard.runtime.yield_if_due().await;
+        }
+        self.hand_overs.replace(listed);
+        let until = self.now() + WAIT;
+        while let Some(&(id, successor, end)) = awaited.last() {
+            if self.has_reached(id, successor, end) {
+                awaited.pop();
+                shard.runtime.yield_if_due().await;
+            } else if self.now() < until {
+                shard.runtime.sleep(LOOK_AGAIN).await;
+            } else {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns an offset above all records that this process has acknowledged, or is about to.
+    fn log_end(&self, id: PartitionId) -> i64 {
+        // A log is hidden while it moves.
+        let committed = || self.led.borrow().get(&id).map_or(0, |led| led.end);
+        self.shard.store.log(id).local_end_offsets().map_or_else(committed, |ends| ends.log_end.0)
+    }
+
+    fn has_reached(&self, id: PartitionId, successor: BrokerId, end: i64) -> bool {
+        // A full disk may have taken back records, which were not acknowledged then.
+        let end = end.min(self.log_end(id));
+        let high_watermark = self.shard.store.log(id).local_end_offsets().map_or(0, |ends| ends.high_watermark.0);
+        end <= high_watermark || self.look_at(id, |leading| leading.has_reached(successor, end)) == Some(true)
+    }
+}
