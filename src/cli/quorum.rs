@@ -13,7 +13,9 @@ use super::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::table::joined;
 use coreline_client::in_words::not_found;
-use coreline_client::quorum::{NewVoter, Quorum, Replica, add_voter, progress_in_words, remove_voter};
+use coreline_client::quorum::{
+    NewVoter, Quorum, Replica, add_voter, progress_in_words, refuse_two_voters, remove_voter,
+};
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use serde_json::{Value, json};
@@ -40,6 +42,9 @@ enum Action {
         /// The configuration file of the node, in the format of Kafka's server.properties.
         #[arg(long, value_name = "FILE")]
         config: std::path::PathBuf,
+        /// Proceed although the quorum will have 2 voters, which tolerate no failure.
+        #[arg(long)]
+        allow_two_voters: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -48,6 +53,9 @@ enum Action {
     Remove {
         /// The node id of the controller.
         node: i32,
+        /// Proceed although the quorum will have 2 voters, which tolerate no failure.
+        #[arg(long)]
+        allow_two_voters: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -69,16 +77,22 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             let quorum = Quorum::describe_patiently(&mut connect()?)?;
             Ok(if as_json { format!("{}\n", to_json(&quorum)) } else { to_text(&quorum) })
         }
-        Action::Add { config, dry_run } => {
+        Action::Add { config, allow_two_voters, dry_run } => {
             let voter = new_controller::read(config)?;
+            let mut client = connect()?;
+            let quorum = Quorum::describe(&mut client)?;
+            if !allow_two_voters && quorum.voters.iter().all(|known| known.id != voter.id) {
+                let command = format!("coreline quorum add --config {}", config.display());
+                refuse_two_voters(quorum.voters.len() + 1, &command)?;
+            }
             let note = if dry_run.is_on {
-                check_new_voter(&Quorum::describe(&mut connect()?)?, &voter).map(|()| None)?
+                check_new_voter(&quorum, &voter).map(|()| None)?
             } else {
-                add_voter(&mut connect()?, &voter)?
+                add_voter(&mut client, &voter)?
             };
             Ok(changed(voter.id, true, note.as_deref(), *dry_run, as_json))
         }
-        Action::Remove { node, dry_run } => {
+        Action::Remove { node, allow_two_voters, dry_run } => {
             let mut client = connect()?;
             let quorum = Quorum::describe(&mut client)?;
             let voter = quorum.voters.iter().find(|voter| voter.id == *node);
@@ -86,6 +100,9 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             let voter = voter.ok_or_else(|| format!("{}: the voters are {voters}", not_found("voter", node)))?;
             if quorum.voters.len() == 1 {
                 return Err(format!("node {node} is the only voter: add another voter first"));
+            }
+            if !allow_two_voters {
+                refuse_two_voters(quorum.voters.len() - 1, &format!("coreline quorum remove {node}"))?;
             }
             dry_run.or_else(|| remove_voter(&mut client, *node, voter.directory))?;
             Ok(changed(*node, false, None, *dry_run, as_json))

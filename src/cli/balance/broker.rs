@@ -2,13 +2,14 @@
 
 use super::follow::{follow, follow_leaders};
 use super::output::{Report, Status};
-use super::{TaskArgs, WINDOW, connect};
+use super::{TIMEOUT, TaskArgs, WINDOW, connect};
 use crate::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::table::joined;
 use coreline_client::Trouble;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::{counted, not_found};
+use coreline_client::quorum::{Quorum, refuse_two_voters};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
 use std::time::Duration;
@@ -30,8 +31,8 @@ enum Command {
     List,
     /// Move all replicas off a broker, remove it from the controller quorum, and unregister it.
     ///
-    /// The command is refused if a partition could not keep its replication factor or its number of racks. It also works
-    /// for a broker that is permanently lost.
+    /// The command is refused if a partition could not keep its replication factor or its number of racks, or if 2
+    /// voters would remain. It also works for a broker that is permanently lost.
     Decommission {
         /// The node id of the broker.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
@@ -45,6 +46,9 @@ enum Command {
         /// joining.
         #[arg(long, conflicts_with = "cancel")]
         allow_unknown: bool,
+        /// Proceed although the quorum will have 2 voters, which tolerate no failure.
+        #[arg(long, conflicts_with = "cancel")]
+        allow_two_voters: bool,
     },
     /// Let a decommissioned broker join the cluster again, or cancel a decommissioning in progress.
     ///
@@ -110,7 +114,13 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<String, String> {
             };
             Report { status: Status::Cancelled, summary, state }
         }
-        Command::Decommission { node, task, allow_unknown, .. } => decommission(balancer, *node, task, *allow_unknown)?,
+        Command::Decommission { node, task, allow_unknown, allow_two_voters, .. } => {
+            let action = decommission_action(balancer, *node, *allow_unknown);
+            if !allow_two_voters {
+                check_remaining_voters(balancer, &args.common, action, *node)?;
+            }
+            decommission(balancer, action, *node, task)?
+        }
         Command::Recommission { node, dry_run } => recommission(balancer, *node, dry_run.is_on)?,
         Command::Maintenance { node, switch: Switch::On, task } => begin_maintenance(balancer, *node, task)?,
         Command::Maintenance { node, switch: Switch::Off, task } => end_maintenance(balancer, *node, task)?,
@@ -171,18 +181,37 @@ fn leaders(state: &DescribeBalanceResponse, node: i32) -> i64 {
     find(state, node).map_or(0, |broker| broker.leaders)
 }
 
-fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs, allow_unknown: bool) -> Result<Report, String> {
+fn decommission_action(balancer: &mut Balancer, node: i32, allow_unknown: bool) -> Action {
     // Only then the newer action, which older brokers refuse.
     let is_unknown = allow_unknown
         && balancer
             .alter(Action::Decommission, node, true)
             .is_err_and(|why| is_refusal(&why, ErrorCode::BrokerIdNotRegistered));
-    alter(
-        balancer,
-        if is_unknown { Action::DecommissionUnknown } else { Action::Decommission },
-        node,
-        task.dry_run.is_on,
-    )?;
+    if is_unknown { Action::DecommissionUnknown } else { Action::Decommission }
+}
+
+/// Refuses to begin a decommissioning that leaves 2 voters, once those in progress are complete, too.
+fn check_remaining_voters(
+    balancer: &mut Balancer,
+    common: &CommonArgs,
+    action: Action,
+    node: i32,
+) -> Result<(), String> {
+    // The refusals of the controller come first, because no flag overrides them.
+    alter(balancer, action, node, true)?;
+    let (state, quorum) = (current(balancer)?, Quorum::describe(&mut common.connect(TIMEOUT)?)?);
+    let is_leaving = |id: &i32| find(&state, *id).is_some_and(|row| row.mode.as_deref() == Some("decommissioning"));
+    let staying: Vec<i32> = quorum.voters.iter().map(|voter| voter.id).filter(|id| !is_leaving(id)).collect();
+    if !staying.contains(&node) {
+        return Ok(());
+    }
+    let flag = if action == Action::DecommissionUnknown { " --allow-unknown" } else { "" };
+    refuse_two_voters(staying.len() - 1, &format!("coreline broker decommission {node}{flag}"))
+}
+
+fn decommission(balancer: &mut Balancer, action: Action, node: i32, task: &TaskArgs) -> Result<Report, String> {
+    let is_unknown = action == Action::DecommissionUnknown;
+    alter(balancer, action, node, task.dry_run.is_on)?;
     let before = balancer.describe(Scope::Decommission, node, Duration::ZERO)?;
     if is_unknown && task.dry_run.is_on {
         let summary = format!("broker {node} has never registered, so decommissioning it would move nothing");

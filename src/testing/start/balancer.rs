@@ -57,7 +57,11 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
     assert!(said.contains("WARNING: broker 3 was unregistered, but is still assigned 4 replicas"), "{said}");
     // A topic in the trash is moved like any other.
     first.ok(&["topic", "delete", "t"], "");
-    let left = first.json(&["broker", "decommission", "3", "--json"]);
+    for more in ["--dry-run", "--no-wait"] {
+        let refused = first.fails(&["broker", "decommission", "3", more], "");
+        assert!(refused.contains("run: coreline broker decommission 3 --allow-two-voters"), "{refused}");
+    }
+    let left = first.json(&["broker", "decommission", "3", "--allow-two-voters", "--json"]);
     assert_eq!((column(&left, "id"), column(&left, "replicas")), (json!([1, 2]), json!([6, 6])));
     assert_eq!(first.json(&["quorum", "describe", "--json"])["voters"].as_array().map(Vec::len), Some(2));
     assert!(

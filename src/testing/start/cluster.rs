@@ -210,7 +210,9 @@ fn a_single_node_with_records_becomes_the_first_of_three() {
     leader_of_three(&third);
     assert_eq!(third.values("t"), expected(0..20), "{}", first.log());
     third.stop();
-    first.ok(&["quorum", "remove", "3"], "");
+    let refused = first.fails(&["quorum", "remove", "3"], "");
+    assert!(refused.contains("run: coreline quorum remove 3 --allow-two-voters"), "{refused}");
+    first.ok(&["quorum", "remove", "3", "--allow-two-voters"], "");
     let said = first.ok(&["quorum", "describe"], "");
     assert!(!said.contains("\nvoter 3 "), "{said}");
     let third = cluster.start(3);
@@ -243,7 +245,8 @@ fn controllers_get_votes_by_command() {
         cluster.storage(&["format", "-t", id.trim(), "-c", &file(node), flag]);
     }
     let [first, second, third] = cluster.start_all();
-    let said = first.ok(&["quorum", "add", "--config", &file(2)], "");
+    assert!(first.fails(&["quorum", "add", "--config", &file(2)], "").contains("would have 2 voters"));
+    let said = first.ok(&["quorum", "add", "--config", &file(2), "--allow-two-voters"], "");
     assert!(said.starts_with("node 2 is now a voter\n") && said.contains("has two voters"), "{said}");
     let (server, third_file) = (second.address.as_str(), file(3));
     let add = ["--bootstrap-server", server, "--command-config", third_file.as_str(), "add-controller"];

@@ -35,7 +35,7 @@ with Cluster("log.retention.hours=-1", *COMMON) as cluster:
     assert status().returncode == 0, "a rolling change waits for a healthy cluster"
     if not CONTROL:
         set_on_4("cordoned.log.dirs", "*")
-    cluster.command(1, "broker", "decommission", 3, "--no-wait")
+    cluster.command(1, "broker", "decommission", 3, "--allow-two-voters", "--no-wait")
     time.sleep(66)
     hung = status()
     set_on_4("cordoned.log.dirs", None)

@@ -113,7 +113,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("CreatePartitions", "partitions added", "orders", "topic alter orders --partitions 2")
     step("AlterBalance", "balancer", None, "broker maintenance 3 on", count=None)
     command("broker maintenance 3 off")
-    step("RemoveRaftVoter", "voter removed", "3", "quorum remove 3")
+    step("RemoveRaftVoter", "voter removed", "3", "quorum remove 3 --allow-two-voters")
     add = [BINARY, "quorum", "add", "--config", cluster[3].config, "--bootstrap-server", server]
     step("AddRaftVoter", "voter added", "3", lambda: until("node 3 has caught up", lambda: attempt(*add).returncode == 0), count=None)
     source = Node(cluster.home, "source", *ONE).start()
