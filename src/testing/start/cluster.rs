@@ -58,7 +58,7 @@ fn knows(node: &Node, topic: &str) {
 /// Does through the first node what only the others can: change their settings, and delete records of their partitions.
 fn administer_others(cluster: &Cluster, nodes: &[Node]) {
     let first = &nodes[0];
-    first.ok(&["topic", "create", "old", "--partitions", "3"], "");
+    first.ok(&["topic", "create", "old", "--partitions", "3", "--replication-factor", "1"], "");
     nodes.iter().for_each(|node| knows(node, "old"));
     first.ok(&["produce", "old"], &lines(0..30));
     let deleted = first.ok(&["topic", "delete-records", "old", "--before", "end"], "");
@@ -146,7 +146,7 @@ fn three_nodes_are_one_cluster_that_survives_the_loss_of_its_leader() {
     let cluster = Cluster::configure();
     cluster.format_new(&NODES);
     let mut nodes = Vec::from(cluster.start_all());
-    nodes[0].ok(&["topic", "create", "t", "--partitions", "3"], "");
+    nodes[0].ok(&["topic", "create", "t", "--partitions", "3", "--replication-factor", "1"], "");
     let placed = leaders(&nodes[0], "t");
     assert_eq!(BTreeSet::from_iter(placed.clone()), BTreeSet::from(NODES), "each node leads a partition");
     assert!(nodes.iter().all(|node| leaders(node, "t") == placed), "all nodes tell the same leaders");

@@ -62,6 +62,9 @@ class Brokers:
         }
         programs.run(TOP / "scripts/install-links", self.links)
         self._settings = SETTINGS + (self._secure() if is_secure else [])
+        if count > 1:
+            # Only Coreline would give topics more replicas by default.
+            self._settings.append("default.replication.factor=1")
 
     def _secure(self) -> list[str]:
         """Gives clients the settings for TLS and SCRAM, and returns those of the brokers."""

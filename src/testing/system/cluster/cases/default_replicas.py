@@ -3,6 +3,8 @@
 No file names a replication factor or min.insync.replicas. The minimum of 2 is a default, over which a setting of the cluster wins.
 """
 
+# tests: quick
+
 from confluent_kafka.admin import AdminClient, ConfigResource, ConfigSource
 
 from harness.cases.three_nodes import Cluster, finish

@@ -4,6 +4,8 @@ Leadership moves by preferred elections, reassignments, maintenance mode and con
 With --control, the producer has acks=all.
 """
 
+# tests: rotating
+
 import itertools
 import threading
 import time
