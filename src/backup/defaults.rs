@@ -130,15 +130,15 @@ mod tests {
             ("coreline.backup.interval.ms", "5"),
             ("auto.create.topics.enable", "false"),
             ("coreline.topic.trash.ms", "7"),
-            ("default.replication.factor", "3"),
+            ("default.replication.factor", "4"),
             ("log.retention.hours", "1"),
             ("super.users", "User:a"),
         ]);
         let (before, new) = (recorded(&old, &image), config(&[("coreline.topic.trash.ms", "0")]));
         assert!(!before.contains_key("coreline.remote.storage.url"));
         let stored = |brokers| Vec::from_iter(to_store(&before, &new, &image, brokers).into_keys());
-        assert_eq!(stored(2), ["auto.create.topics.enable", "coreline.backup.interval.ms"]);
-        assert_eq!(stored(3)[2..], ["default.replication.factor"]);
+        assert_eq!(stored(3), ["auto.create.topics.enable", "coreline.backup.interval.ms"]);
+        assert_eq!(stored(4)[2..], ["default.replication.factor"]);
         assert_eq!(lacking(&before, &new, &image)["super.users"], "User:a");
     }
 
