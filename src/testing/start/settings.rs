@@ -177,7 +177,8 @@ fn sighup_applies_a_changed_file() {
 #[test]
 fn settings_are_checked_and_shown_without_a_start() {
     let run = |arguments: &[&str], file: &Path| {
-        let output = coreline().arg("config").args(arguments).arg(file).output().expect("the binary runs");
+        let output =
+            coreline().arg("config").args(arguments).arg("--config").arg(file).output().expect("the binary runs");
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     };
     let kafkas = file_of_kafka("kafka-server");

@@ -59,4 +59,7 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off") as cluster:
     thread.join()
     assert producer.flush(60) == 0
     stored = cluster.run("consume", "orders", "--exit").split()
-finish(sorted(stored) == sorted(acknowledged) and not epochs.count, f"{len(acknowledged)} records are acknowledged, {len(stored)} stored; {epochs.count} new epochs")
+finish(
+    sorted(stored) == sorted(acknowledged) and not epochs.count,
+    f"{len(acknowledged)} records are acknowledged, {len(stored)} stored; {epochs.count} new epochs",
+)

@@ -39,7 +39,9 @@ def measure(partitions, backups):
         cluster.kill(*cluster.ids)
         for node in cluster.nodes.values():
             shutil.rmtree(node.data)
-        read, seconds = store.during(lambda: [run(BINARY, "restore", "--config", node.config, "--execute", "--force", seconds=600) for node in cluster.nodes.values()])
+        read, seconds = store.during(
+            lambda: [run(BINARY, "restore", "--config", node.config, "--execute", "--force", seconds=600) for node in cluster.nodes.values()]
+        )
         objects = len(store.objects)
         cluster.start(*cluster.ids)
         until("the restored cluster is healthy", cluster.is_healthy)

@@ -32,7 +32,9 @@ with Cluster(*ONE, "coreline.backup.interval.ms=100", "coreline.backup.delete.de
         return cli("restore", "--config", own, "--rehearse", "--backup", name, "--force", "--execute")
 
     def kept():
-        return {each["name"] for each in json.loads(run(BINARY, "backup", "list", "--config", config, "--json"))["backups"] if each["state"] in ("kept", "complete")}
+        return {
+            each["name"] for each in json.loads(run(BINARY, "backup", "list", "--config", config, "--json"))["backups"] if each["state"] in ("kept", "complete")
+        }
 
     names, held = [back_up() for _ in range(4)][2:], threading.Semaphore(0)
     store.before_read = lambda: (held.release(), CONTROL or resume.wait(90))

@@ -25,7 +25,12 @@ with single("coreline.backup.interval.ms=700") as c:
     n = len(data(c))
     m.unlink() if CONTROL else m.write_bytes(old)
     print(
-        *[line for line in cli("restore", "--config", c[1].config, "--execute", "--force", "--accept-loss")[1].splitlines() if re.match("LOST|Warn|error", line)], sep="\n"
+        *[
+            line
+            for line in cli("restore", "--config", c[1].config, "--execute", "--force", "--accept-loss")[1].splitlines()
+            if re.match("LOST|Warn|error", line)
+        ],
+        sep="\n",
     )
     up(c)
     time.sleep(4)
