@@ -253,6 +253,7 @@ fn run(command: Command) -> ExitCode {
     if matches!(
         command,
         Command::Import(_)
+            | Command::Storage(_)
             | Command::Restore(_)
             | Command::Log(_)
             | Command::Quorum(_)

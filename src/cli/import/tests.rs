@@ -11,8 +11,8 @@ use coreline_config::shared_defaults;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::log::index::TimeEntry;
-use coreline_formats::log::partition_metadata;
 use coreline_formats::log::txn_index::{self, AbortedTxn};
+use coreline_formats::log::{log_start, partition_metadata};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -192,7 +192,7 @@ fn topics_are_taken_over_with_offsets_ids_and_settings() {
         assert!(old == copy, "{name}");
     }
     let start = fs::read_to_string(new.join("orders-0/log-start-offset-checkpoint")).expect("a file");
-    assert_eq!(start, "0\n1\norders 0 5\n");
+    assert_eq!(start, log_start::encode("orders", 0, 5));
     assert_eq!(sorted(&new.join("orders-0")).len(), files.len() + 2, "and the topic's id");
     let id = fs::read_to_string(new.join("payments-0/partition.metadata")).expect("a file");
     assert_eq!(partition_metadata::decode(&id), Some(PAYMENTS));
@@ -263,7 +263,7 @@ fn records_that_are_deleted_between_two_imports_stay_deleted() {
     kafka.write("log-start-offset-checkpoint", b"0\n2\norders 0 5\npayments 0 4\n");
     kafka.import(&[]).expect("nothing is damaged any more");
     let start = fs::read_to_string(kafka.new_path().join("payments-0/log-start-offset-checkpoint")).expect("a file");
-    assert_eq!(start, "0\n1\npayments 0 4\n");
+    assert_eq!(start, log_start::encode("payments", 0, 4));
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn a_damaged_partition_ends_before_the_damage_if_the_user_accepts_it() {
     assert_eq!(fs::metadata(orders.join(LOG)).expect("a file").len(), 387);
     // The log ends at offset 3: neither its start nor a snapshot may be behind that.
     let start = fs::read_to_string(orders.join("log-start-offset-checkpoint")).expect("a file");
-    assert_eq!(start, "0\n1\norders 0 3\n");
+    assert_eq!(start, log_start::encode("orders", 0, 3));
     assert_eq!(sorted(&orders), [LOG, "leader-epoch-checkpoint", "log-start-offset-checkpoint", "partition.metadata"]);
 }
 

@@ -69,6 +69,7 @@ enum Command {
 
 /// Runs the tool.
 pub(super) fn run(args: &Args) -> ToolResult {
+    crate::file_modes::close_new_files();
     let (out, is_good) = output(args)?;
     print(&out);
     if is_good { Ok(()) } else { Err(String::new()) }
@@ -76,7 +77,6 @@ pub(super) fn run(args: &Args) -> ToolResult {
 
 /// Returns what to print, and false if that tells of a problem.
 pub(crate) fn output(args: &Args) -> Result<(String, bool), String> {
-    crate::file_modes::close_new_files();
     let out = match (&args.command, args.json) {
         (Command::Info { config }, false) => return Ok(info(&directories(&read(config)?))),
         (Command::Info { config }, true) => return Ok(info_json(&directories(&read(config)?))),
