@@ -209,7 +209,7 @@ impl<R: Runtime> ProduceHandler<R> {
         for (target, batches) in routed.by_target.iter() {
             session.borrow_mut().touched.add(target.shard, batches.places.len());
         }
-        let gaps = GapCheck::new(session, routed.by_target.keys().any(|target| target.waits).then_some(index));
+        let gaps = GapCheck { led_by: routed.by_target.keys().any(|target| target.waits).then_some(index) };
         let appends = match transactional_id {
             Some(id) => {
                 timeline.mark_now(Stage::Parse, || self.shard.runtime.now().nanos);

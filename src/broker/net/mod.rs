@@ -10,7 +10,6 @@
 //! | `request_memory` | limits the memory of all requests of a shard |
 //! | `on_behalf` | requests of users who have no connection here |
 //! | `session` | what a connection remembers between requests |
-//! | `recent_refusals` | the partitions that have just refused a batch of a connection |
 //! | `service` | what handles requests, as connections see it |
 //! | `max_connections` | how many connections the node accepts, from one address, and of clients that have not authenticated |
 //! | `timeline` | the latency stages of the request that is being handled |
@@ -21,7 +20,6 @@ pub(crate) mod frames;
 pub(crate) mod listener;
 mod max_connections;
 pub mod on_behalf;
-pub(crate) mod recent_refusals;
 pub(crate) mod request_memory;
 pub(crate) mod response_order;
 mod service;

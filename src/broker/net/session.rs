@@ -1,7 +1,6 @@
 //! What a connection remembers between requests, and the context of one request.
 
 use super::disconnect_detection::Presence;
-use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
 use crate::cores::connection_steering::Touched;
 use crate::objective::HeavyUse;
@@ -61,8 +60,6 @@ pub struct Session {
     pub share_sessions: Vec<ShareSession>,
     /// The shards whose partitions the current request uses.
     pub touched: Touched,
-    /// The partitions that have just refused a batch.
-    pub refusals: RecentRefusals,
     /// Tells whether the client is a light producer.
     pub load: LoadMeter,
     /// What it has produced as a heavy one. Counted only for a latency objective.
@@ -78,7 +75,7 @@ impl Session {
     pub fn new(peer: SocketAddr, identity: Identity, listener: ListenerId, core: Option<ShardId>) -> Self {
         let host = Arc::from(format!("/{}", peer.ip()));
         let (software, login, home, fetch_sessions, touched) = (None, None, None, Vec::new(), Touched::default());
-        let (gives_way, refusals) = (false, RecentRefusals::default());
+        let gives_way = false;
         Self {
             peer,
             host,
@@ -95,7 +92,6 @@ impl Session {
             fetch_sessions,
             share_sessions: Vec::new(),
             touched,
-            refusals,
             load: LoadMeter::default(),
             heavy_use: HeavyUse::default(),
             throttled_for: None,

@@ -13,18 +13,23 @@ pub struct MissedChecks {
     /// The time of the last check or look; `None` before the first of either.
     last: Option<Duration>,
     missed: Duration,
+    /// The last check has ended a pause.
+    has_resumed: bool,
 }
 
 impl MissedChecks {
     /// Creates the state before the first check.
     pub const fn new(thresholds: Thresholds) -> Self {
-        Self { thresholds, checked: None, last: None, missed: Duration::ZERO }
+        Self { thresholds, checked: None, last: None, missed: Duration::ZERO, has_resumed: false }
     }
 
-    /// Notes a check. Returns true if it ends a pause of the checking core.
+    /// Notes a check. Returns true if it ends a pause of the checking core, or follows the one that did: other nodes that have
+    /// paused too may resume a moment later, and what they said before may still be on its way.
     pub fn checked(&mut self, now: Duration) -> bool {
         (self.last, self.missed) = (Some(now), Duration::ZERO);
-        self.checked.replace(now).is_some_and(|before| now.saturating_sub(before) > self.thresholds.silent())
+        let ends_pause =
+            self.checked.replace(now).is_some_and(|before| now.saturating_sub(before) > self.thresholds.silent());
+        std::mem::replace(&mut self.has_resumed, ends_pause) || ends_pause
     }
 
     /// Returns true if the last look found that the checking core has stopped.
@@ -58,7 +63,7 @@ mod tests {
         assert_eq!([5200, 60_000, 60_200].map(|at| checks.look(ms(at))), [false; 3], "a pause between 2 checks");
         checks.checked(ms(60_200));
         assert_eq!([60_700, 61_200, 61_399, 61_400].map(|at| checks.look(ms(at))), [false, false, false, true]);
-        assert_eq!([61_500, 61_550].map(|at| checks.checked(ms(at))), [true, false]);
+        assert_eq!([61_500, 61_550, 61_590].map(|at| checks.checked(ms(at))), [true, true, false]);
         assert!(!checks.look(ms(61_600)));
     }
 }

@@ -164,13 +164,18 @@ impl Intake<'_> {
         })
     }
 
+    /// Returns true if [`Self::accept_scanned`] decides about a batch with this result.
+    pub fn is_settled_by(&self, header: &RecordBatchHeader, found: &Scan) -> bool {
+        !self.may_hold_faults(header, found)
+    }
+
     /// Does what [`Self::accept`] does for a [scannable](Self::scannable) batch, without decompressing it again.
     ///
     /// # Errors
     /// Returns the batch if its records need a closer look.
     pub fn accept_scanned(&self, batch: BytesMut, found: Scan) -> Result<Result<Accepted, Refused>, BytesMut> {
         match self.scannable(&batch) {
-            Some(header) if !self.may_hold_faults(&header, &found) => Ok(self.accept_with(batch, Some(found))),
+            Some(header) if self.is_settled_by(&header, &found) => Ok(self.accept_with(batch, Some(found))),
             _ => Err(batch),
         }
     }

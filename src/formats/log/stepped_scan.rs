@@ -10,6 +10,9 @@ use std::ops::ControlFlow;
 
 /// The most bytes that one step asks its decoder for.
 const STEP_BYTES: usize = 64 << 10;
+/// Up to these sizes, before and after decompression, a scan takes some microseconds.
+const SMALL_BATCH_BYTES: usize = 4 << 10;
+const SMALL_RECORDS_BYTES: usize = 16 << 10;
 /// A window that has grown beyond this size for a large record is not kept.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
@@ -23,8 +26,26 @@ pub struct ScanBuffers {
 impl ScanBuffers {
     /// Begins to scan a compressed batch. Returns `None` if its stream is invalid, or cannot be read in short steps.
     pub fn begin<'a>(&'a mut self, header: &RecordBatchHeader, batch: &'a [u8]) -> Option<SteppedScan<'a>> {
+        self.begin_within(header, batch, DECOMPRESSED_BYTES_MAX)
+    }
+
+    /// Scans a small batch at once. Returns `None` if that would take long, or the batch needs a closer look.
+    pub fn scan_small(&mut self, header: &RecordBatchHeader, batch: &[u8]) -> Option<Scan> {
+        if batch.len() > SMALL_BATCH_BYTES {
+            return None;
+        }
+        let mut scan = self.begin_within(header, batch, SMALL_RECORDS_BYTES)?;
+        std::iter::repeat_with(|| scan.step()).find_map(ControlFlow::break_value)?
+    }
+
+    fn begin_within<'a>(
+        &'a mut self,
+        header: &RecordBatchHeader,
+        batch: &'a [u8],
+        max: usize,
+    ) -> Option<SteppedScan<'a>> {
         let body = batch.get(HEADER_LEN..header.size_in_bytes())?;
-        let reader = Decompressor::in_steps(header.compression().ok()?, body, DECOMPRESSED_BYTES_MAX, &mut self.zstd);
+        let reader = Decompressor::in_steps(header.compression().ok()?, body, max, &mut self.zstd);
         Some(SteppedScan {
             reader: reader.ok()?,
             window: &mut self.window,
@@ -131,6 +152,17 @@ mod tests {
                 prop_assert_eq!(stepped(&mut buffers, &header, batch), whole);
             }
             prop_assert!(stepped(&mut buffers, &header, &good).is_some());
+        }
+    }
+
+    #[test]
+    fn only_a_batch_that_stays_small_is_scanned_at_once() {
+        for codec in CODECS {
+            let is_scanned = [1_000, 20_000].map(|bytes| {
+                let batch = built(codec, &[bytes]);
+                ScanBuffers::default().scan_small(&batch::parse_header(&batch).expect("a header"), &batch).is_some()
+            });
+            assert_eq!(is_scanned, [true, false], "{codec:?}");
         }
     }
 

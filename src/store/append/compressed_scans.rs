@@ -1,13 +1,13 @@
 //! Scans the records of compressed batches on the shard's own thread, so that this work scales with the cores.
 //!
 //! A scan gives way to other tasks after each piece. Scans take turns, so that they share one set of buffers. Those of light clients
-//! have their own set, and do not wait for the batches of heavy ones.
+//! have their own set, and do not wait for the batches of heavy ones. Small batches are scanned within the call.
 
 use coreline_formats::log::append_validation::Intake;
 use coreline_formats::log::stepped_scan::{Scan, ScanBuffers};
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -38,5 +38,20 @@ impl CompressedScans {
         buffers.shrink();
         self.buffers.set(buffers);
         found
+    }
+}
+
+/// The buffers for the scans of small batches.
+#[derive(Default)]
+pub(super) struct SmallScans(RefCell<ScanBuffers>);
+
+impl SmallScans {
+    /// Returns `None` if the batch is not small, or needs a closer look.
+    pub(super) fn scan(&self, intake: &Intake<'_>, batch: &[u8]) -> Option<Scan> {
+        let header = intake.scannable(batch)?;
+        let mut buffers = self.0.borrow_mut();
+        let found = buffers.scan_small(&header, batch);
+        buffers.shrink();
+        found.filter(|found| intake.is_settled_by(&header, found))
     }
 }

@@ -15,7 +15,7 @@ mod registered_schemas;
 mod transactions;
 mod validation;
 
-use crate::append::compressed_scans::CompressedScans;
+use crate::append::compressed_scans::{CompressedScans, SmallScans};
 use crate::append::registered_schemas::RegisteredSchemas;
 use crate::commit::Committer;
 use crate::common::Common;
@@ -42,6 +42,7 @@ pub(crate) struct Appender<R: Runtime> {
     commits: Rc<Committer<R>>,
     loader: Rc<Loader<R>>,
     schemas: RegisteredSchemas,
+    small_scans: SmallScans,
     light_scans: CompressedScans,
     heavy_scans: CompressedScans,
 }
@@ -57,6 +58,7 @@ impl<R: Runtime> Appender<R> {
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
             schemas: RegisteredSchemas::new(common.options.schemas.clone()),
+            small_scans: SmallScans::default(),
             light_scans: CompressedScans::new(),
             heavy_scans: CompressedScans::new(),
         })
@@ -129,6 +131,6 @@ impl<R: Runtime> Appender<R> {
     pub(crate) fn takes_at_once(&self, id: PartitionId, records: &[u8]) -> bool {
         self.partitions
             .get_active(id)
-            .is_some_and(|partition| partition.is_ready() && !Self::needs_helper(&partition, records))
+            .is_some_and(|partition| partition.is_ready() && !self.has_to_wait(&partition, records))
     }
 }

@@ -97,7 +97,13 @@ impl<R: Runtime> Appender<R> {
     fn check_at_once(&self, intake: Intake<'_>, records: BytesMut) -> Result<Result<Accepted, Refused>, BytesMut> {
         let schemas = self.schemas.for_topic(intake.config);
         let intake = Intake { schemas: schemas.as_deref().map(|schemas| &**schemas), ..intake };
-        if intake.is_heavy(&records) { Err(records) } else { Ok(intake.accept(records)) }
+        if !intake.is_heavy(&records) {
+            return Ok(intake.accept(records));
+        }
+        match self.small_scans.scan(&intake, &records) {
+            Some(found) => intake.accept_scanned(records, found),
+            None => Err(records),
+        }
     }
 
     async fn check_heavy(&self, rules: &Rules, records: BytesMut, is_light: bool) -> Result<Accepted, Refused> {
@@ -153,8 +159,11 @@ impl<R: Runtime> Appender<R> {
     }
 
     /// True if these records do not reach the log within the call: their check takes long, or earlier appends wait.
-    pub(super) fn needs_helper(partition: &Partition, records: &[u8]) -> bool {
-        !partition.pending_appends.is_empty() || intake_of(&partition.spec.borrow(), 0, false).is_heavy(records)
+    pub(super) fn has_to_wait(&self, partition: &Partition, records: &[u8]) -> bool {
+        let spec = partition.spec.borrow();
+        let intake = intake_of(&spec, self.rt.wall_ms(), false);
+        !partition.pending_appends.is_empty()
+            || (intake.is_heavy(records) && self.small_scans.scan(&intake, records).is_none())
     }
 
     /// Passes on an append that needs no helper thread. It waits only for earlier appends.

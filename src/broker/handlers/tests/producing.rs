@@ -289,7 +289,9 @@ fn duplicates_get_their_first_offset_and_gaps_are_refused() {
         let mut client = node.connect().await;
         for p in 0..3 {
             let send = |sequence| Some(produced_batch(&["a", "b"], 9, 0, sequence));
-            for (sequence, error, offset) in [(0, 0, 0), (2, 0, 2), (0, 0, 0), (2, 0, 2), (9, 45, -1), (4, 0, 4)] {
+            for (sequence, error, offset) in
+                [(0, 0, 0), (2, 0, 2), (0, 0, 0), (2, 0, 2), (9, 6, -1), (9, 45, -1), (4, 0, 4)]
+            {
                 let partition = produce_one(&mut client, -1, "t", p, send(sequence)).await;
                 assert_eq!((partition.error_code, partition.base_offset), (error, offset), "sequence {sequence}");
             }

@@ -28,7 +28,7 @@ fn after_a_refusal(test: impl AsyncFnOnce(&mut Client)) {
 }
 
 #[test]
-fn the_batches_behind_a_refused_one_get_its_error() {
+fn the_batches_behind_a_refused_one_are_retried() {
     after_a_refusal(async |client| {
         assert_eq!([send(client, 0, 2).await, send(client, 0, 3).await], [WRONG_LEADER; 2]);
         for sequence in 1..=3 {
@@ -40,8 +40,8 @@ fn the_batches_behind_a_refused_one_get_its_error() {
 #[test]
 fn a_gap_that_stays_is_named() {
     after_a_refusal(async |client| {
-        for expected in [WRONG_LEADER, WRONG_LEADER, WRONG_LEADER, WRONG_LEADER, GAP] {
-            assert_eq!(send(client, 0, 7).await, expected);
+        for expected in [WRONG_LEADER, GAP] {
+            assert_eq!([send(client, 0, 7).await, send(client, 0, 8).await], [expected, WRONG_LEADER]);
         }
     });
 }
