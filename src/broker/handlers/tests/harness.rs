@@ -543,7 +543,7 @@ impl Client {
 
     async fn send_body(&mut self, key: i16, version: i16, body: &[u8]) -> i32 {
         self.next_id += 1;
-        let is_flexible = protocol::Api::find(key).unwrap().flexible(version);
+        let is_flexible = protocol::Api::requested(key, version).unwrap().flexible(version);
         let mut frame = BytesMut::new();
         frame.put_i32(0);
         let header = RequestHeader::default()

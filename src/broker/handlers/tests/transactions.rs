@@ -422,6 +422,22 @@ async fn init_with_coordinator(node: &Node, kind: Kind, id: &str) -> (Producer, 
     (producer, coordinator.expect("one shard has written"))
 }
 
+/// Connects until the shard at this place accepts the connection.
+async fn connect_to_shard(node: &Node, place: usize) -> Client {
+    let connections = || node.handlers.borrow()[place].shard().meters.connections.get();
+    let mut elsewhere = Vec::new();
+    while elsewhere.len() < 100 {
+        let before = connections();
+        let mut client = node.connect().await;
+        client.ask(0, &ListGroupsRequest::default()).await;
+        if connections() > before {
+            return client;
+        }
+        elsewhere.push(client);
+    }
+    panic!("shard {place} accepts no connection");
+}
+
 /// Returns the number of group commits since `before`: of the coordinator's shard, and of each other shard.
 fn since(node: &Node, before: &[u64], coordinator: usize) -> (u64, Vec<u64>) {
     let mut more: Vec<u64> = group_commits(node).iter().zip(before).map(|(now, then)| now - then).collect();
@@ -461,11 +477,11 @@ fn each_phase_of_a_wide_transaction_is_one_group_commit_per_shard() {
 
 #[test]
 fn a_transaction_on_the_coordinators_shard_needs_two_group_commits() {
-    // With this seed, the producer's connection is on the coordinator's shard.
     let node = Node::start(2, &[]);
     node.world.block_on(async {
         let mut client = ready(&node).await;
         let (mut me, coordinator) = init_with_coordinator(&node, Kind::New, "x").await;
+        me.client = connect_to_shard(&node, coordinator).await;
         let owner = node.handlers.borrow()[coordinator].shard().id;
         let topic = node.image().topic("t").cloned().expect("the topic exists");
         let (mut here, mut there) = (0, 0);
