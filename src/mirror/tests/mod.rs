@@ -11,7 +11,6 @@ use super::reversal::{Next, next_step};
 use super::{access, fuzz, promotion};
 use coreline_cluster::controller::mirrors::{Rewind, SetAside, SourceAccess};
 use coreline_formats::ids::BrokerId;
-use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::mirror::{PartitionRow, TopicRow};
 use coreline_formats::protocol::source_versions::check_response;
 use coreline_security::Secret;
@@ -23,9 +22,8 @@ fn the_schemas_of_responses_cover_exactly_what_the_codec_writes() {
     for seed in fuzz::seeds() {
         let (key, version, response) = (i16::from(seed[0]), i16::from(seed[1]), &seed[2..]);
         assert!(fuzz::uses(&seed), "API {key}, version {version}");
-        let has_schema = key != ApiKey::StreamsGroupDescribe as i16;
         let is_refused = check_response(key, version, &response[..response.len() - 1]).is_err();
-        assert_eq!(is_refused, has_schema, "API {key}, version {version}");
+        assert!(is_refused, "API {key}, version {version}");
     }
 }
 

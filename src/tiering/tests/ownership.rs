@@ -157,7 +157,8 @@ fn a_cluster_reads_all_its_records_after_a_rehearsal_and_one_command_gives_the_s
         production.clean_up_for(5);
         assert_eq!(production.read_all(), Ok((0, production.broker.between(0, 32))));
         assert_eq!(first.bucket.borrow().objects, before);
-        let advice = format!("take-over server.properties --incarnation {}", production.broker.identity().incarnation);
+        let advice =
+            format!("take-over --config server.properties --incarnation {}", production.broker.identity().incarnation);
         assert!(production.problems().contains(&advice), "{}", production.problems());
 
         for (owner, other) in [(&production, &rehearsal), (&rehearsal, &production), (&production, &rehearsal)] {
