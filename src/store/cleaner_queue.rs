@@ -9,6 +9,19 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+/// A requested compaction.
+#[derive(Debug, Default)]
+struct Request {
+    /// The offset that it must reach.
+    target: i64,
+    /// Why it has found no space.
+    obstacle: Option<String>,
+    /// A cleaning has begun since the request.
+    has_begun: bool,
+    /// Such a cleaning has succeeded.
+    has_run: bool,
+}
+
 /// The work of a shard's cleaner.
 #[derive(Debug)]
 pub(crate) struct CleanerQueue {
@@ -16,8 +29,7 @@ pub(crate) struct CleanerQueue {
     due: RefCell<BTreeMap<PartitionId, i64>>,
     /// Partitions that cannot be cleaned, and why.
     uncleanable: RefCell<BTreeMap<PartitionId, String>>,
-    /// Partitions for which a compaction was requested, with the offset that it must reach, and why it has found no space.
-    requested: RefCell<BTreeMap<PartitionId, (i64, Option<String>)>>,
+    requested: RefCell<BTreeMap<PartitionId, Request>>,
     /// When the cleaner last rolled the active segment of a partition for its deadline.
     pub(crate) rolled_ms: RefCell<BTreeMap<PartitionId, i64>>,
     wake: Rc<Notify>,
@@ -103,7 +115,7 @@ impl CleanerQueue {
     /// Removes a compaction request that is fulfilled up to `target`. A newer request with a higher target stays.
     pub(crate) fn complete_request(&self, id: PartitionId, target: i64) {
         let mut requested = self.requested.borrow_mut();
-        if requested.get(&id).is_some_and(|(wanted, _)| *wanted <= target) {
+        if requested.get(&id).is_some_and(|request| request.target <= target) {
             requested.remove(&id);
         }
     }
@@ -174,18 +186,29 @@ impl CleanerQueue {
 
     /// Requests a compaction that reaches `target`.
     pub(crate) fn request(&self, id: PartitionId, target: i64) {
-        self.requested.borrow_mut().insert(id, (target, None));
+        self.requested.borrow_mut().insert(id, Request { target, ..Request::default() });
         self.try_again(id);
     }
 
     /// Returns the offset that a requested compaction must reach.
     pub(crate) fn request_of(&self, id: PartitionId) -> Option<i64> {
-        self.requested.borrow().get(&id).map(|(target, _)| *target)
+        self.requested.borrow().get(&id).map(|request| request.target)
+    }
+
+    /// Returns true if a request has had no cleaning of its own yet.
+    pub(crate) fn owes_cleaning(&self, id: PartitionId) -> bool {
+        self.requested.borrow().get(&id).is_some_and(|request| !request.has_run)
+    }
+
+    /// Notes that a cleaning has succeeded.
+    pub(crate) fn has_cleaned(&self, id: PartitionId) {
+        self.requested.borrow_mut().entry(id).and_modify(|request| request.has_run = request.has_begun);
+        self.failing.forget(id);
     }
 
     /// Lets a request count as failed until a retry succeeds.
     pub(crate) fn obstruct_request(&self, id: PartitionId, why: &str) {
-        self.requested.borrow_mut().entry(id).and_modify(|(_, obstacle)| *obstacle = Some(why.to_owned()));
+        self.requested.borrow_mut().entry(id).and_modify(|request| request.obstacle = Some(why.to_owned()));
     }
 
     pub(crate) fn cancel_request(&self, id: PartitionId) {
@@ -206,11 +229,12 @@ impl CleanerQueue {
 
     /// Returns why a partition cannot be cleaned.
     pub(crate) fn failure_of(&self, id: PartitionId) -> Option<String> {
-        self.uncleanable.borrow().get(&id).cloned().or_else(|| self.requested.borrow().get(&id)?.1.clone())
+        self.uncleanable.borrow().get(&id).cloned().or_else(|| self.requested.borrow().get(&id)?.obstacle.clone())
     }
 
     pub(crate) fn begin_cleaning(&self, id: PartitionId) {
         assert_eq!(self.cleaning.replace(Some(id)), None, "one partition is cleaned at a time");
+        self.requested.borrow_mut().entry(id).and_modify(|request| request.has_begun = true);
     }
 
     pub(crate) fn end_cleaning(&self) {

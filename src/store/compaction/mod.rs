@@ -199,7 +199,7 @@ impl<R: Runtime> Compactor<R> {
         }
         self.cleaner_queue.end_cleaning();
         match cleaned {
-            Ok(_) => self.cleaner_queue.failing.forget(partition.id),
+            Ok(()) => self.cleaner_queue.has_cleaned(partition.id),
             Err(error) => self.give_up(&partition, error),
         }
         self.lifecycle.is_open()

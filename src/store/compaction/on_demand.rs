@@ -64,8 +64,8 @@ impl<R: Runtime> Compactor<R> {
         Some(Duration::from_millis(u64::try_from(first.saturating_sub(self.rt.wall_ms())).unwrap_or(0)))
     }
 
-    /// Determines what can be cleaned in a partition. If a compaction was requested, any dirty bytes are enough for a
-    /// cleaning.
+    /// Determines what can be cleaned in a partition. If a compaction was requested, it is cleaned at least once, even
+    /// without dirty bytes.
     pub(super) async fn assess_with_request(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -79,7 +79,9 @@ impl<R: Runtime> Compactor<R> {
         let closed = self.close_before(partition, target).await?;
         let (mut found, generation) = self.assess_partition(partition, config).await?;
         let reached = found.first_dirty >= target || found.dirty_bytes == 0;
-        if !reached {
+        // Tombstones may have expired in the clean part. But a cleaning must not end before the last one did.
+        let has_clean_part = found.clean_bytes > 0 && found.first_uncleanable >= found.first_dirty;
+        if !reached || closed && has_clean_part && self.cleaner_queue.owes_cleaning(partition.id) {
             found.wanted = true;
         } else if closed {
             self.cleaner_queue.complete_request(partition.id, target);

@@ -4,6 +4,7 @@ use super::harness::*;
 use super::replicas::bytes_of;
 use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use std::sync::Arc;
@@ -77,6 +78,25 @@ fn a_later_wish_is_not_forgotten_with_an_earlier_one() {
         assert_eq!(begun.high_watermark, Offset(10));
         let ended = done(&world, &store).await;
         assert!(ended.compacted_end >= begun.high_watermark, "asked at {begun:?}, done at {ended:?}");
+    });
+}
+
+#[test]
+fn a_request_removes_an_expired_tombstone_without_a_new_record() {
+    let (world, node) = world(7);
+    world.block_on(async {
+        let store = open_compacted(&node).await;
+        let tombstone = BatchBuilder::default().push(NOW, Some(b"customer"), None).build(Offset(0), LeaderEpoch(-1));
+        store.append(id(0), tombstone[..].into(), LOCAL).await.expect("acked");
+        for has_expired in [false, true] {
+            store.log(id(0)).compact_now().await.expect("begun");
+            done(&world, &store).await;
+            let has_key = |path: &String| {
+                node.file_contents(path).is_some_and(|file| file.windows(8).any(|at| at == b"customer"))
+            };
+            assert_eq!(paths(&node).iter().filter(|path| path.ends_with(".log")).any(has_key), !has_expired);
+            node.jump_clock_ms(config().delete_retention_ms + 1);
+        }
     });
 }
 
