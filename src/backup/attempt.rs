@@ -241,6 +241,7 @@ impl<R: Runtime> Driver<R> {
         let pack_attempts = has_packs.then(|| pack_attempts(self.schedule.interval));
         let rules = Rules { attempt, chunk_bytes: OBJECT_BYTES as u64, pack_attempts };
         self.known.borrow_mut().chains.retain(|id, _| image.partition(*id).is_some());
+        self.drop_renewed_chains(attempt);
         for (id, cut) in ends {
             self.rt.yield_if_due().await;
             let (Some(topic), Some(partition)) = (image.topic_by_id(id.topic), image.partition(*id)) else { continue };

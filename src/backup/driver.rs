@@ -13,11 +13,12 @@ use crate::archive::Archive;
 use crate::attempt::{Known, Outcome};
 use crate::consistent_cut::Mode;
 use crate::error::BackupError;
+use crate::inquiries::Renewal;
 use crate::messages::{Call, Report};
 use crate::tiered_holds::Scans;
 use crate::unused_objects::Findings;
 use coreline_cluster::controller::ClusterImage;
-use coreline_formats::ids::BrokerId;
+use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_io::Runtime;
 use coreline_io::objects::{ObjectError, Version};
 use coreline_jobs::Job;
@@ -79,6 +80,7 @@ pub struct Driver<R: Runtime> {
     pub(crate) claimed_version: Cell<Option<Version>>,
     /// An operator waits for a backup of this time or later. The flag is true until the driver has seen that.
     pub(crate) wanted: Cell<(i64, bool)>,
+    pub(crate) renewals: RefCell<BTreeMap<TopicId, Renewal>>,
     /// Why the last attempt has failed, if it has.
     pub(crate) failure: RefCell<Option<BackupError>>,
     /// The time of the last complete backup, unless it has lost an object.
@@ -99,7 +101,7 @@ impl<R: Runtime> std::fmt::Debug for Driver<R> {
 impl<R: Runtime> Driver<R> {
     /// Creates a driver, without a request.
     pub fn new(rt: R, archive: Archive, cluster: Rc<dyn Cluster>, schedule: Schedule, job: Job) -> Self {
-        let (known, findings, scans, claimed_version, wanted, failure, latest_ms, failures, long_attempts) =
+        let (known, findings, scans, claimed_version, wanted, renewals, failure, latest_ms, failures, long_attempts) =
             Default::default();
         Self {
             rt,
@@ -111,6 +113,7 @@ impl<R: Runtime> Driver<R> {
             scans,
             claimed_version,
             wanted,
+            renewals,
             failure,
             latest_ms,
             failures,
@@ -137,12 +140,15 @@ impl<R: Runtime> Driver<R> {
                 self.known.take();
                 self.findings.take();
                 self.scans.take();
+                // Another driver may continue the old chains meanwhile.
+                self.renewals.take();
                 self.rest();
                 continue;
             }
             let (image, began) = (self.cluster.image(), self.rt.now());
             let (wanted_ms, is_unseen) = self.wanted.replace((self.wanted.get().0, false));
-            if is_unseen && self.latest_ms.get() < Some(wanted_ms) {
+            if is_unseen && self.latest_ms.get() < Some(wanted_ms) || self.failures.get() == 0 && self.awaits_renewal()
+            {
                 backoff.reset();
                 due = began;
             }

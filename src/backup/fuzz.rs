@@ -49,7 +49,8 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let call = Call { attempt: 1, step: Step::Copy(Vec::new()) };
     let sealed = [seal(HEAD, &head), seal(INDEX, &backup), encode(&call), encode(&Report::failed("a".to_owned()))];
     let batch = BatchBuilder::default().push(5, Some(&[0, 2, 0, 0]), Some(b"a")).build(Offset(1), LeaderEpoch(0));
-    let of_operators = [Inquiry::Take { since_ms: 1 }.encode(), BackupState::default().encode()];
+    let renew = Inquiry::Renew { since_ms: 1, topic: PartitionId::default().topic };
+    let of_operators = [Inquiry::Take { since_ms: 1 }.encode(), renew.encode(), BackupState::default().encode()];
     let bodies = sealed.iter().chain(&of_operators).map(|bytes| bytes[4..bytes.len() - 4].to_vec());
     bodies.chain([batch, Name::default().to_string().into_bytes()]).collect()
 }

@@ -1,9 +1,10 @@
-//! What `coreline status` and `coreline backup create` ask of a broker. These messages share the API of the driver's calls, but
+//! What `coreline status`, `backup create` and `log compact` ask of a broker. These messages share the API of the driver's calls, but
 //! have magic numbers of their own. Release 0.4.0 responds with a report that it cannot read them.
 
 use crate::driver::Driver;
 use crate::format::{Latest, seal, unseal};
 use bytes::Bytes;
+use coreline_formats::ids::TopicId;
 use coreline_io::Runtime;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,22 @@ pub enum Inquiry {
         /// A time by the clock of the driver.
         since_ms: i64,
     },
+    /// As `Take`, but the backup uploads a topic anew, and so lacks what compaction has erased. Until there is such a backup,
+    /// the response names none. Release 0.5.0 cannot read this.
+    Renew {
+        /// A time by the clock of the driver.
+        since_ms: i64,
+        /// The topic.
+        topic: TopicId,
+    },
+}
+
+/// The last [`Inquiry::Renew`] for a topic. Only the driver's memory has it, because the operator repeats it until it is done.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Renewal {
+    since_ms: i64,
+    /// The first attempt that began to upload after it. Chains that an earlier one has begun are not continued.
+    attempt: Option<u64>,
 }
 
 impl Inquiry {
@@ -69,12 +86,16 @@ impl<R: Runtime> Driver<R> {
     /// Responds to an operator.
     pub fn inquire(&self, inquiry: Inquiry) -> BackupState {
         let now_ms = self.rt.wall_ms();
-        if let Inquiry::Take { since_ms } = inquiry
+        if let Inquiry::Take { since_ms } | Inquiry::Renew { since_ms, .. } = inquiry
             && since_ms.min(now_ms) > self.wanted.get().0
         {
             self.wanted.set((since_ms.min(now_ms), true));
         }
-        let latest = self.known.borrow().complete.zip(self.latest_ms.get());
+        let mut latest = self.known.borrow().complete.zip(self.latest_ms.get());
+        if let Inquiry::Renew { since_ms, topic } = inquiry {
+            let attempt = self.renew(topic, since_ms.min(now_ms));
+            latest = latest.filter(|(index, _)| attempt.is_some_and(|attempt| attempt <= index.attempt));
+        }
         BackupState {
             is_enabled: true,
             drives: self.cluster.drives(),
@@ -83,5 +104,32 @@ impl<R: Runtime> Driver<R> {
             failure: self.failure.borrow().as_ref().map(ToString::to_string),
             kept: self.known.borrow().kept.clone(),
         }
+    }
+
+    /// Notes a renewal, unless it is known. Returns the attempt that has begun it.
+    fn renew(&self, topic: TopicId, since_ms: i64) -> Option<u64> {
+        let (image, mut renewals) = (self.cluster.image(), self.renewals.borrow_mut());
+        if renewals.get(&topic).is_none_or(|known| known.since_ms < since_ms) {
+            renewals.insert(topic, Renewal { since_ms, attempt: None });
+        }
+        renewals.retain(|id, _| image.topic_by_id(*id).is_some());
+        // No new backup has a topic that is gone.
+        renewals.get(&topic).map_or(Some(0), |renewal| renewal.attempt)
+    }
+
+    /// Returns true if a renewal waits for an attempt.
+    pub(crate) fn awaits_renewal(&self) -> bool {
+        self.renewals.borrow().values().any(|renewal| renewal.attempt.is_none())
+    }
+
+    /// Drops the chains that an attempt must upload anew.
+    pub(crate) fn drop_renewed_chains(&self, attempt: u64) {
+        let mut renewals = self.renewals.borrow_mut();
+        for renewal in renewals.values_mut() {
+            // The numbers of attempts begin again in a store that was emptied.
+            renewal.attempt = Some(renewal.attempt.map_or(attempt, |first| first.min(attempt)));
+        }
+        let first_attempt = |topic| renewals.get(&topic).and_then(|renewal| renewal.attempt).unwrap_or(0);
+        self.known.borrow_mut().chains.retain(|id, chain| chain.begun_in >= first_attempt(id.topic));
     }
 }

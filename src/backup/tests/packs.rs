@@ -235,3 +235,21 @@ fn an_operator_gets_one_backup_at_once_however_often_it_asks() {
         assert_eq!((new.index.attempt, Some(new)), (old.index.attempt + 1, world.head().await.latest));
     });
 }
+
+#[test]
+fn a_renewal_uploads_one_topic_anew_once() {
+    simulate(async |world| {
+        let (driver, plain) = (world.driver(0), id("plain", 0));
+        world.write(plain, b"a value");
+        world.back_up_for(&driver, 1).await;
+        let renew = Inquiry::Renew { since_ms: driver.inquire(Inquiry::Describe).now_ms, topic: plain.topic };
+        assert_eq!(driver.inquire(renew).latest, None);
+        world.back_up_for(&driver, 1).await;
+        let attempt = driver.inquire(renew).latest.expect("a backup").index.attempt;
+        world.back_up_for(&driver, 1).await;
+        for (id, chain) in world.last_backup().await.chains {
+            assert_eq!(chain.begun_in == attempt, id.topic == plain.topic, "{id}: {chain:?}");
+        }
+        world.check_chunks(plain, 0).await;
+    });
+}
