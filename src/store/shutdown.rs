@@ -147,7 +147,11 @@ impl<R: Runtime> Shutdown<R> {
             // Without disk space for the mark, the next startup loads partitions as after a crash.
             result = match self.write_clean_mark(mark).await {
                 Err(error) if error.is_full() => Ok(()),
-                written => written,
+                Err(error) => Err(error),
+                Ok(()) => {
+                    self.commits.erase_closed_journal(deadline).await;
+                    Ok(())
+                }
             };
         }
         self.lifecycle.stop();

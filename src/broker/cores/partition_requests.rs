@@ -214,6 +214,7 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
             }
             PartitionReply::CompactionStates(states)
         }
+        PartitionRequest::EraseJournals { begin } => PartitionReply::JournalErasure(store.erase_journals(begin)),
         // Concurrently, so that the deletions share group commits.
         PartitionRequest::DeleteRecords(items) => {
             PartitionReply::RecordsDeleted(concurrently(many, items, |(id, to)| store.log(id).delete_records(to)).await)

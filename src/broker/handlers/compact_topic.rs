@@ -2,19 +2,22 @@
 
 use crate::Shard;
 use crate::cores::messages::{PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
+use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
 use crate::cores::resolve::{enter_named, replica_of};
 use crate::net::RequestContext;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::partition_metadata::encode_id;
-use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
+use coreline_formats::protocol::compact_topic::{
+    COPY_IN_BACKUPS, CompactTopicRequest, CompactTopicResponse, CompactedPartition, JournalErasure,
+};
 use coreline_formats::protocol::topic_name::{
     DAMAGED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory, parse_directory_aside,
 };
 use coreline_io::{Runtime, within};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
+use coreline_shards::ShardId;
 use coreline_store::{CompactionState, ReadError};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -31,7 +34,7 @@ pub(super) async fn handle<R: Runtime>(
     let refuse = |code: ErrorCode, message: String| CompactTopicResponse {
         error_code: code.code(),
         error_message: Some(message),
-        partitions: Vec::new(),
+        ..CompactTopicResponse::default()
     };
     let needed = if request.begin { Operation::AlterConfigs } else { Operation::Describe };
     if let Err(code) = context.rights.check(needed, Resource::Topic(&request.topic)) {
@@ -72,6 +75,7 @@ pub(super) async fn handle<R: Runtime>(
         other => unreachable!("expected states of compactions, got {other:?}"),
     };
     let answers = scatter_resolved(shard, items, PartitionRequest::Compact, unwrap, stopping).await;
+    let is_refused = answers.iter().any(|answer| answer.as_ref().is_err_and(|e| e.code == ErrorCode::PolicyViolation));
     let partition = |(&index, answer): (&i32, Result<CompactionState, ReadError>)| {
         let mut partition = CompactedPartition { index, ..CompactedPartition::default() };
         match answer {
@@ -93,9 +97,26 @@ pub(super) async fn handle<R: Runtime>(
     };
     let partitions = indexes.iter().zip(answers).map(partition).collect();
     drop(permit);
+    let journals = erase_journals(shard, request.begin && !is_refused).await;
     let copies =
         if request.begin { other_copies(shard, topic, &indexes.into_iter().collect()).await } else { Vec::new() };
-    CompactTopicResponse { error_code: 0, error_message: (!copies.is_empty()).then(|| copies.join("\n")), partitions }
+    CompactTopicResponse {
+        error_code: 0,
+        error_message: (!copies.is_empty()).then(|| copies.join("\n")),
+        partitions,
+        journals,
+    }
+}
+
+/// Asks all shards, because any of them may have had a replica.
+async fn erase_journals<R: Runtime>(shard: &Shard<R>, begin: bool) -> JournalErasure {
+    let all = (0..shard.shards as u16).map(|to| (ShardId(to), ())).collect();
+    let unwrap = |reply| match reply {
+        PartitionReply::JournalErasure(state) => vec![state],
+        other => unreachable!("expected the state of an erasure, got {other:?}"),
+    };
+    let states = scatter(shard, all, |_| PartitionRequest::EraseJournals { begin }, unwrap, || JournalErasure::Failing);
+    states.await.into_iter().max().unwrap_or(JournalErasure::Failing)
 }
 
 /// Names the copies of these partitions that no compaction reaches.
@@ -141,8 +162,7 @@ async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes:
         shard
             .config
             .effective_backup_interval(coreline_cluster::settings::cluster_values(&shard.image()))
-            // A new backup reuses the chunks of the last one.
-            .map(|_| "the backups, also later ones: see \"Erase records from kept backups\" in restore.md".to_owned()),
+            .map(|_| format!("{COPY_IN_BACKUPS}: see \"Erase records from kept backups\" in restore.md")),
     );
     copies
 }

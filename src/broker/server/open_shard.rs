@@ -127,6 +127,7 @@ pub(super) async fn open<R: Runtime>(
     }
     store.complete_assignments(is_here).await.map_err(|e| store_error(&e))?;
     store.set_up(LogStore::keep_reserve);
+    store.set_up(|store| store.erase_journal_after_deletions());
     let (config, metadata) = (node.config.clone(), controller.clone());
     store.set_up(move |store| {
         let (config, metadata) = (config.clone(), metadata.clone());

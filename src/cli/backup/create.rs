@@ -10,6 +10,7 @@ use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::in_words::printable;
 use coreline_client::last_backup::ask;
 use coreline_config::backup::INTERVAL;
+use coreline_formats::ids::TopicId;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -54,7 +55,11 @@ fn find_driver(nodes: Vec<NodeClient>) -> Result<Result<Driver, String>, String>
 }
 
 /// Returns the new backup, or else what it waits for, if anything has failed. The outer error is final.
-fn poll(access: &ClusterAccess, found: &mut Result<Driver, String>) -> Result<Result<Latest, Option<String>>, String> {
+fn poll(
+    access: &ClusterAccess,
+    found: &mut Result<Driver, String>,
+    anew: Option<TopicId>,
+) -> Result<Result<Latest, Option<String>>, String> {
     if found.is_err() {
         *found = brokers(access, &[]).map_or_else(|why| Ok(Err(why)), find_driver)?;
     }
@@ -63,7 +68,7 @@ fn poll(access: &ClusterAccess, found: &mut Result<Driver, String>) -> Result<Re
         Err(why) => return Ok(Err(Some(why.clone()))),
     };
     let since_ms = *since_ms;
-    match ask(node, Inquiry::Take { since_ms }) {
+    match ask(node, anew.map_or(Inquiry::Take { since_ms }, |topic| Inquiry::Renew { since_ms, topic })) {
         Ok(state) => {
             let state = state?;
             if state.drives {
@@ -76,26 +81,20 @@ fn poll(access: &ClusterAccess, found: &mut Result<Driver, String>) -> Result<Re
     Ok(Err(found.as_ref().err().cloned()))
 }
 
-pub(super) fn run(args: &CreateArgs) -> Result<String, String> {
-    let (access, began) = (args.common.access(REQUEST_TIMEOUT)?, Instant::now());
+/// Lets the cluster take a backup, which uploads the topic `anew` if there is one, and waits for it.
+pub(crate) fn take(common: &CommonArgs, anew: Option<TopicId>, timeout: Duration) -> Result<Latest, String> {
+    let (access, began) = (common.access(REQUEST_TIMEOUT)?, Instant::now());
     let (mut found, mut said) = (find_driver(brokers(&access, &[])?)?, None);
-    if args.dry_run.is_on {
-        let broker = found?.node.id;
-        return Ok(match args.common.json {
-            true => format!("{:#}\n", json!({ "name": null, "time_ms": null })),
-            false => format!("Would let broker {broker} take a backup.\n"),
-        });
-    }
-    let Latest { index, time_ms } = loop {
-        let failure = match poll(&access, &mut found)? {
-            Ok(latest) => break latest,
+    loop {
+        let failure = match poll(&access, &mut found, anew)? {
+            Ok(latest) => return Ok(latest),
             Err(failure) => failure,
         };
-        if began.elapsed() >= args.timeout {
+        if began.elapsed() >= timeout {
             let why = failure.map_or_else(|| "it is still under way".to_owned(), |why| printable(&why));
             return Err(format!(
                 "no backup has completed within {} s: {why}. The cluster goes on trying; to wait longer, use --timeout",
-                args.timeout.as_secs()
+                timeout.as_secs()
             ));
         }
         if let Some(why) = failure.filter(|why| said.as_ref() != Some(why)) {
@@ -103,7 +102,18 @@ pub(super) fn run(args: &CreateArgs) -> Result<String, String> {
             said = Some(why);
         }
         std::thread::sleep(POLL);
-    };
+    }
+}
+
+pub(super) fn run(args: &CreateArgs) -> Result<String, String> {
+    if args.dry_run.is_on {
+        let broker = find_driver(brokers(&args.common.access(REQUEST_TIMEOUT)?, &[])?)??.node.id;
+        return Ok(match args.common.json {
+            true => format!("{:#}\n", json!({ "name": null, "time_ms": null })),
+            false => format!("Would let broker {broker} take a backup.\n"),
+        });
+    }
+    let Latest { index, time_ms } = take(&args.common, None, args.timeout)?;
     Ok(match args.common.json {
         true => format!("{:#}\n", json!({ "name": index.to_string(), "time_ms": time_ms })),
         false => format!("Took backup {index} of {}.\n", when(time_ms)),

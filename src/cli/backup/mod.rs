@@ -1,7 +1,7 @@
 //! `coreline backup`: takes, lists, verifies, exports and purges the backups in the object store. Except to take one, it uses the
 //! store directly, as `coreline tier` does, so it also works while the cluster is down.
 
-mod create;
+pub(crate) mod create;
 mod export;
 mod list;
 mod purge;

@@ -1,14 +1,17 @@
 //! `coreline log compact`: makes the brokers compact a topic, shows the progress, and prints up to which offset it is compacted.
+//! It is how values are erased, so it succeeds only if no copy of them is left.
 
 mod replicas;
 
 use super::CompactArgs;
+use crate::backup;
 use crate::kafka::configs::cleanup_policy;
 use crate::terminal::{self, Progress};
 use coreline_client::leaders::Leaders;
 use coreline_client::{error_name, error_reason};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::compact_topic::CompactedPartition;
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::compact_topic::{COPY_IN_BACKUPS, CompactedPartition};
 use replicas::{Compaction, Replica};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -46,8 +49,42 @@ pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
         true => format!("{}\n", Value::from_iter(partitions.clone().map(|replicas| to_json(replicas)))),
         false => partitions.clone().map(|replicas| to_text(args, replicas)).collect(),
     })?;
-    compaction.copies.iter().for_each(|copy| terminal::note(format_args!("Older values may remain in {copy}.")));
-    Ok(partitions.flatten().all(|replica| replica.state.error_code == 0))
+    let (backups, files): (Vec<_>, Vec<_>) =
+        compaction.copies.iter().partition(|copy| copy.starts_with(COPY_IN_BACKUPS));
+    files.iter().for_each(|copy| terminal::note(format_args!("Older values may remain in {copy}.")));
+    let is_done = |replicas: &Vec<Replica>| {
+        let has_ended = |state: &CompactedPartition| state.pending || state.compacted_end >= replicas[0].end;
+        replicas.iter().all(|Replica { state, .. }| state.error_code == 0 && (args.dry_run.is_on || has_ended(state)))
+    };
+    let is_compacted = partitions.clone().all(is_done);
+    if is_compacted && !backups.is_empty() && !erase_from_backups(args, compaction.topic_id) {
+        return Ok(false);
+    }
+    Ok(is_compacted && files.is_empty())
+}
+
+/// Takes a backup without the older values, because later ones would reuse the chunks that have them. Returns true if the
+/// operator has accepted what stays.
+fn erase_from_backups(args: &CompactArgs, topic: TopicId) -> bool {
+    let renewed = match args.no_wait {
+        true => Err("that needs the command without --no-wait".to_owned()),
+        false => backup::create::take(&args.common, Some(topic), args.timeout),
+    };
+    match &renewed {
+        Ok(latest) => terminal::note(format_args!(
+            "Backup {} has the compacted topic. Older values remain in earlier backups; to give those up, run `coreline \
+             backup purge --config server.properties --before {}`.",
+            latest.index, latest.time_ms
+        )),
+        Err(why) => terminal::note(format_args!(
+            "Older values remain in the backups, also in later ones, until the topic is uploaded anew: {why}."
+        )),
+    }
+    let is_as_asked = renewed.is_ok() || args.no_wait;
+    if is_as_asked && !args.except_backups {
+        terminal::note(format_args!("To succeed although backups have older values, add --except-backups."));
+    }
+    is_as_asked && args.except_backups
 }
 
 /// Returns the replica that stands for its partition: one that has failed, or else the one that is least far.

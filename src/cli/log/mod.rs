@@ -45,6 +45,9 @@ enum Action {
     /// metadata and checkpoints.
     Dump(DumpArgs),
     /// Compact all replicas of a topic now, regardless of its dirty ratio, and wait for completion.
+    ///
+    /// The brokers overwrite their journals, and a new backup uploads the topic anew. The exit code is 1 if an older value may
+    /// remain anywhere.
     Compact(CompactArgs),
     /// Verify the checksums of all replicas on the running brokers now, and wait for the result. Corrupt replicas are then repaired
     /// from whole ones. The exit code is 1 if a replica is corrupt, or a broker cannot be asked.
@@ -83,6 +86,12 @@ struct CompactArgs {
     /// Start the compaction, but do not wait until it is done.
     #[arg(long)]
     no_wait: bool,
+    /// Succeed although earlier backups keep the older values, until they expire or `coreline backup purge` removes them.
+    #[arg(long)]
+    except_backups: bool,
+    /// How long to wait for the new backup.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::units::duration(1..=7 * 86_400))]
+    timeout: std::time::Duration,
     #[command(flatten)]
     dry_run: DryRun,
 }

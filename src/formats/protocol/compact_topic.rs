@@ -3,10 +3,14 @@
 //! ```text
 //! request  v0:  topic string, partitions [int32] (empty: all), begin bool
 //! response v0:  error int16, message nullable string, partitions [index int32, error int16, message nullable string,
-//!               pending bool, start int64, compacted end int64, end int64]
+//!               pending bool, start int64, compacted end int64, end int64], journals int8
 //! ```
 
-use super::own_api_codec::{encoded_as_fields, own_api};
+use super::own_api_codec::{Field, Result, encoded_as_fields, own_api};
+use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
+
+/// How the line about backups begins, among the copies that a compaction does not reach.
+pub const COPY_IN_BACKUPS: &str = "the backups";
 
 /// Starts a compaction, or asks for its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +32,41 @@ pub struct CompactTopicResponse {
     pub error_message: Option<String>,
     /// The partitions that were asked for.
     pub partitions: Vec<CompactedPartition>,
+    /// The broker overwrites all its journals whenever a compaction begins.
+    pub journals: JournalErasure,
+}
+
+/// How far the overwriting of a journal is. The greatest value stands for several journals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JournalErasure {
+    /// The response lacks the field: release 0.5.0 does not overwrite its journals.
+    #[default]
+    Unsupported,
+    /// Nothing is left of what it held at the request.
+    Done,
+    /// It is under way.
+    Pending,
+    /// The disk is full or has failed, or the broker is shutting down.
+    Failing,
+}
+
+impl Field for JournalErasure {
+    fn size(&self) -> usize {
+        1
+    }
+
+    fn put<B: ByteBufMut>(&self, buf: &mut B) -> Result<()> {
+        (*self as i8).put(buf)
+    }
+
+    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self> {
+        Ok(match if buf.has_remaining() { i8::get(buf)? } else { 0 } {
+            0 => Self::Unsupported,
+            1 => Self::Done,
+            2 => Self::Pending,
+            _ => Self::Failing,
+        })
+    }
 }
 
 /// Progress of the compaction of a partition.
@@ -50,7 +89,7 @@ pub struct CompactedPartition {
 }
 
 encoded_as_fields!(CompactTopicRequest { topic, partitions, begin });
-encoded_as_fields!(CompactTopicResponse { error_code, error_message, partitions });
+encoded_as_fields!(CompactTopicResponse { error_code, error_message, partitions, journals });
 encoded_as_fields!(CompactedPartition { index, error_code, error_message, pending, start, compacted_end, end });
 own_api!(CompactTopic: CompactTopicRequest => CompactTopicResponse);
 
@@ -75,11 +114,17 @@ mod tests {
             compacted_end: 8,
             end: 9,
         };
-        let response =
-            CompactTopicResponse { error_code: 3, error_message: Some("no".into()), partitions: vec![partition] };
+        let response = CompactTopicResponse {
+            error_code: 3,
+            error_message: Some("no".into()),
+            partitions: vec![partition],
+            journals: JournalErasure::Pending,
+        };
         let head = b"\0\x03\0\x02no\0\0\0\x01\0\0\0\x05\0\x06\xff\xff\x01";
         let offsets = [7_i64, 8, 9].map(i64::to_be_bytes).concat();
-        assert_eq!(encoded(&response)[..], [&head[..], &offsets].concat());
+        assert_eq!(encoded(&response)[..], [&head[..], &offsets, &[2]].concat());
+        let of_0_5 = CompactTopicResponse::decode(&mut Bytes::from([&head[..], &offsets].concat()), 0);
+        assert_eq!(of_0_5.expect("valid").journals, JournalErasure::Unsupported);
     }
 
     proptest! {
@@ -95,7 +140,7 @@ mod tests {
                 index: 5, error_code: code, error_message: message.clone(), pending: begin, start, compacted_end, end,
             };
             let response =
-                CompactTopicResponse { error_code: code, error_message: message, partitions: vec![partition; 2] };
+                CompactTopicResponse { error_code: code, error_message: message, partitions: vec![partition; 2], journals: JournalErasure::Failing };
             prop_assert_eq!(round_trip(&response), response);
         }
 

@@ -5,6 +5,7 @@ use super::log::PartitionLog;
 use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, DoubtHook, EndOffsets, ReadError};
 use coreline_formats::ids::Offset;
+use coreline_formats::protocol::compact_topic::JournalErasure;
 use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 use std::time::Duration;
@@ -56,6 +57,22 @@ impl<R: Runtime> LogStore<R> {
     /// would take over their log start if they led again. Only the first call has an effect.
     pub fn pause_retention_in_doubt(&self, hook: DoubtHook) {
         self.retention.pause_in_doubt(hook);
+    }
+
+    /// Begins to overwrite all that the journal holds now. Its records are flushed to segments first.
+    pub fn erase_journal(&self) {
+        self.commits.erase_journal();
+    }
+
+    /// Returns how far the last [`Self::erase_journal`] is.
+    pub fn journal_erasure(&self) -> JournalErasure {
+        self.commits.journal_erasure()
+    }
+
+    /// From now on, overwrites the journal soon after a partition is deleted or has left. It does so once for the
+    /// deletions of earlier processes, too.
+    pub fn erase_journal_after_deletions(&self) {
+        self.commits.erase_journal_after_deletions();
     }
 
     /// Refuses records from now on while the disk has less free space than `reserve_of` returns for its size.

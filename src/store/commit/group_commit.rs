@@ -115,6 +115,7 @@ impl<R: Runtime> Committer<R> {
                 Err(error) => self.states.remove_if_disk_full(&error).await?,
             };
             self.try_journal_entry(Entry::Deleted { partition }).await?;
+            self.erase_deleted();
             Ok(invalidated)
         })
         .await
@@ -166,9 +167,16 @@ impl<R: Runtime> Committer<R> {
             self.queue.busy.set(true);
             self.pause_before_commit().await;
             self.wait_for_flush_room().await;
-            let group = self.take_group();
-            if !group.frame.is_empty() {
+            let mut group = self.take_group();
+            let wants_new_lap = self.queue.wants_new_lap.get();
+            let begins_lap = wants_new_lap && self.journal.end_lap();
+            group.sync |= begins_lap;
+            if begins_lap || !group.frame.is_empty() {
                 self.commit(group).await;
+            }
+            if wants_new_lap {
+                // Not earlier, or the erasure would ask for another lap while this one begins.
+                self.queue.wants_new_lap.set(false);
             }
             self.queue.busy.set(false);
             self.last_commit.set(Some(self.rt.now()));
@@ -181,6 +189,7 @@ impl<R: Runtime> Committer<R> {
         !writer.light.borrow().is_empty()
             || !writer.control.borrow().is_empty()
             || !writer.joined.is_empty()
+            || writer.wants_new_lap.get()
             || !writer.heavy.borrow().is_empty() && !self.holds_back_heavy()
     }
 

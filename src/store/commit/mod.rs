@@ -9,6 +9,7 @@
 //! | `fair_share` | how light and heavy clients share the disk |
 //! | `joint_commit` | appends to several partitions that are committed together |
 //! | `unsynced_records` | timers for records that are not synced or not flushed yet |
+//! | `erasure` | when the journal's old files are overwritten |
 //! | `hold` | blocks the commits of a partition |
 //! | `hooks` | callbacks for new records and transaction markers |
 //!
@@ -17,6 +18,7 @@
 
 mod append;
 mod direct_write;
+mod erasure;
 mod fair_share;
 mod group_commit;
 mod hold;
@@ -31,6 +33,7 @@ use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::states::StateCheckpoints;
 use crate::cleaner_queue::CleanerQueue;
+use crate::commit::erasure::Erasures;
 use crate::commit::hooks::CommitHooks;
 use crate::commit::queue::CommitQueue;
 use crate::common::Common;
@@ -71,6 +74,7 @@ pub(crate) struct Committer<R: Runtime> {
     flush_queue: Rc<FlushScheduler<R>>,
     segments: Rc<SegmentWriter<R>>,
     queue: CommitQueue,
+    erasures: Erasures,
     hooks: CommitHooks,
     /// Set once leaders [offer](offers) uncommitted batches.
     on_offer: OnceCell<OfferHook>,
@@ -115,6 +119,7 @@ impl<R: Runtime> Committer<R> {
             flush_queue: Rc::clone(flush_queue),
             segments: Rc::clone(segments),
             queue: CommitQueue::new(common.options.commit_pause_max),
+            erasures: Erasures::default(),
             hooks: CommitHooks::default(),
             on_offer: OnceCell::new(),
             write_times: WriteTimes::default(),

@@ -46,6 +46,8 @@ pub(super) struct CommitQueue {
     /// Partitions with acknowledged, unsynced records, in the journal or in segments. Also those whose records a flush
     /// has synced since: only a sync of the journal removes them.
     pub(super) unsynced: RefCell<IdMap<Rc<Partition>>>,
+    /// An erasure waits for the next lap. The next group begins it, also without any entry.
+    pub(super) wants_new_lap: Cell<bool>,
     /// A group commit is in progress.
     pub(super) busy: Cell<bool>,
     /// Memory of the last frame, for the next one.

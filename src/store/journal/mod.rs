@@ -5,11 +5,13 @@
 //! | --- | --- |
 //! | `ring` | laps, writing frames, reusing files |
 //! | `preallocation` | writes the files of a new journal in advance |
+//! | `old_bytes` | overwrites what the files still hold of erased records |
 //! | `last_lap` | a record of the newest lap, which reveals missing files |
 //! | `size_limit`, `recovery_estimate` | how long the journal may be, so that recovery stays fast |
 //! | `pending_bytes` | acknowledged bytes that are not durable in segments yet |
 
 pub(crate) mod last_lap;
+pub(crate) mod old_bytes;
 mod pending_bytes;
 mod preallocation;
 mod recovery_estimate;
@@ -17,6 +19,7 @@ pub(crate) mod ring;
 mod size_limit;
 
 use crate::common::Common;
+use crate::journal::old_bytes::OldBytes;
 use crate::journal::pending_bytes::PendingBytes;
 use crate::journal::ring::{Ring, journal_dir};
 use crate::journal::size_limit::SizeLimit;
@@ -46,6 +49,7 @@ pub(crate) struct Journal<R: Runtime> {
     changed: Rc<Notify>,
     /// The disk has space to fill a file with zeros at once, instead of just ahead of the writer.
     fills_whole_files: Cell<bool>,
+    old: OldBytes,
     size_limit: SizeLimit,
     pending: PendingBytes,
     /// Offsets up to which partitions were flushed and synced since the journal last recorded this. The next group
@@ -67,6 +71,7 @@ impl<R: Runtime> Journal<R> {
             state: RefCell::new(ring::State::new(ring)),
             changed: Rc::default(),
             fills_whole_files: Cell::new(false),
+            old: OldBytes::default(),
             size_limit: SizeLimit::new(costs),
             pending: PendingBytes::default(),
             flushed: RefCell::default(),

@@ -66,6 +66,8 @@ pub(crate) struct LapState {
 /// The file that the writer appends to.
 struct Current<F> {
     lap: Lap,
+    /// The first lap that is needed according to the note about this one.
+    live_from: Lap,
     plain: F,
     position: Cell<u64>,
     sequence: Cell<u64>,
@@ -89,6 +91,8 @@ struct Current<F> {
     unsynced_frames: Cell<u32>,
     /// The disk had no space for the last frame.
     was_refused: Cell<bool>,
+    /// The next frame begins a new lap, although this one has space.
+    must_end: Cell<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +125,8 @@ pub(crate) struct Ring {
 pub(super) struct State<F> {
     laps: VecDeque<LapState>,
     free: VecDeque<usize>,
+    /// The file in which a lap is about to begin.
+    taken: Option<usize>,
     next_file: usize,
     current: Option<Rc<Current<F>>>,
     last_lap: Lap,
@@ -137,7 +143,17 @@ impl<F> State<F> {
     pub(crate) fn new(ring: Ring) -> Self {
         let Ring { laps, free, last, frames } = ring;
         let next_file = laps.iter().map(|l| l.file).chain(free.iter().copied()).max().map_or(0, |n| n + 1);
-        Self { laps, free, next_file, current: None, last_lap: last, frames_before: frames, begun: false, released: 0 }
+        Self {
+            laps,
+            free,
+            taken: None,
+            next_file,
+            current: None,
+            last_lap: last,
+            frames_before: frames,
+            begun: false,
+            released: 0,
+        }
     }
 }
 
@@ -216,11 +232,15 @@ impl<R: Runtime> Journal<R> {
             state.frames_before = Some(current.sequence.get());
             let lap = state.laps.back_mut().expect("the current lap");
             (lap.full, lap.bytes) = (true, current.position.get());
+            self.old.lap_ended(lap.lap, lap.file, lap.bytes);
             drop(state);
             self.free_front();
         }
         let Some(index) = self.take_file(may_grow) else { return Ok(false) };
-        if let Err(error) = self.begin_lap(index).await {
+        self.state.borrow_mut().taken = Some(index);
+        let begun = self.begin_lap(index).await;
+        self.state.borrow_mut().taken = None;
+        if let Err(error) = begun {
             self.state.borrow_mut().free.push_front(index);
             // Also if a sync has failed: nothing in this file counts yet, and the next attempt writes the note again.
             return Err(WriteSyncError::Write(error));
@@ -228,9 +248,41 @@ impl<R: Runtime> Journal<R> {
         Ok(true)
     }
 
-    /// Returns true if the disk had no space for the last frame of the current lap, and another file is free.
+    /// Returns true if the current lap must end, or the disk had no space for its last frame and another file is free.
     fn ends_early(&self, current: &Current<R::File>) -> bool {
-        current.was_refused.get() && current.sequence.get() > 0 && !self.state.borrow().free.is_empty()
+        current.must_end.get()
+            || current.was_refused.get() && current.sequence.get() > 0 && !self.state.borrow().free.is_empty()
+    }
+
+    /// Lets the next frame be the first of its lap. Returns false, and changes nothing, if it would have to wait for a
+    /// flush. Only the writer may call this.
+    pub(crate) fn end_lap(&self) -> bool {
+        let has_file = !self.is_short();
+        if let Some(current) = self.current().filter(|current| has_file && current.sequence.get() > 0) {
+            current.must_end.set(true);
+        }
+        has_file
+    }
+
+    /// Returns the files that may have had a lap, in the order of their last laps.
+    pub(super) fn files(&self) -> Vec<usize> {
+        let state = self.state.borrow();
+        state.free.iter().copied().chain(state.laps.iter().map(|lap| lap.file)).chain(state.taken).collect()
+    }
+
+    /// Returns true if a file is free, or its lap is full.
+    pub(super) fn is_at_rest(&self, file: usize) -> bool {
+        let state = self.state.borrow();
+        state.free.contains(&file) || state.laps.iter().any(|lap| lap.file == file && lap.full)
+    }
+
+    pub(super) fn oldest_full_lap(&self) -> Option<Lap> {
+        self.state.borrow().laps.front().filter(|lap| lap.full).map(|lap| lap.lap)
+    }
+
+    /// Returns a lap before which no recovery reads, if the first frame of the current lap is durable.
+    pub(super) fn durably_live_from(&self) -> Option<Lap> {
+        self.current().filter(|c| c.sequence.get() > u64::from(c.unsynced_frames.get())).map(|c| c.live_from)
     }
 
     /// Returns true if flushes have got far enough with the oldest lap for the ring to grow by a file. A partition counts
@@ -281,6 +333,7 @@ impl<R: Runtime> Journal<R> {
 
     async fn begin_lap(&self, index: usize) -> IoResult<()> {
         assert!(self.state.borrow().laps.iter().all(|lap| lap.file != index), "file {index} still holds a needed lap");
+        self.wait_for_erasure(index).await;
         let path = self.path(index);
         let plain = self.rt.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
         self.rt.sync_dir(&self.dir).await?;
@@ -297,7 +350,9 @@ impl<R: Runtime> Journal<R> {
             surplus.into_iter().rev().for_each(|index| self.state.borrow_mut().free.push_front(index));
             return Err(error);
         }
+        surplus.iter().for_each(|index| self.old.forget(*index));
         for index in surplus {
+            self.wait_for_erasure(index).await;
             self.rt.remove_file(&self.path(index)).await?;
         }
         let mut state = self.state.borrow_mut();
@@ -307,6 +362,7 @@ impl<R: Runtime> Journal<R> {
         state.laps.push_back(LapState { lap, file: index, full: false, bytes: 0, live: IdMap::default() });
         state.current = Some(Rc::new(Current {
             lap,
+            live_from,
             plain,
             position: Cell::new(0),
             sequence: Cell::new(0),
@@ -319,6 +375,7 @@ impl<R: Runtime> Journal<R> {
             unsynced: Cell::new(0),
             unsynced_frames: Cell::new(0),
             was_refused: Cell::new(false),
+            must_end: Cell::new(false),
         }));
         Ok(())
     }

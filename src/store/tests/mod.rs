@@ -16,6 +16,7 @@
 //! | `guards` | crashes that random seeds hardly ever find |
 //! | `indexes`, `sealed_indexes` | missing and damaged indexes |
 //! | `joined` | appends that are committed together |
+//! | `journal_erasure` | overwriting what the journal's files still hold |
 //! | `left_out` | flushed batches that a recovery does not keep in memory |
 //! | `marks` | loads that do not read the flushed part of a segment |
 //! | `states` | loads that do not read the partition's directory; repeated flushes; stops; lost segments; directories without a topic |
@@ -62,6 +63,7 @@ mod guards;
 mod harness;
 mod indexes;
 mod joined;
+mod journal_erasure;
 mod left_out;
 mod marks;
 mod moves;

@@ -1,5 +1,5 @@
-//! Simulates random appends, reads, crashes and restarts. A model knows every record that was acknowledged or read:
-//! after every restart each of them must be in the log once, at its offset.
+//! Simulates random appends, reads, erasures of the journal, crashes and restarts. A model knows every record that was
+//! acknowledged or read: after every restart each of them must be in the log once, at its offset.
 
 use super::harness::*;
 use crate::*;
@@ -219,6 +219,16 @@ impl Run {
             };
             drop(rt.spawn(TaskGroup::Requests, "client", client().run(n == 1)));
             drop(rt.spawn(TaskGroup::Requests, "reader", client().read()));
+        }
+        for store in stores.iter().filter(|_| self.rng.one_in(2)).cloned() {
+            let (clock, rng) = (rt.clone(), self.rng.fork());
+            store.erase_journal_after_deletions();
+            drop(rt.spawn(TaskGroup::Requests, "eraser", async move {
+                loop {
+                    store.erase_journal();
+                    clock.sleep(Duration::from_micros(rng.below(50_000))).await;
+                }
+            }));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::compact_topic::JournalErasure;
 use coreline_io::Monotonic;
 use coreline_shards::ShardId;
 use coreline_store::{
@@ -92,6 +93,11 @@ pub enum PartitionRequest {
     },
     /// Compact now if the flag is set; otherwise only report how far compaction is.
     Compact(Vec<(PartitionId, bool)>),
+    /// Reports how far the overwriting of the shard's journals is.
+    EraseJournals {
+        /// True to begin it anew.
+        begin: bool,
+    },
     /// Write transaction markers.
     WriteMarkers {
         /// The markers.
@@ -120,6 +126,8 @@ pub enum PartitionReply {
     RecordsDeleted(Vec<Result<Offset, ReadError>>),
     /// To `Compact`.
     CompactionStates(Vec<Result<CompactionState, ReadError>>),
+    /// To `EraseJournals`.
+    JournalErasure(JournalErasure),
     /// To `WriteMarkers`: the offsets of the markers.
     MarkersWritten(Vec<Result<Offset, AppendError>>),
     /// To `FindTxnStates`.

@@ -5,6 +5,7 @@ use super::{Layout, Stores};
 use coreline_cluster::controller::core_balancing::PartitionLoad;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_formats::ids::{Offset, PartitionId, TopicId};
+use coreline_formats::protocol::compact_topic::JournalErasure;
 use coreline_io::Runtime;
 use coreline_pacing::fair_share::disk_window::DeviceModel;
 use coreline_store::{LogStore, Patience, ReadError, StoreError, StoreStats, Survey, TopicIntake};
@@ -21,6 +22,12 @@ impl<R: Runtime> Stores<R> {
     /// See [`LogStore::forget_low_watermark`]. A store that the partition has left may have it, too.
     pub(crate) fn forget_low_watermark(&self, id: PartitionId) {
         self.all().for_each(|(store, _)| store.forget_low_watermark(id));
+    }
+
+    /// See [`LogStore::journal_erasure`], and with `begin` [`LogStore::erase_journal`].
+    pub(crate) fn erase_journals(&self, begin: bool) -> JournalErasure {
+        self.all().filter(|_| begin).for_each(|(store, _)| store.erase_journal());
+        self.all().map(|(store, _)| store.journal_erasure()).max().unwrap_or(JournalErasure::Failing)
     }
 
     /// See [`LogStore::low_watermarks`].

@@ -4,7 +4,8 @@ use coreline_client::in_words::not_hosted;
 use coreline_client::leaders::Leaders;
 use coreline_client::{call_coreline, error_reason, grouped};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactedPartition};
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactedPartition, JournalErasure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -28,10 +29,13 @@ impl Replica {
 pub(super) struct Compaction {
     cluster: Leaders,
     topic: String,
+    pub(super) topic_id: TopicId,
     /// The replicas of each partition, with the leader first.
     pub(super) partitions: BTreeMap<i32, Vec<Replica>>,
     /// The copies that no compaction reaches.
     pub(super) copies: BTreeSet<String>,
+    /// The brokers that are still overwriting their journals.
+    erasing: BTreeSet<i32>,
     began: Instant,
 }
 
@@ -58,8 +62,15 @@ impl Compaction {
         };
         let partitions: BTreeMap<i32, Vec<Replica>> = indexes.iter().map(replicas_of).collect();
         brokers.extend(partitions.values().flatten().map(|replica| replica.broker));
-        let mut this =
-            Self { cluster, topic: topic.to_owned(), partitions, copies: BTreeSet::new(), began: Instant::now() };
+        let mut this = Self {
+            cluster,
+            topic: topic.to_owned(),
+            topic_id: TopicId(found.id),
+            partitions,
+            copies: BTreeSet::new(),
+            erasing: BTreeSet::new(),
+            began: Instant::now(),
+        };
         brokers.into_iter().try_for_each(|broker| this.ask(broker, &indexes, begins))?;
         this.partitions.values_mut().flatten().for_each(|replica| replica.end = replica.state.end);
         this.began = Instant::now();
@@ -85,7 +96,31 @@ impl Compaction {
         }
         let asked = grouped(asked);
         asked.iter().try_for_each(|((broker, begins), indexes)| self.ask(*broker, indexes, *begins))?;
-        Ok(!asked.is_empty())
+        let erasing = if waits { self.erasing.clone() } else { BTreeSet::new() };
+        erasing.into_iter().for_each(|broker| self.ask_for_journals(broker));
+        Ok(!asked.is_empty() || waits && !self.erasing.is_empty())
+    }
+
+    /// Asks a broker how far the overwriting of its journals is. It may have no replica.
+    fn ask_for_journals(&mut self, broker: i32) {
+        let partitions = self.partitions.keys().take(1).copied().collect();
+        let request = CompactTopicRequest { topic: self.topic.clone(), partitions, begin: false };
+        let state = match self.cluster.client(broker).map(|client| call_coreline(client, &request)) {
+            Ok(Ok(response)) if response.error_code == 0 => response.journals,
+            _ => JournalErasure::Failing,
+        };
+        self.note_journals(broker, state);
+    }
+
+    fn note_journals(&mut self, broker: i32, state: JournalErasure) {
+        self.erasing.remove(&broker);
+        let why = match state {
+            JournalErasure::Done => return,
+            JournalErasure::Pending => return self.erasing.extend([broker]),
+            JournalErasure::Unsupported => "which is older than 0.6.0: upgrade it, and repeat this",
+            JournalErasure::Failing => "which is down or cannot write to its disk: repeat this later",
+        };
+        self.copies.insert(format!("the journal of broker {broker}, {why}"));
     }
 
     fn ask(&mut self, broker: i32, indexes: &[i32], begin: bool) -> Result<(), String> {
@@ -97,10 +132,16 @@ impl Compaction {
             }
             Ok(response) => {
                 self.copies.extend(response.error_message.iter().flat_map(|all| all.lines()).map(str::to_owned));
+                if begin {
+                    self.note_journals(broker, response.journals);
+                }
                 Ok(response.partitions.into_iter().map(|state| (state.index, state)).collect::<BTreeMap<_, _>>())
             }
             Err(why) => {
                 self.cluster.close(broker);
+                if begin {
+                    self.note_journals(broker, JournalErasure::Failing);
+                }
                 Err(format!("broker {broker} was not reached: {why}"))
             }
         };

@@ -1,0 +1,177 @@
+//! Decides when the journal's [old bytes](crate::journal::old_bytes) are overwritten, and takes the steps.
+//!
+//! | cause | the erasure begins |
+//! | --- | --- |
+//! | A request, as by `coreline log compact` | at once |
+//! | A partition is deleted, or leaves the shard | after [`DELAY`], or at a clean shutdown |
+//! | Startup, because the last process may have left one undone | after [`DELAY`] |
+//!
+//! An erasure covers all causes from before its start, so many deletions cost only one.
+
+use crate::commit::Committer;
+use crate::journal::old_bytes::ErasureStep;
+use crate::lifecycle::{RETRY_AFTER, storage_full};
+use crate::types::FatalReason;
+use coreline_formats::protocol::compact_topic::JournalErasure;
+use coreline_io::sync::Notify;
+use coreline_io::{IoError, Monotonic, Runtime, TaskGroup, WriteSyncError};
+use coreline_jobs::Kind;
+use futures_util::future::select;
+use std::cell::Cell;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// In this time a busy journal overwrites most of its old bytes by itself.
+const DELAY: Duration = Duration::from_secs(60);
+/// The interval of checks for a flush or a new lap.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// If there was a group commit within this time, the erasure leaves the device to the next ones after each slice.
+const BUSY_WITHIN: Duration = Duration::from_secs(1);
+/// That pause is this many times as long as the slice took.
+const PAUSE_FACTOR: u32 = 3;
+
+/// The causes for erasures, numbered from 1. Invariant: no field exceeds `caused`.
+#[derive(Debug, Default)]
+pub(super) struct Erasures {
+    caused: Cell<u64>,
+    /// The last cause that a complete erasure has covered.
+    done: Cell<u64>,
+    /// The last cause that was a request.
+    requested: Cell<u64>,
+    /// The last cause that was a deletion.
+    deleted: Cell<u64>,
+    follows_deletions: Cell<bool>,
+    /// The last step has failed.
+    is_failing: Cell<bool>,
+    on_request: Notify,
+}
+
+impl Erasures {
+    fn is_requested(&self) -> bool {
+        self.requested.get() > self.done.get()
+    }
+}
+
+impl<R: Runtime> Committer<R> {
+    /// See [`crate::LogStore::erase_journal`].
+    pub(crate) fn erase_journal(self: &Rc<Self>) {
+        self.erasures.requested.set(self.cause_erasure());
+        self.erasures.is_failing.set(false);
+        self.erasures.on_request.notify_all();
+    }
+
+    /// See [`crate::LogStore::erase_journal_after_deletions`].
+    pub(crate) fn erase_journal_after_deletions(self: &Rc<Self>) {
+        self.erasures.follows_deletions.set(true);
+        self.cause_erasure();
+    }
+
+    /// Notes that the journal's records of a partition do not count any more.
+    pub(super) fn erase_deleted(self: &Rc<Self>) {
+        if self.erasures.follows_deletions.get() {
+            self.erasures.deleted.set(self.cause_erasure());
+        }
+    }
+
+    /// See [`crate::LogStore::journal_erasure`].
+    pub(crate) fn journal_erasure(&self) -> JournalErasure {
+        match self.erasures.is_requested() {
+            false => JournalErasure::Done,
+            true if self.erasures.is_failing.get() || !self.lifecycle.is_open() => JournalErasure::Failing,
+            true => JournalErasure::Pending,
+        }
+    }
+
+    /// Overwrites the journal if it may have deleted records, until the `deadline`. The clean mark must be durable.
+    pub(crate) async fn erase_closed_journal(&self, deadline: Option<Monotonic>) {
+        if self.erasures.deleted.get() <= self.erasures.done.get() && !self.erasures.is_requested() {
+            return;
+        }
+        let erased = self.journal.overwrite_all(|| deadline.is_none_or(|deadline| self.rt.now() < deadline)).await;
+        if let Err(WriteSyncError::Write(error) | WriteSyncError::Sync(error)) = erased {
+            tracing::warn!(%error, "failed to overwrite deleted records in the journal; will retry after the next startup");
+        }
+    }
+
+    /// Returns the number of a new cause. One task runs while any is not covered.
+    fn cause_erasure(self: &Rc<Self>) -> u64 {
+        let Erasures { caused, done, .. } = &self.erasures;
+        if caused.replace(caused.get() + 1) == done.get() {
+            // Not in the task: a new journal gets its first records before that runs, and has nothing to erase.
+            self.journal.begin_erasure();
+            drop(self.rt.spawn(TaskGroup::Background, "journal erasure", Rc::clone(self).erase(caused.get())));
+        }
+        caused.get()
+    }
+
+    /// Runs erasures until all causes are covered. The first has begun, and `covers` the causes up to that one.
+    async fn erase(self: Rc<Self>, mut covers: u64) {
+        let Erasures { caused, done, requested, on_request, .. } = &self.erasures;
+        loop {
+            if !self.erasures.is_requested() && self.journal.erasure_step().is_some() {
+                select(pin!(on_request.notified()), pin!(self.rt.sleep(DELAY))).await;
+            }
+            if requested.get() <= covers {
+                if !self.overwrite_old_bytes().await {
+                    return;
+                }
+                done.set(covers);
+            }
+            if caused.get() == done.get() {
+                return;
+            }
+            covers = caused.get();
+            self.journal.begin_erasure();
+        }
+    }
+
+    /// Completes the erasure that has begun. Returns false if the store closes first.
+    async fn overwrite_old_bytes(&self) -> bool {
+        let job = self.options.jobs.track(Kind::Compaction, format!("the journal of core {}", self.options.shard));
+        while self.lifecycle.is_open() {
+            let Some(step) = self.journal.erasure_step() else { return true };
+            job.working();
+            let taken = self.take_erasure_step(step).await;
+            self.erasures.is_failing.set(taken.is_err());
+            match taken {
+                Ok(()) if matches!(step, ErasureStep::Overwrite(_)) => job.advanced(),
+                Ok(()) => self.rt.sleep(POLL_INTERVAL).await,
+                Err(error) => {
+                    let cause = format!("erased records cannot be overwritten: {error}");
+                    job.waits_for(cause, "check the disk and its free space");
+                    self.rt.sleep(RETRY_AFTER).await;
+                }
+            }
+        }
+        false
+    }
+
+    async fn take_erasure_step(&self, step: ErasureStep) -> Result<(), IoError> {
+        match step {
+            ErasureStep::Overwrite(file) => {
+                let began = self.rt.now();
+                match self.journal.overwrite_next(file).await {
+                    Ok(()) => {}
+                    Err(WriteSyncError::Write(error)) => return Err(error),
+                    Err(WriteSyncError::Sync(error)) => {
+                        self.lifecycle.die(FatalReason::JournalSync, &error);
+                        return Err(error);
+                    }
+                }
+                let now = self.rt.now();
+                if self.last_commit().is_some_and(|last| now.since(last) < BUSY_WITHIN) {
+                    self.rt.sleep(now.since(began) * PAUSE_FACTOR).await;
+                }
+            }
+            // The current file may have the last blocks for the entries that free space, so its lap must not end.
+            _ if self.lifecycle.disk_is_full() => return Err(storage_full()),
+            ErasureStep::Flush => self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last)),
+            ErasureStep::NewLap => {
+                self.queue.wants_new_lap.set(true);
+                self.queue.wake.notify_all();
+            }
+        }
+        Ok(())
+    }
+}
