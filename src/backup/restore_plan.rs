@@ -3,12 +3,13 @@
 use crate::format::Head;
 use bytes::Bytes;
 use coreline_cluster::controller::credential_encryption::EncryptionChange;
-use coreline_cluster::controller::features::{Feature, REPLICATION_VERSION};
+use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot, log_after, log_name};
 use coreline_cluster::controller::records::encode_image;
 use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
+use coreline_cluster::controller::required_levels::REQUIRED;
 use coreline_cluster::controller::voters::{Voter, first_voter_id, voter_id};
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage, topic_cores};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
@@ -192,8 +193,12 @@ impl Plan {
         }
         records.extend(self.deleted.iter().map(|id| M::TopicDeleted { id: *id }));
         let is_single = self.nodes.controllers.is_empty();
-        let level = Feature::find(REPLICATION_VERSION).filter(|_| !is_single).map_or(0, |feature| feature.max);
-        records.push(M::FeatureLevelChanged { name: REPLICATION_VERSION.to_owned(), level });
+        // The new nodes all run this version, so they need not wait for each other to get its levels.
+        for (name, required) in REQUIRED {
+            let level =
+                if name == REPLICATION_VERSION && is_single { 0 } else { required.max(old.features.level(name)) };
+            records.push(M::FeatureLevelChanged { name: name.to_owned(), level });
+        }
         records.push(M::VotersChanged { voters: self.voters(old) });
         Ok(ClusterImage::from_snapshot(self.metadata_index, records))
     }

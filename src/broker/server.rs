@@ -57,7 +57,7 @@ use super::peers::Peers;
 use super::security::outgoing::Outgoing;
 use super::self_test;
 use super::shard::Shard;
-use coreline_cluster::controller::{ClusterImage, NamedAddress};
+use coreline_cluster::controller::{ClusterImage, NamedAddress, required_levels};
 use coreline_config::{BrokerConfig, Endpoint, Listener, ListenerId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
@@ -148,7 +148,15 @@ async fn run_first<R: Runtime>(
     let joining = async {
         // Boxed, because most startups never need it.
         Box::pin(cluster_defaults::adopt(rt, &node, &controller, &handle)).await?;
-        register(&controller, config, &ports).await
+        register(&controller, config, &ports).await?;
+        // Only now: the registration tells the cluster that this broker was upgraded.
+        if !required_levels::are_reached(&handle.image()) {
+            observed
+                .endpoint
+                .begins("waiting for the feature levels of the previous release; the log names the missing nodes");
+        }
+        controller.has_required_levels().await;
+        Ok::<(), ServerError>(())
     };
     match unless_stopped(&ctx, joining).await {
         Some(registered) => registered?,

@@ -31,6 +31,7 @@ use coreline_cluster::controller::log_comparison::Comparison;
 use coreline_cluster::controller::node_messages::encode_outcomes;
 use coreline_cluster::controller::raft_node::{RaftNode, VoterChange, VoterChangeError};
 use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::required_levels::{self, keeps_cluster_running};
 use coreline_cluster::controller::voters::Voter;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, MetadataRecord, Outcome};
 use coreline_formats::error_code::ErrorCode;
@@ -170,6 +171,13 @@ impl<R: Runtime> Committer<R> {
             let (current, outdated) = batch.into_iter().partition(is_current);
             refuse(outdated, &NotDone::NotLeader);
             batch = current;
+            if let Some(error) = required_levels::refusal(&base) {
+                let is_change =
+                    |w: &Waiting| matches!(&w.work, Work::Command(command) if !keeps_cluster_running(command));
+                let (changes, others) = batch.into_iter().partition(is_change);
+                refuse(changes, &NotDone::Refused(error));
+                batch = others;
+            }
             if let Some(key) = base.encryption.missing_in(self.node.config.credential_keys.ids()) {
                 let is_secret = |w: &Waiting| matches!(&w.work, Work::Command(command) if has_credentials(command));
                 let (secret, others) = batch.into_iter().partition(is_secret);

@@ -27,6 +27,7 @@
 //! | `log_comparison` | `LogComparison` | elects after a comparison of logs |
 //! | `first_users`, `data_loss_warnings`, `commit` | `Committer` | makes and commits records, while this node leads |
 //! | `submit` | `Submitter` | brings commands to the node that leads, and finds out what became of them |
+//! | `level_upgrade` | | raises the feature levels to those that this version requires |
 //! | `rack_defaults` | | stores the settings about racks in this node's file as the cluster's |
 //! | `credential_keys` | | tells the cluster this node's encryption keys, and has credentials converted |
 //! | `dynamic_stores` | | applies this node's dynamic key stores and trust stores |
@@ -55,6 +56,7 @@ mod handle;
 mod helper_threads;
 mod image_publishing_task;
 mod lag;
+mod level_upgrade;
 mod log;
 mod log_comparison;
 mod log_writer;
@@ -177,11 +179,15 @@ impl<R: Runtime> Controller<R> {
         self.node.listens_at(address);
     }
 
-    /// Waits until everything that follows from the answered commands is on the disk. A node must do so between its
-    /// registration and the first write to any log: records with the new leader epochs must not be there before what
-    /// tells older versions of these epochs.
+    /// Waits until everything that follows from the answered commands is on the disk.
     pub(crate) async fn settled(&self) {
         self.snapshots.settled().await;
+    }
+
+    /// Waits until the cluster has the feature levels that this version requires, and the shards of this node know it.
+    pub(crate) async fn has_required_levels(&self) {
+        level_upgrade::reached(&self.node).await;
+        self.publisher.published(self.node.image().index).await;
     }
 
     /// Accepts no more commands and waits until the last one is answered. Another voter becomes the leader, if there is

@@ -21,7 +21,8 @@ use super::snapshot_schedule::Snapshots;
 use super::stall_watch::StallWatch;
 use super::submit::Submitter;
 use super::{
-    Controller, ControllerHandle, LOG_BYTES_MAX, credential_keys, dynamic_stores, meta_properties, rack_defaults,
+    Controller, ControllerHandle, LOG_BYTES_MAX, credential_keys, dynamic_stores, level_upgrade, meta_properties,
+    rack_defaults,
 };
 use crate::fatal::FatalHandler;
 use bytes::Bytes;
@@ -198,7 +199,9 @@ impl<R: Runtime> Controller<R> {
         self.spawn(TaskGroup::Replication, "metadata images", async |c| c.publish_images().await);
         self.spawn(TaskGroup::Replication, "settings of the file", async |c| c.follow_settings().await);
         self.spawn(TaskGroup::Replication, "metadata snapshots", async |c| c.snapshots.write_snapshots().await);
+        self.spawn(TaskGroup::Cluster, "level upgrade", async |c| level_upgrade::keep(&c.node, &c.submitter).await);
         self.spawn(TaskGroup::Background, "credential keys", async |c| {
+            level_upgrade::reached(&c.node).await;
             credential_keys::keep(&c.node, &c.submitter, &c.snapshots).await
         });
         if self.node.config.tokens().is_some() {
@@ -218,6 +221,7 @@ impl<R: Runtime> Controller<R> {
             self.spawn(TaskGroup::Cluster, "brokers watch", async |c| c.brokers.watch_brokers().await);
             self.spawn(TaskGroup::Cluster, "preferred leaders", async |c| c.brokers.return_leaders().await);
             self.spawn(TaskGroup::Cluster, "rack defaults", async |c| {
+                level_upgrade::reached(&c.node).await;
                 rack_defaults::keep(&c.node, &c.submitter, &c.publisher).await
             });
             self.spawn(TaskGroup::Cluster, "leaders with room", async |c| c.brokers.leave_full_disks().await);

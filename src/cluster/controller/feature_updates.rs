@@ -97,7 +97,7 @@ fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller:
         });
     }
     if *level != current
-        && let Some(reason) = obstacle(image, name, *level)
+        && let Some(reason) = obstacle(image, (name, *level), Some(controller))
     {
         return refuse(&reason);
     }
@@ -144,7 +144,7 @@ pub(super) fn levels_of_new_cluster(image: &ClusterImage) -> Vec<MetadataRecord>
     if !is_new(image) {
         return Vec::new();
     }
-    let is_supported = |(name, level): (&str, i16)| obstacle(image, name, level).is_none();
+    let is_supported = |wanted: (&str, i16)| obstacle(image, wanted, None).is_none();
     let highest = |name: &str| {
         let max = Feature::find(name).map_or(0, |feature| feature.max);
         (1..=max).rfind(|level| is_supported((name, *level))).unwrap_or(0)
@@ -159,8 +159,9 @@ pub(super) fn levels_of_new_cluster(image: &ClusterImage) -> Vec<MetadataRecord>
 }
 
 /// Names a node whose program does not support a new level, if there is one. A broker that is stopped counts, too: it
-/// could not come back. A node that is a cluster of its own has told nothing, and is this one.
-fn obstacle(image: &ClusterImage, feature: &str, level: i16) -> Option<String> {
+/// could not come back. A node that is a cluster of its own has told nothing, and is this one. So is the only voter, if it
+/// is the `asking` node.
+fn obstacle(image: &ClusterImage, (feature, level): (&str, i16), asking: Option<BrokerId>) -> Option<String> {
     let reason = |node: String, levels: &SupportedLevels| {
         let refused = levels.check(feature, level).err()?;
         Some(match refused.max {
@@ -170,7 +171,8 @@ fn obstacle(image: &ClusterImage, feature: &str, level: i16) -> Option<String> {
     };
     let brokers = image.brokers.iter().filter_map(|(id, broker)| Some((id, &broker.member.as_ref()?.levels)));
     let mut brokers = brokers.filter_map(|(id, levels)| reason(format!("Broker {id}"), levels));
-    let mut controllers = image.voters.iter().filter_map(|(id, voter)| match image.controllers.get(id) {
+    let voters = image.voters.iter().filter(|(_, voter)| image.voters.len() > 1 || Some(voter.node) != asking);
+    let mut controllers = voters.filter_map(|(id, voter)| match image.controllers.get(id) {
         Some(levels) => reason(format!("Controller {}", voter.node), levels),
         None => Some(format!("controller {} has not registered, and may not support this feature", voter.node)),
     });

@@ -89,6 +89,7 @@ pub mod refused_connections;
 pub mod replica_placement;
 mod replicas_by_core;
 pub mod replication_factor;
+pub mod required_levels;
 pub mod salvage;
 pub mod security;
 pub mod topic_cores;

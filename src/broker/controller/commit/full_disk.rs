@@ -50,6 +50,7 @@ pub(super) fn is_vital(waiting: &Waiting) -> bool {
                 | Command::DemoteBrokers
                 | Command::ElectMissingLeaders
                 | Command::UpdateVoter { .. }
+                | Command::UpdateFeatures { .. }
                 | Command::ChangeShards { .. }
                 | Command::AlterIsr { .. }
                 | Command::LoseRecords { .. }

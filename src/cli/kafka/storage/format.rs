@@ -18,6 +18,7 @@ use coreline_cluster::controller::format::{FIRST_USERS, NewDirectory, NewFile, f
 use coreline_cluster::controller::meta_properties::{MetaProperties, is_id, new_id};
 use coreline_cluster::controller::raft_log::{decode_snapshot, first_log, has_log, is_log_name, log_name, replay};
 use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::required_levels::REQUIRED;
 use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id};
 use coreline_cluster::disks::METADATA_LINK;
 use coreline_config::{BrokerConfig, is_same_path};
@@ -320,6 +321,11 @@ fn first_levels(args: &Format) -> Result<FeatureLevels, String> {
         if name == KRAFT_VERSION && level == 1 {
             // So it is wherever others can join.
             continue;
+        }
+        if let Some((_, required)) = REQUIRED.into_iter().find(|(own, required)| *own == name && level < *required) {
+            return Err(format!(
+                "{name} {level} is not supported: this version requires at least {required}. Omit the flag"
+            ));
         }
         if !feature.supports(level) {
             return Err(format!("{name} {level} is not supported: expected {}", feature.levels_in_words()));
