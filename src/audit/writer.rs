@@ -234,10 +234,6 @@ impl<D: Destination> Writer<D> {
             let cause = "the new cluster has no feature levels until all its controllers have started".to_owned();
             return Err(Obstacle { next_step: "start them, all with this version", ..Obstacle::passing(cause) });
         }
-        if !image.features.has_recorded_decisions() {
-            let next_step = "upgrade all nodes, then run `coreline feature upgrade coreline.format.version=1`";
-            return Err(Obstacle::lasting("the audit log requires coreline.format.version 1".to_owned(), next_step));
-        }
         match image.topic(AUDIT_TOPIC) {
             Some(topic) if !topic.is_audit_log() => {
                 let cause = format!("a user has created a topic with the name {AUDIT_TOPIC}");

@@ -5,9 +5,7 @@
 use crate::consistent_cut::{self, Cut, Mode, Participants};
 use crate::driver::Driver;
 use crate::error::BackupError;
-use crate::format::{
-    Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, PACKS_FROM, SUBFOLDERS_FROM, partitions, seal,
-};
+use crate::format::{Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, PACKS_FROM, partitions, seal};
 use crate::kept::{Kept, Point};
 use crate::merge_rules::{Rules, pack_attempts};
 use crate::messages::{Call, Step, Task};
@@ -125,9 +123,7 @@ impl<R: Runtime> Driver<R> {
         let kept = self.publish(head, latest, backup, &cut).await?;
         let clean_up = async {
             let cleaned = self.clean_up(attempt, &kept, listing).await;
-            if cut.image.features.has_recorded_decisions() {
-                self.hold_tiered(attempt, &kept).await?;
-            }
+            self.hold_tiered(attempt, &kept).await?;
             cleaned
         };
         self.showing_life(attempt, clean_up).await?;
@@ -197,13 +193,8 @@ impl<R: Runtime> Driver<R> {
         head.deleted.retain(|id| image.topic_by_id(*id).is_none());
         let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
         head.additions.trashed = trash::note(self.known.borrow().trashed(&image));
-        let first_attempt = match &image.features {
-            levels if levels.has_formats_of_0_5() => PACKS_FROM,
-            levels if levels.has_recorded_decisions() => SUBFOLDERS_FROM,
-            _ => 0,
-        };
         let head = Head {
-            attempt: head.attempt.max(first_attempt) + 1,
+            attempt: head.attempt.max(PACKS_FROM) + 1,
             written_ms: self.rt.wall_ms(),
             interval_ms: i64::try_from(self.schedule.interval.as_millis()).unwrap_or(i64::MAX),
             metadata_index: image.index,
@@ -237,8 +228,7 @@ impl<R: Runtime> Driver<R> {
     /// Extends all chains to the cut. Returns the partitions for which that has failed.
     async fn copy(&self, attempt: u64, Cut { image, ends, gaps, .. }: &Cut) -> Gaps {
         let mut tasks: BTreeMap<BrokerId, VecDeque<Task>> = BTreeMap::new();
-        let has_packs = attempt >= PACKS_FROM && image.features.has_formats_of_0_5();
-        let pack_attempts = has_packs.then(|| pack_attempts(self.schedule.interval));
+        let pack_attempts = pack_attempts(self.schedule.interval);
         let rules = Rules { attempt, chunk_bytes: OBJECT_BYTES as u64, pack_attempts };
         self.known.borrow_mut().chains.retain(|id, _| image.partition(*id).is_some());
         self.drop_renewed_chains(attempt);
@@ -279,10 +269,7 @@ impl<R: Runtime> Driver<R> {
                 size += CHUNKS_OF_A_TASK + task.chain.chunks.len();
                 tasks.push(task);
             }
-            let step = match rules.pack_attempts {
-                Some(attempts) => Step::Pack(tasks.clone(), attempts),
-                None => Step::Copy(tasks.clone()),
-            };
+            let step = Step::Pack(tasks.clone(), rules.pack_attempts);
             let mut report = self.cluster.call(broker, &Call { attempt, step }, COPY_WITHIN).await;
             let mut tasks: BTreeMap<_, _> = tasks.into_iter().map(|task| (task.id, task)).collect();
             let failure = report.general_failure().cloned();
@@ -344,7 +331,7 @@ impl<R: Runtime> Driver<R> {
                 if chain.tiered.is_none() && chain.start > ends.start {
                     details.purged.insert(id, chain.start - ends.start);
                 }
-                if chain.tiered.is_some() && chain.start < ends.stable && image.features.has_recorded_decisions() {
+                if chain.tiered.is_some() && chain.start < ends.stable {
                     stable.insert(id, ends.stable);
                 }
                 chain.clone()
@@ -352,13 +339,12 @@ impl<R: Runtime> Driver<R> {
             chains.insert(id, chain);
         }
         let shortfall = details.shortfall(&now);
-        let details = image.features.has_recorded_decisions().then_some(details);
-        (Backup { metadata: encode_image(image).into(), chains, details, stable }, shortfall)
+        (Backup { metadata: encode_image(image).into(), chains, details: Some(details), stable }, shortfall)
     }
 
     /// Returns true if new backups are kept.
-    fn keeps(&self, image: &ClusterImage) -> bool {
-        !self.schedule.keep.is_zero() && image.features.has_recorded_decisions()
+    fn keeps(&self) -> bool {
+        !self.schedule.keep.is_zero()
     }
 
     /// Names a backup in the head that this attempt has claimed. Returns the kept backups.
@@ -378,7 +364,7 @@ impl<R: Runtime> Driver<R> {
             head.additions.partial = Some(latest);
         } else {
             // A complete backup has gaps only in topics that were deleted meanwhile. It cannot bring those back.
-            let point = (self.keeps(&cut.image) && cut.gaps.is_empty()).then(|| Point {
+            let point = (self.keeps() && cut.gaps.is_empty()).then(|| Point {
                 index: latest.index,
                 time_ms: latest.time_ms,
                 keep_ms: i64::try_from(self.schedule.keep.as_millis()).unwrap_or(i64::MAX),
@@ -390,7 +376,7 @@ impl<R: Runtime> Driver<R> {
             head.additions.reset();
             point.into_iter().for_each(|point| head.additions.kept.discount_outage(point, head.interval_ms));
             // Only the next point shows whether there was an outage. While one is due, the others do not age.
-            let awaited = head.additions.kept.points.last().filter(|_| point.is_none() && self.keeps(&cut.image));
+            let awaited = head.additions.kept.points.last().filter(|_| point.is_none() && self.keeps());
             let now_ms = awaited.map_or_else(|| self.rt.wall_ms(), |last| last.time_ms);
             head.additions.kept.advance(point, has_deleted_topics, now_ms);
             head = Head { latest: Some(latest), deleted: Vec::new(), restore: None, ..head };

@@ -159,7 +159,7 @@ impl<R: Runtime> Driver<R> {
             }
             self.note_progress();
             let is_lasting = self.failures.get() >= BRIEF_FAILURES;
-            let is_lenient = is_lasting && began >= partial_due && image.features.has_recorded_decisions();
+            let is_lenient = is_lasting && began >= partial_due;
             let error = match self.back_up(if is_lenient { Mode::Lenient } else { Mode::Strict }).await {
                 Ok(Outcome::Complete) => {
                     due = began.plus(interval);

@@ -46,7 +46,7 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     let packed = Chunk { name: Name::of_pack(PACKS_FROM, PackKind::Fresh, 0), position: 3, ..Chunk::default() };
     let chain = Chain { chunks: vec![Chunk::default(), packed], ..Chain::default() };
     let backup = Backup { chains: [(PartitionId::default(), chain)].into(), details, ..Backup::default() };
-    let call = Call { attempt: 1, step: Step::Copy(Vec::new()) };
+    let call = Call { attempt: 1, step: Step::Pack(Vec::new(), 1) };
     let sealed = [seal(HEAD, &head), seal(INDEX, &backup), encode(&call), encode(&Report::failed("a".to_owned()))];
     let batch = BatchBuilder::default().push(5, Some(&[0, 2, 0, 0]), Some(b"a")).build(Offset(1), LeaderEpoch(0));
     let renew = Inquiry::Renew { since_ms: 1, topic: PartitionId::default().topic };

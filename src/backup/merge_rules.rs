@@ -25,8 +25,8 @@ const PACK_TIME: Duration = Duration::from_secs(12 * 3600);
 const PACK_ATTEMPTS_MAX: u64 = 720;
 /// About the size of a chunk's entry in an index.
 const ENTRY_BYTES: u64 = 32;
-/// So many small objects in a row are merged: with packs, and without.
-const SMALL_OBJECTS_MAX: (usize, usize) = (8, 32);
+/// So many small objects in a row are merged.
+const SMALL_OBJECTS_MAX: usize = 8;
 
 /// Returns for how many attempts at this interval a chunk may stay in packs.
 pub(crate) fn pack_attempts(interval: Duration) -> u64 {
@@ -39,8 +39,8 @@ pub(crate) struct Rules {
     pub(crate) attempt: u64,
     /// The size at which an object is complete.
     pub(crate) chunk_bytes: u64,
-    /// See [`pack_attempts`]. `None` below level 2 of `coreline.format.version`, which has no packs.
-    pub(crate) pack_attempts: Option<u64>,
+    /// See [`pack_attempts`].
+    pub(crate) pack_attempts: u64,
 }
 
 /// Neighbours in a chain that become one chunk.
@@ -54,7 +54,7 @@ pub(crate) struct Merge {
 impl Rules {
     /// Returns true if a chunk of this size may share a pack.
     pub(crate) const fn fits_pack(&self, bytes: u64) -> bool {
-        self.pack_attempts.is_some() && bytes < self.chunk_bytes / 8
+        bytes < self.chunk_bytes / 8
     }
 
     /// Returns the next merge of a chain. It leaves the chunks of this attempt alone, so merging ends.
@@ -66,20 +66,19 @@ impl Rules {
         };
         // Consecutive partitions are far apart.
         let phase = (id.topic.0.as_u64_pair().1 % (1 << 32)) + u64::from(id.index.0.unsigned_abs()) * 7919;
-        let period = self.pack_attempts.unwrap_or(1).max(1);
+        let period = self.pack_attempts.max(1);
         let leaves_packs = |run: &[Chunk]| has_passed(run, period, phase) || bytes_of(run) >= half;
         let leaves_fresh = |run: &[Chunk]| has_passed(run, FRESH_ATTEMPTS, 0) || !self.fits_pack(bytes_of(run));
         let is_small_object = |chunk: &Chunk| {
             let has_paid = (self.attempt - chunk.name.attempt).saturating_mul(ENTRY_BYTES) >= chunk.bytes;
-            !chunk.name.is_pack() && chunk.bytes < half && (has_paid || self.pack_attempts.is_none())
+            !chunk.name.is_pack() && chunk.bytes < half && has_paid
         };
-        let objects_max = if self.pack_attempts.is_some() { SMALL_OBJECTS_MAX.0 } else { SMALL_OBJECTS_MAX.1 };
         let is_fresh = |chunk: &Chunk| chunk.name.pack_kind() == Some(PackKind::Fresh);
         let into = |pack| move |chunks| Merge { chunks, pack };
         let of_packs = self.find(chain, |chunk| chunk.name.is_pack(), leaves_packs).map(into(None));
         of_packs
             .or_else(|| self.find(chain, is_fresh, leaves_fresh).map(into(Some(PackKind::Merged))))
-            .or_else(|| self.find(chain, is_small_object, |run| run.len() >= objects_max).map(into(None)))
+            .or_else(|| self.find(chain, is_small_object, |run| run.len() >= SMALL_OBJECTS_MAX).map(into(None)))
     }
 
     /// Finds the first run of earlier `members` that `is_due`, and returns as much of it as makes one chunk.
@@ -116,7 +115,7 @@ mod tests {
     fn follow(new: u64, minutes: u64) -> (u64, u64, u64) {
         let (mut chain, mut uploaded, mut objects, mut entries) = (Chain::default(), 0, 0, 0);
         for attempt in PACKS_FROM + 1..=PACKS_FROM + minutes {
-            let pack_attempts = Some(pack_attempts(Duration::from_secs(60)));
+            let pack_attempts = pack_attempts(Duration::from_secs(60));
             let rules = Rules { attempt, chunk_bytes: 8 << 20, pack_attempts };
             let mut upload = |bytes, pack: Option<PackKind>| {
                 let pack = pack.filter(|_| rules.fits_pack(bytes));

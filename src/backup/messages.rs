@@ -92,13 +92,13 @@ pub(crate) enum Step {
     Confirm,
     /// Lets EndTxn requests continue.
     Release,
-    /// Uploads for a limited time.
+    /// Refused: a broker of 0.5.0 sends it in an attempt that has begun below level 2 of `coreline.format.version`.
     Copy(Vec<Task>),
     /// Ends the attempt.
     End,
-    /// Tells what the kept backups need. It is not part of an attempt, and is sent from level 1 of `coreline.format.version` on.
+    /// Tells what the kept backups need. It is not part of an attempt.
     Keep(Holds),
-    /// Takes the place of `Copy` from level 2 on. Chunks stay in packs for at most this many attempts.
+    /// Uploads for a limited time. Chunks stay in packs for at most this many attempts.
     Pack(Vec<Task>, u64),
 }
 

@@ -61,7 +61,7 @@ impl Rebuild {
             has_groups: topic == OFFSETS_TOPIC,
             limits: Limits::default(),
             is_mirrored: image.mirrors.read_only(id.topic).is_some()
-                || image.topic_by_id(id.topic).is_some_and(|topic| is_restoring(image, topic)),
+                || image.topic_by_id(id.topic).is_some_and(|topic| is_restoring(topic)),
             epoch: plan.epoch,
             time_ms: plan.time_ms,
             start: chain.start,

@@ -69,10 +69,10 @@ impl<R: Runtime> Worker<R> {
     /// # Errors
     /// Why the broker must not upload.
     pub async fn check_store_for(&self, call: &Call) -> Result<(), String> {
-        if matches!(call.step, Step::Copy(_) | Step::Pack(..)) { self.local.check_store().await } else { Ok(()) }
+        if matches!(call.step, Step::Pack(..)) { self.local.check_store().await } else { Ok(()) }
     }
 
-    const fn rules(&self, attempt: u64, pack_attempts: Option<u64>) -> Rules {
+    const fn rules(&self, attempt: u64, pack_attempts: u64) -> Rules {
         Rules { attempt, chunk_bytes: self.chunk_bytes, pack_attempts }
     }
 
@@ -110,9 +110,9 @@ impl<R: Runtime> Worker<R> {
             Step::Measure(phase) => self.measure(*attempt, *phase, report).await?,
             Step::Confirm => report.coordinators = self.local.coordinators().await?.unwrap_or_default(),
             Step::Release => self.release(),
-            Step::Copy(tasks) => self.copy_all(self.rules(*attempt, None), tasks, report).await,
+            Step::Copy(_) => return Err("the feature levels were raised during this attempt".to_owned()),
             Step::Pack(_, _) if *attempt < PACKS_FROM => return Err(format!("attempt {attempt} cannot have packs")),
-            Step::Pack(tasks, attempts) => self.copy_all(self.rules(*attempt, Some(*attempts)), tasks, report).await,
+            Step::Pack(tasks, attempts) => self.copy_all(self.rules(*attempt, *attempts), tasks, report).await,
             Step::End => {
                 self.session.take();
                 self.release();

@@ -43,13 +43,9 @@ pub(super) fn replace_replicas(
     // By broker and cause: the first partition, and their number.
     let mut stuck: BTreeMap<(usize, &str), (usize, usize)> = BTreeMap::new();
     for (at, from, reason) in leaving {
-        let found = match reason {
-            Reason::OfflineDisk(_) if !image.features.has_recorded_decisions() => {
-                Err("that requires coreline.format.version 1; see `coreline feature upgrade`")
-            }
-            _ => replacement(placement, at, from),
-        };
-        match found.and_then(|to| keeps_promised_racks(placement, image, goal, at, (from, to)).map(|()| to)) {
+        match replacement(placement, at, from)
+            .and_then(|to| keeps_promised_racks(placement, image, goal, at, (from, to)).map(|()| to))
+        {
             Ok(to) => placement.shift(at, from, to, reason),
             Err(why) => stuck.entry((from, why)).or_insert((at, 0)).1 += 1,
         }

@@ -361,8 +361,7 @@ async fn forward<R: Runtime>(shard: &Shard<R>, broker: &Endpoint, request: Local
     let (mut request, mut version) = (ForwardRequest { request: frame, ..ForwardRequest::default() }, 0);
     if let Asker::User { principal, address, groups } = asker {
         (request.principal, request.address) = (Some(principal.to_string()), address.to_string());
-        // Below this level, groups cannot be enabled, and the other broker may not know the version.
-        if !groups.is_blank() && shard.image().features.has_recorded_decisions() {
+        if !groups.is_blank() {
             (request.groups.0, version) = (groups.encode().into(), WITH_GROUPS);
         }
     }

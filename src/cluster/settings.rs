@@ -44,7 +44,7 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
         // Only the source decides what expires: the mirror moves the log start when the source does.
         (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
     }
-    if is_restoring(image, topic) {
+    if is_restoring(topic) {
         // Like a mirror, it takes only batches that have their offsets, and nothing expires.
         (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
     }
@@ -61,41 +61,34 @@ pub fn in_sync_settings(config: &BrokerConfig, image: &ClusterImage, topic: &Top
     ElectionSettings::of_node(config).of_topic_on(BrokerId(config.node_id), image, topic)
 }
 
-/// Returns true while `coreline restore --topic` has not completed a topic. Released versions do not know that state.
+/// Returns true while `coreline restore --topic` has not completed a topic.
+
 #[inline]
-pub fn is_restoring(image: &ClusterImage, topic: &TopicImage) -> bool {
-    topic.has_restore_mark && !topic.internal && image.features.has_recorded_decisions()
+pub fn is_restoring(topic: &TopicImage) -> bool {
+    topic.has_restore_mark && !topic.internal
 }
 
 /// Ends the value of a [restoring](is_restoring) topic's mark until the restore has set the positions of its groups.
 pub const AWAITS_POSITIONS: &str = "/positions";
 
 /// Returns true while the mark of a topic ends with [`AWAITS_POSITIONS`].
-pub fn awaits_positions(image: &ClusterImage, topic: &TopicImage) -> bool {
-    is_restoring(image, topic) && topic.configs.get(RESTORING_FROM).is_some_and(|mark| mark.ends_with(AWAITS_POSITIONS))
+pub fn awaits_positions(topic: &TopicImage) -> bool {
+    is_restoring(topic) && topic.configs.get(RESTORING_FROM).is_some_and(|mark| mark.ends_with(AWAITS_POSITIONS))
 }
 
 /// Returns the command with which a node deletes topics.
-///
-/// # Errors
-/// The node is configured with a trash, and the cluster cannot have one yet. The operator counts on it.
 pub fn deletion_command(
     (config, image): (&BrokerConfig, &ClusterImage),
     topics: Vec<TopicRef>,
     now_ms: i64,
-) -> Result<Command, CommandError> {
+) -> Command {
     let default_ms = config.trash_ms(dynamic_values(image, BrokerId(config.node_id)));
-    match image.features.require_recorded_decisions(TRASH_MS) {
-        Ok(()) => Ok(Command::TrashTopics { topics, rule: TrashRule { now_ms, default_ms } }),
-        Err(error) if default_ms > 0 => Err(CommandError::new(ErrorCode::PolicyViolation, error.message)),
-        Err(_) => Ok(Command::DeleteTopics { topics }),
-    }
+    Command::TrashTopics { topics, rule: TrashRule { now_ms, default_ms } }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::features::FORMAT_VERSION;
     use crate::controller::trash::Trashed;
     use crate::controller::{ConfigResource, MetadataRecord};
 
@@ -103,7 +96,6 @@ mod tests {
     fn a_topic_is_restoring_while_its_mark_has_a_value_also_after_a_snapshot() {
         let created = MetadataRecord::TopicCreated { id: Default::default(), name: "t".into() };
         let mut image = ClusterImage::from_records(1, &[created]);
-        image.features.set(FORMAT_VERSION, 1);
         for (name, value, expected) in [
             (RESTORING_FROM, Some("a backup"), true),
             ("retention.ms", None, true),
@@ -114,7 +106,7 @@ mod tests {
             let (resource, value) = (ConfigResource::Topic(Default::default()), value.map(str::to_owned));
             image.apply(&MetadataRecord::ConfigChanged { resource, name: name.to_owned(), value });
             for image in [&image, &ClusterImage::from_snapshot(1, image.to_records())] {
-                assert_eq!(is_restoring(image, image.topic("t").expect("created")), expected);
+                assert_eq!(is_restoring(image.topic("t").expect("created")), expected);
             }
         }
     }

@@ -7,18 +7,8 @@
 use crate::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
 
-/// Returns the broker for all tasks but the balancer. Release b1b18319 runs them on the active broker with the lowest id, whatever
-/// its mode is. While the cluster may have such a node, all must follow that rule: otherwise two brokers leave a task to each other.
-pub fn runner(image: &ClusterImage) -> Option<BrokerId> {
-    if image.features.has_recorded_decisions() { staying_broker(image) } else { active(image).next() }
-}
-
 /// Returns the active broker with the lowest id. One that is in maintenance or being decommissioned is about to stop, and is
-/// chosen only if there is no other. The balancer runs there in all releases.
-pub fn staying_broker(image: &ClusterImage) -> Option<BrokerId> {
-    active(image).min_by_key(|id| image.balancing.mode(*id).is_some())
-}
-
-fn active(image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
-    image.brokers.keys().copied().filter(|id| image.is_active(*id))
+/// chosen only if there is no other.
+pub fn runner(image: &ClusterImage) -> Option<BrokerId> {
+    image.brokers.keys().copied().filter(|id| image.is_active(*id)).min_by_key(|id| image.balancing.mode(*id).is_some())
 }

@@ -146,7 +146,7 @@ impl Move {
             .filter(|(_, topic)| matches!(topic.state, TopicState::Mirroring | TopicState::Stopped(_)));
         let topics = pending.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string()));
         let topics: BTreeSet<String> = topics.filter(|topic| !is_registry_topic(topic)).collect();
-        (is_due && image.features.has_recorded_decisions() && !topics.is_empty())
+        (is_due && !topics.is_empty())
             .then(|| Self { named: Application { topics, ..Application::default() }, ..Self::default() })
     }
 

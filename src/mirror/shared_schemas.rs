@@ -4,7 +4,6 @@
 use super::source_response_parsing::Cluster;
 use super::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
 use coreline_cluster::controller::mirrors::{Link, LinkState};
 use coreline_formats::log::local_schema_logs::LocalLog;
@@ -40,12 +39,7 @@ pub(crate) fn note_on_exclusion(selection: &Selection) -> Option<String> {
 /// Returns why the registry here cannot use the local logs of a source.
 pub(crate) fn unusable_logs(image: &ClusterImage, selection: &Selection, source: &Cluster) -> Option<String> {
     let mut logs: BTreeSet<LocalLog> = selection.topics(source).filter_map(|(name, _)| LocalLog::parse(name)).collect();
-    let first = logs.first()?;
-    if !image.features.has_recorded_decisions() {
-        return Some(format!(
-            "{IDS_DIFFER}: to read {first}, upgrade all nodes and run `coreline feature upgrade {FORMAT_VERSION}=1`"
-        ));
-    }
+    logs.first()?;
     logs.extend(local_logs(image));
     let (one, other) =
         logs.iter().find_map(|log| Some((log, logs.iter().find(|other| *other > log && other.range == log.range)?)))?;
@@ -62,8 +56,7 @@ pub(crate) fn stay_shared(image: &ClusterImage, (name, link): (&str, &Link), is_
         .flat_map(|(name, _)| image.mirrors.topics_of(name))
         .filter(|(id, _)| image.mirrors.read_only(*id).is_some());
     let has_other = links().any(|(other, link)| other != name && link.state != LinkState::Promoted);
-    image.features.has_recorded_decisions()
-        && (is_move || link.is_partial() || has_other || local_logs(image).next().is_some())
+    (is_move || link.is_partial() || has_other || local_logs(image).next().is_some())
         && topics.any(|(id, _)| image.topic_by_id(id).is_some_and(|topic| is_registry_topic(&topic.name)))
 }
 

@@ -140,7 +140,7 @@ impl<H: MirrorHost> TopicRestores<H> {
             for (before, after) in new.changed_topics(&old) {
                 let known = before.and_then(|before| self.jobs.borrow_mut().remove(&before.id));
                 let is_here = |topic: &&TopicImage| {
-                    is_restoring(&new, topic) && self.owner(topic, 0).is_ok_and(|(shard, _)| shard == self.host.id())
+                    is_restoring(topic) && self.owner(topic, 0).is_ok_and(|(shard, _)| shard == self.host.id())
                 };
                 if let Some(topic) = after.filter(is_here).filter(|topic| !topic.is_trashed()) {
                     let job = known.unwrap_or_else(|| self.host.jobs().track(Kind::Backup, &*topic.name));
@@ -172,7 +172,7 @@ impl<H: MirrorHost> TopicRestores<H> {
         let image = self.host.image();
         let unknown = || CommandError::new(ErrorCode::UnknownTopicId, "The topic does not exist.");
         let topic = image.topic_by_id(id.topic).filter(|topic| !topic.is_trashed()).ok_or_else(unknown)?;
-        if !is_restoring(&image, topic) || image.mirrors.read_only(topic.id).is_some() {
+        if !is_restoring(topic) || image.mirrors.read_only(topic.id).is_some() {
             return Err(invalid(format!("Topic {} is not being restored.", topic.name)));
         }
         self.owner(topic, id.index.0)
@@ -186,11 +186,6 @@ impl<H: MirrorHost> TopicRestores<H> {
     pub async fn respond(&self, rights: &Rights, request: RestoreRecordsRequest) -> RestoreRecordsResponse {
         let filled = async {
             rights.check_cluster(Operation::Alter)?;
-            if !self.host.look(|image| image.features.has_recorded_decisions()) {
-                let message = "Restoring a topic requires coreline.format.version 1. Upgrade all nodes, then run \
-                               `coreline feature upgrade coreline.format.version=1`.";
-                return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
-            }
             if request.topic.is_nil() {
                 return Ok((false, -1));
             }

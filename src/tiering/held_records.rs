@@ -116,9 +116,9 @@ impl<R: Runtime> Tiers<R> {
     /// Returns the first offset that kept backups need of a partition that was tiered at `metadata_index`; `i64::MAX` for none.
     pub(crate) fn needed_from(&self, id: PartitionId, metadata_index: u64) -> i64 {
         let (holds, me) = (self.holds.borrow(), self.logs.identity());
-        let is_own = me.is_recorded && restore_of(metadata_index) == me.incarnation.restore;
+        let is_own = restore_of(metadata_index) == me.incarnation.restore;
         // Until it is told, a shard does not know what the backups of other incarnations have either.
-        let is_unknown = me.is_recorded && *holds == Holds::ALL;
+        let is_unknown = *holds == Holds::ALL;
         let is_new = is_own && holds.all_after.is_some_and(|index| metadata_index > index);
         holds.start_of(id).unwrap_or(if is_new || is_unknown { i64::MIN } else { i64::MAX })
     }
@@ -127,7 +127,7 @@ impl<R: Runtime> Tiers<R> {
     pub(crate) fn holds_set_aside(&self, given_up: Option<GivenUp>) -> bool {
         let holds = self.holds.borrow();
         let has_earlier = holds.oldest_index.zip(given_up).is_some_and(|(oldest, it)| oldest < it.metadata_index);
-        (holds.has_set_aside || has_earlier) && self.logs.identity().is_recorded
+        holds.has_set_aside || has_earlier
     }
 
     /// Takes the place of the backup task on a broker that has none. A missing setting does not prove that no backups are kept, so

@@ -55,8 +55,6 @@ pub struct Identity {
     pub incarnation: Incarnation,
     /// See [`location`](coreline_cluster::controller::object_store::ObjectStoreImage::location).
     pub location: Option<u64>,
-    /// True if the feature level allows a lineage and a location.
-    pub is_recorded: bool,
 }
 
 /// What the cluster has decided about the objects of a topic.

@@ -199,7 +199,7 @@ pub struct Manifest {
     pub(crate) expired_bytes: u64,
     /// Records whose offsets were used again after an unclean election or a restore. They are not served, and stay until `retention.ms` is over.
     pub(crate) set_aside: Vec<Entry>,
-    /// Deleted records that kept backups need. It is stored only if present, which is never below level 1 of `coreline.format.version`.
+    /// Deleted records that kept backups need.  It is stored only if present.
     pub(crate) held: Option<Held>,
     /// Present while `set_aside` has the records of an earlier generation. It is stored like `held`.
     pub(crate) given_up: Option<GivenUp>,

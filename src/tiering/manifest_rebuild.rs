@@ -76,7 +76,7 @@ impl<R: Runtime> Tiers<R> {
         let (own, later): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|(_, epochs)| epochs.latest() <= Some(led.term.epoch));
         let has_later_restore = match view.standing {
-            Standing::Owned(Some(owner)) => owner.last_restore > owner.incarnation.restore,
+            Standing::Owned(owner) => owner.last_restore > owner.incarnation.restore,
             _ => false,
         };
         if !later.is_empty() && !has_later_restore && view.superseded.is_none() {

@@ -67,14 +67,14 @@ impl<R: Runtime> Tiers<R> {
         }
         if let Some(other) = &superseded {
             // A restore by release b1b18319 writes no owner.
-            if restore_of(other.metadata_index) > owner.map_or(me.restore, |owner| owner.last_restore) {
+            if restore_of(other.metadata_index) > owner.last_restore {
                 return Err(Standing::Taken(None).refusal(me, self.bucket.cluster_id()).expect("a refusal"));
             }
             self.bucket.save_manifest(led.id, other).await?;
         }
         if version.is_none() && led.summaries.borrow().is_empty() {
             // The folder is empty, so no other incarnation has tiered the partition.
-            let last_restore = owner.map_or(me.restore, |owner| owner.last_restore);
+            let last_restore = owner.last_restore;
             for restore in (0..=last_restore).filter(|restore| *restore != me.restore) {
                 self.bucket.save_absence(led.id, restore).await?;
             }

@@ -6,8 +6,7 @@
 //! 3. store      witnesses           each broker notes that it sees this location
 //! 4. metadata   location            the first that most brokers see; a broker that finds another one sees another store
 //! ```
-//! Below the feature level that allows those records, and in a store without an owner, a cluster recognises its store by the
-//! ids of the topics in it.
+//! A store that an earlier release has used may have no owner. A cluster recognises it by the ids of the topics in it.
 
 use crate::TierError;
 use crate::bucket::Bucket;
@@ -28,8 +27,8 @@ const STEPS_MAX: usize = 6;
 /// What a broker has found in its store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// This incarnation owns it. There is no owner below the feature level, unless a restore or an operator has written one.
-    Owned(Option<Owner>),
+    /// This incarnation owns it.
+    Owned(Owner),
     /// It is the cluster's, but has no owner yet, or one without a lineage.
     Claimable(Option<(Owner, Version)>),
     /// This incarnation owns it, but the metadata lack its location.
@@ -102,7 +101,7 @@ impl<R: Runtime> Tiers<R> {
                 None => {}
             }
         }
-        let Identity { incarnation: me, location, is_recorded } = self.logs.identity();
+        let Identity { incarnation: me, location } = self.logs.identity();
         let owner = stored.as_ref().map(|(owner, _)| *owner);
         let taken = Standing::Taken(owner.map(|owner| owner.incarnation));
         Ok(match owner {
@@ -110,14 +109,12 @@ impl<R: Runtime> Tiers<R> {
             Some(owner) if owner.incarnation.restore != me.restore => taken,
             Some(owner) if owner.incarnation.lineage.is_some() => match owner.location {
                 _ if owner.incarnation != me => taken,
-                found if Some(found) == location => Standing::Owned(Some(owner)),
+                found if Some(found) == location => Standing::Owned(owner),
                 found if replaces_location(found, location) => Standing::Unrecorded(found),
                 _ => Standing::Elsewhere,
             },
-            Some(owner) if !is_recorded => Standing::Owned(Some(owner)),
             _ if !self.recognises_contents().await? => taken,
-            _ if is_recorded => Standing::Claimable(stored),
-            _ => Standing::Owned(None),
+            _ => Standing::Claimable(stored),
         })
     }
 
@@ -150,12 +147,9 @@ impl<R: Runtime> Tiers<R> {
         Ok(true)
     }
 
-    /// Returns true if a partition may be of a topic that this cluster has deleted. Below the feature level, a restart forgets
+    /// Returns true if a partition may be of a topic that this cluster has deleted. Earlier releases did not record
     /// that. It only keeps the cluster from disowning its store: the objects stay, and are reported.
     async fn may_have_deleted(&self, id: PartitionId) -> Result<bool, TierError> {
-        if self.logs.identity().is_recorded {
-            return Ok(false);
-        }
         match self.bucket.manifest(id).await {
             Err(TierError::Corrupt(_)) => Ok(false),
             stored => Ok(stored?.is_some_and(|(manifest, _)| manifest.metadata_index < self.logs.metadata_index())),
@@ -176,13 +170,13 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// As [`Self::check`], with the result of its first request. Returns the owner.
-    pub(crate) async fn prove(&self, mut standing: Standing) -> Result<Option<Owner>, TierError> {
+    pub(crate) async fn prove(&self, mut standing: Standing) -> Result<Owner, TierError> {
         if self.is_rehearsal() {
             return Err(crate::rehearsal::refusal());
         }
         for _ in 0..STEPS_MAX {
-            let Identity { incarnation: me, is_recorded, .. } = self.logs.identity();
-            if is_recorded && me.lineage.is_none() {
+            let me = self.logs.identity().incarnation;
+            if me.lineage.is_none() {
                 // This also waits for a lineage that another broker has recorded, and written to the store.
                 self.logs.identify(None).await?;
             } else if let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) {
@@ -191,7 +185,7 @@ impl<R: Runtime> Tiers<R> {
                 self.test_writes().await?;
                 match standing {
                     Standing::Owned(owner) => {
-                        if self.proof.owner.replace(owner).is_some_and(|before| Some(before) != owner) {
+                        if self.proof.owner.replace(Some(owner)).is_some_and(|before| before != owner) {
                             // It may be another store now, although no check has seen the old one go.
                             self.all_led().iter().for_each(|led| drop(led.version.take()));
                         }
@@ -239,8 +233,8 @@ impl<R: Runtime> Tiers<R> {
     /// # Errors
     /// The store cannot be used now, but the node may start.
     pub async fn obstacle_to_start(&self, has_topics: bool) -> Result<Option<String>, TierError> {
-        let Identity { incarnation: me, location, is_recorded } = self.logs.identity();
-        let has_used = location.is_some() || self.options.has_tiered_topics || has_topics && !is_recorded;
+        let Identity { incarnation: me, location } = self.logs.identity();
+        let has_used = location.is_some() || self.options.has_tiered_topics;
         let check = async {
             if self.is_rehearsal() {
                 return self.check_production().await.map(|()| None);

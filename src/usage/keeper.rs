@@ -5,7 +5,7 @@
 
 use crate::ledger::{self, Ledger, MAGIC, PRECISION_MS};
 use crate::rounds::Rounds;
-use crate::{Counters, Task, Usage, UsageHost, takes_part};
+use crate::{Counters, Task, Usage, UsageHost};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::usage::{CLIENTS_MAX, ITEMS_MAX, SHARE_TIMES, UsageRequest, UseTimes, VERSION};
@@ -125,10 +125,6 @@ impl<H: UsageHost> Usage<H> {
 
     async fn watch_new_topics(&self, image: &ClusterImage, before: &ClusterImage) {
         let watched_since_ms = self.host.runtime().wall_ms();
-        if self.host.active_brokers().into_iter().any(|broker| !takes_part(image, broker)) {
-            self.keeper
-                .with(|ledger| (ledger.complete_since_ms, ledger.changes) = (watched_since_ms, ledger.changes + 1));
-        }
         for (_, new) in image.changed_topics(before).into_iter().filter(|(old, _)| old.is_none()) {
             let times = UseTimes { watched_since_ms, ..UseTimes::default() };
             new.into_iter().for_each(|topic| self.keeper.with(|ledger| ledger.merge(topic.id, times, false)));
@@ -197,7 +193,7 @@ impl<H: UsageHost> Usage<H> {
     /// Begins to send each other broker what it lacks. One that has registered again gets everything.
     fn send_where_due(self: &Rc<Self>, image: &ClusterImage) {
         let (runtime, mut sent) = (self.host.runtime(), self.keeper.sent.borrow_mut());
-        let is_peer = |id: BrokerId| id != self.host.node_id() && image.is_active(id) && takes_part(image, id);
+        let is_peer = |id: BrokerId| id != self.host.node_id() && image.is_active(id);
         sent.retain(|(id, epoch), _| image.brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
         for peer in image.brokers.iter().filter(|(id, _)| is_peer(**id)).map(|(id, broker)| (*id, broker.epoch)) {
             let is_due = |copied: &mut Copied| self.keeper.with(|ledger| copied.is_due(ledger, runtime.now()));

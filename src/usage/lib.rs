@@ -36,7 +36,6 @@ pub use oldest::{OldestRecords, Search};
 pub use skips::Skips;
 
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_coordinators::groups::Coordinator;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
@@ -186,17 +185,6 @@ impl<H: UsageHost> Usage<H> {
     async fn ask(&self, shard: ShardId, task: Task) -> Reply {
         self.host.call_shard(shard, Call(task)).await.unwrap_or_default()
     }
-}
-
-/// Returns true if a broker supports a level of a feature. An older one closes the connection at a request that it does not know.
-fn supports(image: &ClusterImage, broker: BrokerId, feature: &str, level: i16) -> bool {
-    let member = image.brokers.get(&broker).map(|registration| registration.member.as_ref());
-    member.is_some_and(|member| member.is_none_or(|member| member.levels.check(feature, level).is_ok()))
-}
-
-/// Returns true if a broker has this feature.
-fn takes_part(image: &ClusterImage, broker: BrokerId) -> bool {
-    supports(image, broker, FORMAT_VERSION, 2)
 }
 
 /// Returns a number that stands for a group in a cache. A collision costs a read, or counts a loss for 2 groups.

@@ -7,7 +7,7 @@
 use crate::leader::id_of;
 use crate::rounds::Rounds;
 use crate::topic_lag::{Now, Observed, PartitionState, TopicLag};
-use crate::{GroupId, Usage, UsageHost, supports, takes_part};
+use crate::{GroupId, Usage, UsageHost};
 use coreline_cluster::controller::features::SHARE_VERSION;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_coordinators::groups::GroupPositions;
@@ -272,9 +272,6 @@ impl<H: UsageHost> Usage<H> {
         if leader == self.host.node_id() {
             return Some(self.measure(positions, downloads).await);
         }
-        if !self.host.look(|image| takes_part(image, leader)) {
-            return self.measure_on_older(leader, &positions).await;
-        }
         let request = UsageRequest {
             operation: if downloads { MEASURE_ALL } else { MEASURE },
             positions,
@@ -288,19 +285,6 @@ impl<H: UsageHost> Usage<H> {
                 .ok()?
                 .measurements,
         )
-    }
-
-    /// During an upgrade, a leader may only tell its high watermarks.
-    async fn measure_on_older(&self, leader: BrokerId, positions: &[Position]) -> Option<Vec<Measurement>> {
-        self.host.look(|image| supports(image, leader, SHARE_VERSION, 1)).then_some(())?;
-        let ends = self.shares.high_watermarks(positions.iter().map(id_of)).await;
-        let measure = |position: &Position| {
-            let end = *ends.get(&id_of(position)).filter(|_| position.offset >= 0)?;
-            let first = position.offset.min(end);
-            let unknown = Measurement { is_known: true, oldest_ms: -1, expires_in_ms: -1, ..Measurement::default() };
-            Some(Measurement { end, first, records: end - first, ..unknown })
-        };
-        (!ends.is_empty()).then(|| positions.iter().map(|position| measure(position).unwrap_or_default()).collect())
     }
 
     /// Reads the offsets of a group again, if a log begins after one of them.

@@ -15,7 +15,7 @@ use coreline_client::topic_changes::{Mode, create_topics};
 use coreline_client::topic_partitions::names_with_prefix;
 use coreline_client::transactions::Transactions;
 use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes};
-use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
+use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_connection::{
     Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
@@ -175,43 +175,9 @@ fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns true if the cluster may still have nodes of release 0.2.0, or be rolled back to it. That release supports no level of
-/// the feature. Single nodes and other brokers do not list it.
-fn admits_old_nodes(versions: &ApiVersionsResponse) -> bool {
-    versions.supported_features.iter().any(|feature| feature.name.as_str() == REPLICATION_VERSION)
-        && !versions.finalized_features.iter().any(|feature| feature.name.as_str() == REPLICATION_VERSION)
-}
-
-/// Returns true if all nodes read the local log. Features at level 0 are not listed.
+/// Returns true if the brokers have local logs. Those of Kafka do not list the feature.
 fn reads_local_log(versions: &ApiVersionsResponse) -> bool {
     versions.finalized_features.iter().any(|feature| feature.name.as_str() == FORMAT_VERSION)
-}
-
-fn check_reads_local_log(versions: &ApiVersionsResponse) -> Result<(), NotMade> {
-    if reads_local_log(versions) {
-        return Ok(());
-    }
-    if !versions.supported_features.iter().any(|feature| feature.name.as_str() == FORMAT_VERSION) {
-        return Err(NotMade::Forbidden(not_stored("the brokers have no local logs")));
-    }
-    let why = format!(
-        "a mirror copies {TOPIC}, and changing schemas meanwhile requires {FORMAT_VERSION} 1: upgrade all nodes and run \
-         `coreline feature upgrade {FORMAT_VERSION}=1`, or make the change at the source"
-    );
-    Err(RestError::new(42205, why).into())
-}
-
-/// Checks that all nodes will understand a change that uses a newer feature of the registry.
-fn check_upgraded(access: &ClusterAccess, feature: &str) -> Result<(), RestError> {
-    let mut leaders = Leaders::connect(&access.servers, &access.options).map_err(not_stored)?;
-    if !admits_old_nodes(&leaders.features().map_err(not_stored)?) {
-        return Ok(());
-    }
-    let why = format!(
-        "nodes of release 0.2.0 would ignore {feature}: upgrade all nodes, and then raise the feature \
-         {REPLICATION_VERSION} to 1 or higher with kafka-features upgrade"
-    );
-    Err(RestError::new(42205, why))
 }
 
 fn not_stored(why: impl std::fmt::Display) -> RestError {
@@ -237,7 +203,9 @@ impl Clients {
         if topics.of(log).is_none() {
             let mut name = TOPIC.to_owned();
             if log == Log::Local {
-                check_reads_local_log(&leaders.features().map_err(not_stored)?)?;
+                if !reads_local_log(&leaders.features().map_err(not_stored)?) {
+                    return Err(NotMade::Forbidden(not_stored("the brokers have no local logs")));
+                }
                 let first = || LocalLog::new(leaders.cluster().id.as_deref().unwrap_or_default(), &[]);
                 name = topics.own.unwrap_or_else(first).to_string();
             }
@@ -349,13 +317,8 @@ impl Brokers {
     }
 
     async fn open(replica: &Arc<Replica>, wanted: Wanted, log: Log) -> Result<Self, NotMade> {
-        let (for_thread, asked) = (Arc::clone(replica), wanted.clone());
+        let for_thread = Arc::clone(replica);
         let opened = blocking(move || {
-            if let Wanted::Request(asked) = asked
-                && let Some(feature) = asked.request.newer_feature()
-            {
-                check_upgraded(&for_thread.access, feature)?;
-            }
             let opened = Clients::open(&for_thread.access, log);
             // If the topic is new, this finds it.
             for_thread.begin();
@@ -468,28 +431,6 @@ impl Topic for Brokers {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_cluster_without_the_feature_level_admits_old_nodes() {
-        use kafka_protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
-        let name = str_bytes(REPLICATION_VERSION);
-        let single = ApiVersionsResponse::default();
-        let upgrading =
-            single.clone().with_supported_features(vec![SupportedFeatureKey::default().with_name(name.clone())]);
-        let upgraded = upgrading.clone().with_finalized_features(vec![FinalizedFeatureKey::default().with_name(name)]);
-        assert_eq!([&single, &upgrading, &upgraded].map(admits_old_nodes), [false, true, false]);
-    }
-
-    #[test]
-    fn below_the_level_only_coreline_is_told_to_upgrade() {
-        use kafka_protocol::messages::api_versions_response::SupportedFeatureKey;
-        let kafka = ApiVersionsResponse::default();
-        assert!(matches!(check_reads_local_log(&kafka), Err(NotMade::Forbidden(_))));
-        let coreline =
-            kafka.with_supported_features(vec![SupportedFeatureKey::default().with_name(str_bytes(FORMAT_VERSION))]);
-        let Err(NotMade::Refused(refused)) = check_reads_local_log(&coreline) else { panic!("the level is 0") };
-        assert!(refused.status == 422 && refused.message.contains("coreline feature upgrade"), "{refused:?}");
-    }
 
     #[test]
     fn the_own_log_comes_first_and_then_the_newest() {

@@ -6,7 +6,6 @@ use crate::consistent_cut::Mode;
 use crate::format::PACKS_FROM;
 use crate::{Archive, Backup, Head, Latest, Nodes};
 use bytes::Bytes;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{MetadataRecord, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_formats::log::batch::BatchBuilder;
@@ -99,18 +98,16 @@ fn an_offline_partition_is_named_and_holds_up_no_other() {
 }
 
 #[test]
-fn a_cluster_without_a_backup_says_so_and_writes_no_new_format_before_its_upgrade() {
+fn a_cluster_without_a_backup_says_so() {
     simulate(async |world| {
-        world.apply(&MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 0 });
         world.take_offline(id("plain", 0));
         let driver = world.driver(0);
         drop(world.rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
         world.rt.sleep(5 * SECOND).await;
         assert_eq!(world.problem(), "no complete backup is known: plain-0: it has no leader");
-        assert_eq!(world.head().await.additions.partial, None);
         world.elect(id("plain", 0));
         world.rt.sleep(2 * SECOND).await;
-        assert_eq!((world.problem(), world.whole(world.head().await.latest).await.details), (String::new(), None));
+        assert!(world.problem().is_empty() && !world.whole(world.head().await.latest).await.is_partial());
     });
 }
 

@@ -191,22 +191,3 @@ fn tiered_records_are_held_until_the_last_point_with_them_expires() {
         assert_eq!(world.holds.borrow().starts, []);
     });
 }
-
-#[test]
-fn nothing_new_is_written_before_the_upgrade_and_older_chunks_are_kept_after_it() {
-    simulate(async |world| {
-        world.keep.set(10 * MINUTE);
-        world.set_level(0);
-        let driver = world.driver(0);
-        world.produce();
-        world.back_up_for(&driver, 2).await;
-        assert_eq!((world.head().await.additions, world.holds.take()), Default::default());
-        assert!(world.bucket.borrow().objects.keys().all(|key| key.matches('/').count() == 1));
-        world.set_level(1);
-        world.produce();
-        world.back_up_for(&driver, 1).await;
-        world.log(id("plain", 0), |log| log.start = log.end);
-        world.back_up_for(&driver, 2).await;
-        assert_eq!((world.head().await.additions.kept.points.len(), world.surplus().await), (3, 0));
-    });
-}

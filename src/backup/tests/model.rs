@@ -3,7 +3,6 @@
 use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode};
 use bytes::Bytes;
 use coreline_cluster::backup_holds::Holds;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch::{self, RecordBatchHeader};
@@ -53,7 +52,6 @@ pub(super) fn first_image() -> ClusterImage {
         records.push(MetadataRecord::TopicCreated { id: topic, name: name.into() });
         records.push(MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(0), partitions });
     }
-    records.push(MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 2 });
     ClusterImage::from_records(1, &records)
 }
 
@@ -156,10 +154,6 @@ impl World {
         let image = Arc::make_mut(&mut image);
         image.apply(record);
         image.index += 1;
-    }
-
-    pub(super) fn set_level(&self, level: i16) {
-        self.apply(&MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level });
     }
 
     /// Creates a further topic, whose partitions are spread over the brokers.

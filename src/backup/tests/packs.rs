@@ -1,4 +1,4 @@
-//! Chunks that share packs: their upgrade, merges, exports, and how deleted records leave them.
+//! Chunks that share packs: their merges, exports, and how deleted records leave them.
 
 use super::failures::simulate;
 use super::kept_backups::MINUTE;
@@ -51,46 +51,25 @@ impl World {
 }
 
 #[test]
-fn a_backup_continues_the_chunks_from_before_level_2_which_the_last_release_then_refuses() {
+fn a_backup_that_is_thinned_out_stays_whole_for_its_keep_time() {
     simulate(async |world| {
-        let (driver, plain) = (world.driver(0), id("plain", 0));
-        for (level, has_packs) in [(1, false), (2, true)] {
-            world.set_level(level);
-            for _ in 0..3 {
-                world.produce();
-                world.back_up_for(&driver, 1).await;
-            }
-            world.check_chunks(plain, 0).await;
-            let chunks = world.last_backup().await.chains[&plain].chunks.clone();
-            assert_eq!((chunks[0].name.is_pack(), chunks[chunks.len() - 1].name.is_pack()), (false, has_packs));
-            assert_eq!(unseal::<Head>(HEAD, &world.bucket.borrow().objects["backup/head"].0).is_err(), has_packs);
+        world.keep.set(100 * MINUTE);
+        let (driver, mut all) = (world.driver(0), Vec::new());
+        for _ in 0..150 {
+            world.produce();
+            world.log(id("plain", 0), |log| log.start = log.end - 10);
+            world.back_up_for(&driver, 1).await;
+            all.push(world.head().await.latest.expect("a backup"));
+        }
+        let (kept, now_ms) = (world.head().await.additions.kept, world.rt.wall_ms());
+        assert!(all[60..].iter().filter(|backup| !kept.contains(backup.index)).count() > 20);
+        for backup in all {
+            let (minutes, problem) =
+                ((now_ms - backup.time_ms) / 60_000, problem_of(&world.archive(), backup.index).await);
+            assert!(problem.is_none() || minutes >= 100, "after {minutes} minutes: {problem:?}");
+            assert!(problem.is_some() || minutes < 120, "it is still there after {minutes} minutes");
         }
     });
-}
-
-#[test]
-fn a_backup_that_is_thinned_out_stays_whole_for_its_keep_time() {
-    for level in [1, 2] {
-        simulate(async |world| {
-            world.set_level(level);
-            world.keep.set(100 * MINUTE);
-            let (driver, mut all) = (world.driver(0), Vec::new());
-            for _ in 0..150 {
-                world.produce();
-                world.log(id("plain", 0), |log| log.start = log.end - 10);
-                world.back_up_for(&driver, 1).await;
-                all.push(world.head().await.latest.expect("a backup"));
-            }
-            let (kept, now_ms) = (world.head().await.additions.kept, world.rt.wall_ms());
-            assert!(all[60..].iter().filter(|backup| !kept.contains(backup.index)).count() > 20);
-            for backup in all {
-                let (minutes, problem) =
-                    ((now_ms - backup.time_ms) / 60_000, problem_of(&world.archive(), backup.index).await);
-                assert!(problem.is_none() || minutes >= 100, "after {minutes} minutes: {problem:?}");
-                assert!(problem.is_some() || minutes < 120, "it is still there after {minutes} minutes");
-            }
-        });
-    }
 }
 
 #[test]

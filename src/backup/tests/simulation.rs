@@ -270,11 +270,7 @@ fn simulate(seed: u64) -> usize {
             drop(rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
         }
         let mut restored = BTreeSet::new();
-        for round in 0..20 {
-            // A quarter of the seeds has no packs, and another quarter gets them midway.
-            if round % 10 == 0 {
-                world.set_level(if seed % 4 > 1 - round / 10 { 2 } else { 1 });
-            }
+        for _ in 0..20 {
             world.pause(2000).await;
             restored.extend(restore(&world, &truth, Some(world.below(64)).filter(|point| *point < 32)).await);
         }

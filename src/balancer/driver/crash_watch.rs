@@ -28,7 +28,7 @@ pub(super) async fn run<H: BalancerHost>(host: &H) {
     loop {
         let image = host.image();
         let (settings, index) = (settings(host, &image), image.index);
-        let mut changes = if settings.is_automatic && image.features.has_recorded_decisions() {
+        let mut changes = if settings.is_automatic {
             loops.observe(&image, settings.repair_after, host.runtime().now().since_start())
         } else {
             loops = CrashLoops::default();

@@ -27,7 +27,7 @@ pub use messages::{BalancerCall, BalancerReply};
 pub use metrics::Figures;
 
 use crate::host::BalancerHost;
-use coreline_cluster::controller::commands::check_balancing_level;
+use coreline_cluster::controller::commands::check_is_cluster;
 use coreline_io::{TaskGroup, Tasks};
 use futures_util::future::{join3, select};
 use planner::Planner;
@@ -68,9 +68,9 @@ impl<H: BalancerHost> Balancer<H> {
     /// Returns the state of the balancer in numbers, if this shard is the one that runs it.
     pub fn figures(&self) -> Option<Figures> {
         let (host, image) = (self.host(), self.host.image());
-        let runs_it = host.id() == host.last_shard()
-            && coreline_cluster::singleton_tasks::staying_broker(&image) == Some(host.node_id());
-        (runs_it && check_balancing_level(&image).is_ok())
+        let runs_it =
+            host.id() == host.last_shard() && coreline_cluster::singleton_tasks::runner(&image) == Some(host.node_id());
+        (runs_it && check_is_cluster(&image).is_ok())
             .then(|| Figures::new(&image, self.planner.figures.get(), self.planner.started.get()))
     }
 

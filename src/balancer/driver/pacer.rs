@@ -5,7 +5,7 @@ use super::planner::settings;
 use crate::host::BalancerHost;
 use crate::move_rate_controller::{Counts, PERIOD, Pace, RATE_MAX};
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::singleton_tasks::staying_broker;
+use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::pace_moves::PaceMovesRequest;
 use coreline_io::Clock;
@@ -39,7 +39,7 @@ pub(super) async fn run<H: BalancerHost>(host: &H) {
 
 /// The task begins before the first move, which leaves time for the baseline.
 fn has_task<H: BalancerHost>(host: &H, image: &ClusterImage) -> bool {
-    image.balancing.has_paced_task() && staying_broker(image) == Some(host.node_id())
+    image.balancing.has_paced_task() && singleton_tasks::runner(image) == Some(host.node_id())
 }
 
 /// Tells all active brokers the rate, and returns the requests of those that respond in time.

@@ -8,9 +8,9 @@ use super::planner::{Planner, excluded_topics, settings};
 use crate::host::BalancerHost;
 use crate::{DiskMove, Loads, Plan, Schedule, Situation};
 use coreline_cluster::controller::balancing::DECISIONS_MAX;
-use coreline_cluster::controller::commands::{BalanceCommand, check_balancing_level};
+use coreline_cluster::controller::commands::{BalanceCommand, check_is_cluster};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
-use coreline_cluster::singleton_tasks::staying_broker;
+use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
@@ -94,14 +94,11 @@ impl<H: BalancerHost> Runner<H> {
 
     fn has_task(&mut self, image: &ClusterImage) -> bool {
         let is_automatic = settings(&*self.host, image).is_automatic;
-        if !(is_automatic || is_busy(image)) || staying_broker(image) != Some(self.host.node_id()) {
+        if !(is_automatic || is_busy(image)) || singleton_tasks::runner(image) != Some(self.host.node_id()) {
             return false;
         }
-        let checked = check_balancing_level(image);
-        // A new cluster gets its level when its last voter has started.
-        if let Err(error) = &checked
-            && image.controllers.len() == image.voters.len()
-        {
+        let checked = check_is_cluster(image);
+        if let Err(error) = &checked {
             self.warn(vec![format!("coreline.cluster.balance=on has no effect: {}", error.message)]);
         }
         checked.is_ok()

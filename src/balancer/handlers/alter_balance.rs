@@ -1,7 +1,7 @@
 //! AlterBalance, an API of Coreline: starts or cancels a balancing run, a decommissioning or a maintenance.
 
 use crate::host::BalancerHost;
-use coreline_cluster::controller::commands::{BalanceCommand, check_balancing_level};
+use coreline_cluster::controller::commands::{BalanceCommand, check_is_cluster};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -41,8 +41,7 @@ async fn alter<H: BalancerHost>(
         None => return Err(CommandError::new(ErrorCode::InvalidRequest, format!("action {action} is unknown"))),
     };
     host.catch_up(TIMEOUT_MS).await?;
-    // Also here, because a controller of an older version could not say what to do.
-    check_balancing_level(&host.image())?;
+    check_is_cluster(&host.image())?;
     let command = Command::Balance { command, at_ms: host.runtime().wall_ms(), validate_only };
     match host.submit(command, Some(TIMEOUT_MS)).await? {
         Outcome::Decisions(decided) => Ok(!decided?.is_empty()),

@@ -5,7 +5,6 @@ use BalanceCommand::{Cancel, CancelDecommission, Decommission, FinishDecommissio
 use coreline_cluster::controller::balancing::Mode;
 use coreline_cluster::controller::commands::{Reassignment, TopicRef, TrashRule};
 use coreline_cluster::controller::elections::led_in_maintenance;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::records::{decode_records, encode_image};
 use std::time::Duration;
@@ -24,16 +23,6 @@ fn assert_refused(result: Result<Vec<String>, String>, part: &str) {
 fn reassign(cluster: &mut Cluster, partition: PartitionId, replicas: Option<Vec<i32>>) -> Outcome {
     let reassignments = vec![Reassignment { topic: "t0".to_owned(), partition: partition.index.0, replicas }];
     cluster.run(&Command::AlterReassignments { reassignments, factor_may_change: true, unclean: false })
-}
-
-#[test]
-fn nothing_is_written_below_the_feature_level() {
-    let mut cluster = with_topic("aaaa", 3);
-    cluster.image.features.set(REPLICATION_VERSION, BALANCING_LEVEL - 1);
-    for command in [Start(None), Decommission(BrokerId(1)), BalanceCommand::Note(vec![String::new()])] {
-        assert!(cluster.command(command).is_err());
-    }
-    assert_eq!(cluster.image.balancing, Default::default());
 }
 
 #[test]
@@ -83,7 +72,6 @@ fn a_broker_that_leaves_gets_nothing_new_and_may_join_again() {
 fn a_decommissioning_moves_a_topic_in_the_trash_or_says_how_to_purge_it() {
     let with_trashed = |racks| {
         let mut cluster = with_topic(racks, 3);
-        cluster.image.features.set(FORMAT_VERSION, 1);
         let (topics, rule) = (vec![TopicRef::Name("t0".into())], TrashRule { now_ms: 0, default_ms: 100 });
         cluster.run(&Command::TrashTopics { topics, rule });
         assert_eq!(cluster.image.trash_len(), 1);
@@ -166,15 +154,9 @@ fn leaders_return_promptly_and_in_steps_only_with_the_balancer_on() {
 }
 
 #[test]
-fn tasks_leave_a_broker_in_maintenance_only_when_no_node_has_the_old_rule() {
-    use coreline_cluster::controller::features::FORMAT_VERSION;
+fn tasks_leave_a_broker_in_maintenance() {
     use coreline_cluster::singleton_tasks::runner;
     let mut cluster = Cluster::new("abc");
     cluster.command(BalanceCommand::Maintenance(BrokerId(1), true)).expect("it has no replicas");
-    assert_eq!(
-        (runner(&cluster.image), coreline_cluster::singleton_tasks::staying_broker(&cluster.image)),
-        (Some(BrokerId(1)), Some(BrokerId(2)))
-    );
-    cluster.image.features.set(FORMAT_VERSION, 1);
     assert_eq!(runner(&cluster.image), Some(BrokerId(2)));
 }

@@ -24,7 +24,7 @@ fn may_register(cluster: &Cluster, broker: i32) -> bool {
 
 #[test]
 fn a_decommissioning_survives_restarts_until_an_operator_ends_it() {
-    let (mut cluster, leaving) = (Cluster::newest("aaaa"), BrokerId(4));
+    let (mut cluster, leaving) = (Cluster::filled("aaaa"), BrokerId(4));
     cluster.command(Decommission(leaving)).expect("3 remain");
     cluster.register(4);
     cluster.set_active(4, true);
@@ -46,7 +46,7 @@ fn a_decommissioning_survives_restarts_until_an_operator_ends_it() {
 
 #[test]
 fn an_id_that_has_never_registered_is_decommissioned_only_on_request() {
-    let (mut cluster, unknown) = (Cluster::newest("aaa"), BrokerId(4));
+    let (mut cluster, unknown) = (Cluster::filled("aaa"), BrokerId(4));
     assert!(refusal(&cluster, Decommission(unknown)).contains("is not registered"));
     assert!(refusal(&cluster, DecommissionUnknown(BrokerId(-1))).contains("is not registered"));
     cluster.command(DecommissionUnknown(unknown)).expect("it has nothing");
@@ -73,7 +73,7 @@ fn maintenance_never_stops_the_quorum() {
 
 #[test]
 fn maintenance_leaves_the_promised_racks() {
-    let mut cluster = Cluster::newest("aab");
+    let mut cluster = Cluster::filled("aab");
     cluster.configure("min.insync.racks", "2");
     assert!(refusal(&cluster, Maintenance(BrokerId(3), true)).contains("but min.insync.racks is 2"));
     cluster.command(Maintenance(BrokerId(1), true)).expect("2 and 3 are left");
@@ -87,7 +87,7 @@ fn a_move_waits_for_a_replica_that_stays_only_if_writes_need_it_and_says_so() {
         (("min.insync.replicas", "3"), Some(format!("{needed}.replicas is 3"))),
         (("min.insync.racks", "2"), Some(format!("{needed}.racks is 2"))),
     ] {
-        let mut cluster = Cluster::newest("aab");
+        let mut cluster = Cluster::filled("aab");
         cluster.add_brokers("a");
         cluster.configure(setting.0, setting.1);
         cluster.set_active(3, false);
@@ -109,7 +109,7 @@ fn a_move_waits_for_a_replica_that_stays_only_if_writes_need_it_and_says_so() {
 
 #[test]
 fn a_reassignment_keeps_the_promised_racks() {
-    let mut cluster = Cluster::newest("aab");
+    let mut cluster = Cluster::filled("aab");
     cluster.add_brokers("a");
     let reassign = |cluster: &mut Cluster, replicas| {
         let reassignments = vec![Reassignment { topic: "t0".to_owned(), partition: 0, replicas }];

@@ -8,12 +8,11 @@ mod rack_rules;
 mod repairs;
 
 use super::{Goal, Loads, Plan, Schedule, Tolerance, plan};
-use coreline_cluster::controller::balancing::BALANCING_LEVEL;
 use coreline_cluster::controller::broker_sessions::DiskState;
 use coreline_cluster::controller::commands::{BalanceCommand, Election, IsrChange, Move, NewTopic};
 use coreline_cluster::controller::elections::{ElectionSettings, displaced};
-use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use coreline_cluster::controller::records::{ConfigResource, MetadataRecord};
+use coreline_cluster::controller::required_levels::REQUIRED;
 use coreline_cluster::controller::{ClusterImage, Command, Context, Member, Outcome, PartitionImage, evaluate};
 use coreline_cluster::stalls::Standing;
 use coreline_formats::ids::{BrokerId, PartitionId, mix};
@@ -51,15 +50,14 @@ impl Cluster {
     /// Creates a cluster with a broker for each letter, which names its rack. The ids begin at 1.
     fn new(racks: &str) -> Self {
         let mut cluster = Self::default();
-        cluster.image.features.set(REPLICATION_VERSION, BALANCING_LEVEL);
+        REQUIRED.into_iter().for_each(|(name, level)| cluster.image.features.set(name, level));
         cluster.add_brokers(racks);
         cluster
     }
 
-    /// Creates a cluster with the newest feature level, and with 12 partitions of 3 replicas.
-    fn newest(racks: &str) -> Self {
+    /// Creates a cluster with 12 partitions of 3 replicas.
+    fn filled(racks: &str) -> Self {
         let mut cluster = Self::new(racks);
-        cluster.image.features.set(FORMAT_VERSION, 1);
         cluster.create(12, 3, |_| (GIB, 0));
         cluster
     }

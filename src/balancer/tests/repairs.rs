@@ -26,7 +26,7 @@ fn lose_disk(cluster: &mut Cluster, broker: BrokerId) -> Loads {
 
 #[test]
 fn the_replicas_of_a_dead_disk_are_replaced_after_the_set_time() {
-    let (mut cluster, broker, mut memory) = (Cluster::newest("aaaa"), BrokerId(3), Memory::default());
+    let (mut cluster, broker, mut memory) = (Cluster::filled("aaaa"), BrokerId(3), Memory::default());
     let loads = lose_disk(&mut cluster, broker);
     let lost: BTreeSet<PartitionId> =
         cluster.partitions().filter(|(_, p)| !p.all_in_sync()).map(|(id, _)| id).collect();
@@ -52,12 +52,10 @@ fn the_replicas_of_a_dead_disk_are_replaced_after_the_set_time() {
 #[test]
 fn a_dead_disk_that_cannot_be_repaired_is_explained() {
     let dead = Goal { with_dead_disks: [BrokerId(3)].into(), ..goal(None) };
-    let (mut old, mut racks) = (Cluster::newest("aaaa"), Cluster::newest("abca"));
-    old.image.features.set(FORMAT_VERSION, 0);
+    let mut racks = Cluster::filled("abca");
     racks.configure("min.insync.racks", "3");
     for (mut cluster, why) in [
-        (Cluster::newest("aaa"), "every other broker has a replica already"),
-        (old, "that requires coreline.format.version 1"),
+        (Cluster::filled("aaa"), "every other broker has a replica already"),
         (racks, "fewer racks than min.insync.racks"),
     ] {
         let loads = lose_disk(&mut cluster, BrokerId(3));
@@ -70,7 +68,6 @@ fn a_dead_disk_that_cannot_be_repaired_is_explained() {
 #[test]
 fn the_only_copy_stays_on_a_dead_disk() {
     let mut cluster = Cluster::new("aaa");
-    cluster.image.features.set(FORMAT_VERSION, 1);
     cluster.create(6, 1, |_| (GIB, 0));
     let mut loads = cluster.loads();
     loads.get_mut(&BrokerId(3)).expect("it is active").replicas.clear();
@@ -98,23 +95,23 @@ fn decisions(mut cluster: Cluster, restarts: fn(u64) -> Vec<i32>) -> Vec<(u64, i
 
 #[test]
 fn only_a_broker_that_keeps_restarting_by_itself_is_unstable() {
-    let of = |restarts| decisions(Cluster::newest("aaaa"), restarts);
+    let of = |restarts| decisions(Cluster::filled("aaaa"), restarts);
     assert_eq!(of(|minute| Vec::from_iter((minute <= 30).then_some(2))), [(15, 2, true), (35, 2, false)]);
     assert_eq!(of(|minute| Vec::from_iter((minute % 4 == 0).then_some(2))), [(16, 2, true)]);
     assert_eq!(of(|minute| Vec::from_iter((minute < 10).then_some(2))), [], "it has recovered in time");
     assert_eq!(of(|minute| Vec::from_iter((minute % 6 == 0).then_some(2))), [], "it serves for long enough");
     assert_eq!(of(|minute| vec![minute as i32 % 4 + 1]), [], "rolling restarts");
     assert_eq!(of(|_| vec![1, 2, 3]), [], "most brokers crash");
-    let mut rebooting = Cluster::newest("aaaa");
+    let mut rebooting = Cluster::filled("aaaa");
     rebooting.command(BalanceCommand::Maintenance(BrokerId(2), true)).expect("2 are left");
     assert_eq!(decisions(rebooting, |_| vec![2]), []);
 }
 
 #[test]
 fn an_unstable_broker_is_emptied_whether_or_not_it_runs() {
-    let (mut cluster, broker) = (Cluster::newest("aaaa"), BrokerId(1));
+    let (mut cluster, broker) = (Cluster::filled("aaaa"), BrokerId(1));
     cluster.command(BalanceCommand::Unstable(broker, true)).expect("accepted");
-    assert_eq!(coreline_cluster::singleton_tasks::staying_broker(&cluster.image), Some(BrokerId(2)));
+    assert_eq!(coreline_cluster::singleton_tasks::runner(&cluster.image), Some(BrokerId(2)));
     let mut down = cluster.clone();
     down.set_active(1, false);
     assert_eq!(Situation::of(&down.image, settings()), Situation::of(&cluster.image, settings()));
@@ -126,7 +123,7 @@ fn an_unstable_broker_is_emptied_whether_or_not_it_runs() {
 
 #[test]
 fn a_broker_that_crashes_before_it_serves_is_away_all_the_time() {
-    let (mut cluster, mut memory) = (Cluster::newest("aaaa"), Memory::default());
+    let (mut cluster, mut memory) = (Cluster::filled("aaaa"), Memory::default());
     for seconds in [0, 450, 900] {
         cluster.register(4);
         memory.observe(&cluster.image, Duration::from_secs(seconds));
@@ -136,7 +133,7 @@ fn a_broker_that_crashes_before_it_serves_is_away_all_the_time() {
 
 #[test]
 fn a_rack_that_returns_gets_its_replicas_back() {
-    let (mut cluster, mut memory, now) = (Cluster::newest("abca"), Memory::default(), Duration::ZERO);
+    let (mut cluster, mut memory, now) = (Cluster::filled("abca"), Memory::default(), Duration::ZERO);
     memory.observe(&cluster.image, now);
     memory.hold(cluster.partitions().map(|(id, _)| id), now);
     cluster.set_active(3, false);
@@ -155,7 +152,7 @@ fn a_rack_that_returns_gets_its_replicas_back() {
 
 #[test]
 fn an_excluded_topic_moves_only_if_it_must() {
-    let mut cluster = Cluster::newest("aaa");
+    let mut cluster = Cluster::filled("aaa");
     cluster.create(12, 3, |_| (GIB, 0));
     cluster.add_brokers("a");
     let moved = |entry: &str, goal: Goal| {

@@ -20,7 +20,7 @@ use super::node::Node;
 use super::published_images::Publisher;
 use super::quorum::Quorum;
 use super::replica::Fate;
-use super::snapshot_schedule::{Snapshots, is_misread_by_older_versions};
+use super::snapshot_schedule::{Snapshots, is_slow_to_replay};
 use bytes::BytesMut;
 use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
 use coreline_cluster::controller::broker_sessions::Sessions;
@@ -261,7 +261,7 @@ impl<R: Runtime> Committer<R> {
         let result = match fate {
             Some(Fate::Committed) => {
                 let replica = self.node.replica();
-                if records.iter().any(|record| is_misread_by_older_versions(record, &replica.image())) {
+                if records.iter().any(|record| is_slow_to_replay(record, &replica.image())) {
                     self.snapshots.ask_for_one();
                 }
                 lost.log();

@@ -29,7 +29,7 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, s
         let (index, active, is_known) = (image.index, image.encryption.active, image.encryption.knows(me, keys));
         was_on |= active.is_some();
         let is_off = keys.all.is_empty() && !was_on && is_known;
-        if is_off || !image.features.has_recorded_decisions() {
+        if is_off {
             drop(image);
             node.replica().changed().await;
             continue;

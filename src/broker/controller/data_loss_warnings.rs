@@ -33,7 +33,6 @@ impl LostRecords {
         };
         let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).collect();
         let serves = |id: BrokerId| before.is_active(id) && !ended.contains(&id);
-        let is_recorded = unclean_election_history::are_recorded(before);
         // A new feature level and the reversal of a mirror mark partitions without any election.
         let only_marks = records
             .iter()
@@ -52,7 +51,7 @@ impl LostRecords {
                     self.overruled.extend((after.unclean_epoch != partition.unclean_epoch).then(name));
                 } else if after.leader == NO_LEADER {
                     self.compared.extend((!after.eligible.is_empty()).then(name));
-                } else if is_unclean(partition, after, serves(partition.leader), is_recorded) {
+                } else if is_unclean(partition, after, serves(partition.leader)) {
                     self.unclean.push(name());
                 }
             }
@@ -109,12 +108,11 @@ impl LostRecords {
 /// `still_serves`: that one has said so, and has left because a reassignment was complete.
 ///
 /// If a second reassignment leads back to the original replicas, its cancellation leaves the same replicas as its completion.
-/// Only the unclean epoch tells them apart, if it `is_recorded`. Otherwise both count as unclean.
-fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: bool, is_recorded: bool) -> bool {
+/// Only the unclean epoch tells them apart.
+fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: bool) -> bool {
     let had_all = before.isr.contains(&after.leader) || before.eligible.contains(&after.leader);
     let target = before.replicas.iter().filter(|id| !before.removing.contains(id));
-    let may_be_cancelled =
-        if is_recorded { after.unclean_epoch > before.unclean_epoch } else { before.adding.contains(&before.leader) };
+    let may_be_cancelled = after.unclean_epoch > before.unclean_epoch;
     let is_complete = still_serves && !may_be_cancelled && after.replicas.iter().eq(target);
     !(had_all || is_complete)
 }
@@ -122,7 +120,6 @@ fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_cluster::controller::features::REPLICATION_VERSION;
     use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use uuid::Uuid;
 
@@ -244,14 +241,11 @@ mod tests {
             isr: [leader].into(),
             ..PartitionImage::default()
         };
-        for (what, level, unclean_epoch, expected) in
-            [("it was cancelled", 1, 1, 1), ("it was complete", 1, 0, 0), ("it may have been cancelled", 0, 0, 1)]
-        {
+        for (what, unclean_epoch, expected) in [("it was cancelled", 1, 1), ("it was complete", 0, 0)] {
             let (replicas, adding, removing) = (vec![old, new].into(), [new].into(), [new].into());
             let partitions = vec![PartitionImage { replicas, adding, removing, ..led_by(new) }];
             let (host, rack, member) = ("h".to_owned(), None, None);
             let records = [
-                MetadataRecord::FeatureLevelChanged { name: REPLICATION_VERSION.to_owned(), level },
                 MetadataRecord::BrokerRegistered { id: new, host, port: 1, rack, epoch: 1, member },
                 MetadataRecord::TopicCreated { id: topic, name: "t".into() },
                 MetadataRecord::PartitionsCreated { topic, first, partitions },

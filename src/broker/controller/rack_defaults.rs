@@ -60,7 +60,6 @@ async fn store<R: Runtime>(
     if node.image().brokers.is_empty() {
         return Ok(false);
     }
-    node.image().features.require_recorded_decisions(name)?;
     match submitter.submit(Command::AddDefault { name: name.to_owned(), value: value.to_owned() }).await? {
         Outcome::Configs(results) => results.into_iter().collect::<Result<(), _>>().map(|()| true),
         _ => Ok(false),

@@ -1,7 +1,7 @@
 //! This node as a broker: it registers with the active controller at startup.
 //!
 //! Applying the registration raises the leader epoch of each partition that the node leads, to the registration's epoch
-//! or by 1, whichever is higher. A snapshot follows, because version 0.1.0 reads these epochs only from snapshots. The
+//! or by 1, whichever is higher. On a single node, a snapshot follows. The
 //! epoch is then stored in `meta.properties`, so that epochs keep increasing after the log is restored or salvaged.
 //! Only then do the cores open their logs.
 

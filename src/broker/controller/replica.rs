@@ -77,7 +77,7 @@ pub(super) struct Replica {
     /// How often this node has asked whether it still leads, and the last of these questions that was answered.
     questions: Cell<u64>,
     confirmed: Cell<u64>,
-    /// True if older versions need a snapshot to read what was applied.
+    /// True if a snapshot was asked for.
     needs_snapshot: Cell<bool>,
     /// Held while the first snapshot is encoded.
     first_snapshot: Rc<Semaphore>,
@@ -247,7 +247,7 @@ impl Replica {
         fate
     }
 
-    /// Returns true if older versions need a snapshot to read what was applied.
+    /// Returns true if a snapshot was asked for.
     pub(super) fn needs_snapshot(&self) -> bool {
         self.needs_snapshot.get()
     }

@@ -1,5 +1,5 @@
-//! Decides when a snapshot takes the place of the metadata log: when the log is long or the disk full, or when older
-//! versions could not read it otherwise.
+//! Decides when a snapshot takes the place of the metadata log: when the log is long or the disk full, or when a single
+//! node has started.
 
 use super::node::Node;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
@@ -54,7 +54,7 @@ impl<R: Runtime> Snapshots<R> {
         }
     }
 
-    /// Has a snapshot written now, without which older versions would misread what was just applied.
+    /// Has a snapshot written now.
     pub(super) fn ask_for_one(&self) {
         // The task that writes snapshots may have looked already.
         self.settled.set(0);
@@ -97,16 +97,8 @@ impl<R: Runtime> Snapshots<R> {
     }
 }
 
-/// Returns true if older versions, which know only nodes that are clusters of their own, need a snapshot to read what
-/// follows from a record.
-///
-/// - They do not see in the log that a registration raises leader epochs. If one went on with lower epochs, consumers
-///   would ignore its metadata, and partitions would refuse its transaction markers.
-/// - They do not know the record of a feature level. A snapshot has none for a level that was set back.
-pub(super) fn is_misread_by_older_versions(record: &MetadataRecord, image: &ClusterImage) -> bool {
-    match record {
-        MetadataRecord::BrokerRegistered { member, .. } => member.is_none() && image.topic_count() > 0,
-        MetadataRecord::FeatureLevelChanged { .. } => image.voters.is_empty(),
-        _ => false,
-    }
+/// Returns true for the registration of a single node. It changes every partition, so each later startup would take longer
+/// if it stayed in the log.
+pub(super) fn is_slow_to_replay(record: &MetadataRecord, image: &ClusterImage) -> bool {
+    matches!(record, MetadataRecord::BrokerRegistered { member: None, .. }) && image.topic_count() > 0
 }

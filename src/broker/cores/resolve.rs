@@ -68,7 +68,7 @@ pub(crate) fn by_name<R: Runtime>(
 /// Keeps the offsets of a topic that is being restored from a consumer, which would take the part for all of it, and reset its
 /// position. Consumers try again after this error.
 pub(crate) fn check_complete(image: &ClusterImage, name: &str) -> Result<(), ErrorCode> {
-    let is_incomplete = image.topic(name).is_some_and(|topic| is_restoring(image, topic));
+    let is_incomplete = image.topic(name).is_some_and(|topic| is_restoring(topic));
     if is_incomplete { Err(ErrorCode::ReplicaNotAvailable) } else { Ok(()) }
 }
 

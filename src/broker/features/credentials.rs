@@ -12,7 +12,6 @@ use crate::net::request_memory::RequestMemory;
 use crate::security::password_guard::PasswordCounts;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::credential_encryption::{Census, Credential, credentials, dissenters};
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Kind;
@@ -48,10 +47,6 @@ fn trouble(image: &ClusterImage, node: BrokerId, keys: &KeyIds, census: Census) 
         let cause = format!("{} credentials are not converted to the new key yet", census.due);
         return (census.due > 0)
             .then(|| (cause, format!("check that the active controller has {KEY} and all old keys")));
-    }
-    if !image.features.has_recorded_decisions() {
-        let next = format!("upgrade all nodes, then run `coreline feature upgrade {FORMAT_VERSION}=1`");
-        return Some((format!("credentials are not encrypted, because {FORMAT_VERSION} is 0"), next));
     }
     let others: Vec<String> = dissenters(image, node, keys).iter().map(ToString::to_string).collect();
     let cause = if others.is_empty() {

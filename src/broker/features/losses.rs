@@ -7,7 +7,6 @@ use crate::metrics::late_before_ms;
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::partition_names::in_words;
-use coreline_cluster::controller::unclean_election_history::are_recorded;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_io::Runtime;
 use coreline_io::{Monotonic, within};
@@ -68,9 +67,9 @@ async fn watch_elections<R: Runtime>(shard: Rc<Shard<R>>, mut before: Arc<Cluste
     loop {
         let (image, now, count) = (shard.image(), shard.runtime.now(), elected.len());
         let mut is_new = false;
-        // A new feature level and the reversal of a mirror mark partitions without any election.
+        // The reversal of a mirror marks partitions without any election.
         let changed = image.changed_topics(&before).into_iter().filter_map(|(old, new)| old.zip(new));
-        for (old, new) in changed.filter(|_| are_recorded(&before)) {
+        for (old, new) in changed {
             let is_reversed = image.mirrors.read_only(new.id).is_some() && before.mirrors.read_only(new.id).is_none();
             for (index, (was, is)) in old.partitions.iter().zip(&new.partitions).enumerate() {
                 if !is_reversed && is.leader == shard.node_id() && is.unclean_epoch > was.unclean_epoch {

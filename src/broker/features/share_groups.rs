@@ -135,7 +135,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
 impl<R: Runtime> ShareHost for ShardHost<R> {
     fn locate(&self, image: &ClusterImage, id: PartitionId) -> Result<(ShardId, i32), ErrorCode> {
         let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
-        if coreline_cluster::settings::is_restoring(image, topic) {
+        if coreline_cluster::settings::is_restoring(topic) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let (resolved, partition) = led_partition(&self.shard, topic, id.index.0)?;

@@ -20,7 +20,6 @@ use coreline_tiering::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers, rehearsal,
 };
 use futures_util::future::{LocalBoxFuture, join, select};
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::pin::pin;
@@ -76,7 +75,7 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
         fetch_bytes_per_second: share_of(FETCH_RATE),
         ..Options::default()
     };
-    let logs = Rc::new(ShardLogs { shard: Rc::downgrade(shard), deleted: RefCell::default(), began: runtime.now() });
+    let logs = Rc::new(ShardLogs { shard: Rc::downgrade(shard), began: runtime.now() });
     let tiers =
         Tiers::new(runtime.clone(), Rc::new(store), &image.cluster_id, logs.clone(), shard.jobs.clone(), options);
     shard.store.use_tiers(Some(Rc::clone(&tiers)), runtime);
@@ -131,8 +130,6 @@ pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(),
 struct ShardLogs<R: Runtime> {
     /// Weak, because the shard's stores hold the [`Tiers`].
     shard: Weak<Shard<R>>,
-    /// The tiered topics whose deletion this process has seen, while the metadata could not record it.
-    deleted: RefCell<BTreeSet<TopicId>>,
     began: Monotonic,
 }
 
@@ -145,7 +142,7 @@ impl<R: Runtime> ShardLogs<R> {
         Ok(Archive::new(self.shard()?.store.tiers().ok_or(TierError::NotLeader)?.store()))
     }
 
-    /// Notes deletions and unclean elections, until the future is dropped.
+    /// Notes unclean elections, until the future is dropped.
     async fn watch_metadata(&self, tiers: &Rc<Tiers<R>>) {
         let Ok(controller) = self.shard().map(|shard| shard.controller.clone()) else { return };
         let mut old = controller.image();
@@ -154,10 +151,8 @@ impl<R: Runtime> ShardLogs<R> {
             let new = controller.image();
             for (before, after) in new.changed_topics(&old) {
                 let Some(before) = before.filter(|before| may_have_objects(before)) else { continue };
-                match after.filter(|after| after.id == before.id) {
-                    Some(after) => self.load_after_unclean_elections(tiers, before, after),
-                    None if old.features.has_recorded_decisions() => {}
-                    None => drop(self.deleted.borrow_mut().insert(before.id)),
+                if let Some(after) = after.filter(|after| after.id == before.id) {
+                    self.load_after_unclean_elections(tiers, before, after);
                 }
             }
             old = new;
@@ -237,8 +232,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
 
     fn identity(&self) -> Identity {
         let Some(image) = self.shard.upgrade().map(|shard| shard.image()) else { return Identity::default() };
-        let (location, is_recorded) = (image.object_store.location, image.features.has_recorded_decisions());
-        Identity { incarnation: Incarnation::of(&image), location, is_recorded }
+        Identity { incarnation: Incarnation::of(&image), location: image.object_store.location }
     }
 
     fn identify(&self, location: Option<u64>) -> LocalBoxFuture<'_, Result<(), TierError>> {
@@ -289,7 +283,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         match image.topic_by_id(topic) {
             Some(found) if is_enabled(&found.configs) => Fate::Tiered,
             Some(found) => Fate::Untiered(generation(&found.configs)),
-            None if image.object_store.is_discarded(topic) || self.deleted.borrow().contains(&topic) => Fate::Deleted,
+            None if image.object_store.is_discarded(topic) => Fate::Deleted,
             None => Fate::Unknown,
         }
     }

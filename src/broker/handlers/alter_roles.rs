@@ -20,7 +20,6 @@ async fn alter<R: Runtime>(node: &MetadataAccess<'_, R>, request: AlterRolesRequ
     node.rights.check_cluster(Operation::Alter)?;
     let AlterRolesRequest { role, users, are_members, validate_only } = request;
     let alteration = RoleAlteration { role, users, are_members };
-    // Checked here, too, because an active controller of an older version could not decode the command.
     alteration.check(&node.image())?;
     if validate_only {
         return Ok(());

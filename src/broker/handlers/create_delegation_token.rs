@@ -79,10 +79,7 @@ async fn create<R: Runtime>(
         bytes
     };
     let mut token = rules.create(new_id(random), wanted, node.runtime.wall_ms());
-    // Below this level the groups stay unknown, because older nodes could not read the token.
-    if node.image().features.has_recorded_decisions() {
-        token.groups = if token.owner == token.requester { node.identity.groups.clone() } else { Groups::default() };
-    }
+    token.groups = if token.owner == token.requester { node.identity.groups.clone() } else { Groups::default() };
     change(node, SecurityCommand::StoreToken(token.clone())).await?;
     let hmac = token.hmac(&rules.secret_key);
     Ok((token, hmac))

@@ -53,11 +53,8 @@ async fn delete<R: Runtime>(node: &MetadataAccess<'_, R>, topics: &[TopicRef], t
     if topics.is_empty() {
         return Vec::new();
     }
-    let submit = async || {
-        let command = deletion_command((node.config, &node.image()), topics.to_vec(), node.runtime.wall_ms())?;
-        node.controller.submit_within(node.runtime, command, timeout_ms).await
-    };
-    match submit().await {
+    let command = deletion_command((node.config, &node.image()), topics.to_vec(), node.runtime.wall_ms());
+    match node.controller.submit_within(node.runtime, command, timeout_ms).await {
         Ok(Outcome::Topics(outcomes)) => outcomes,
         Ok(other) => unreachable!("expected an outcome for each topic, got {other:?}"),
         Err(e) => topics.iter().map(|topic| failed(topic, e.clone())).collect(),

@@ -462,7 +462,7 @@ impl<R: Runtime> FetchHandler<R> {
                 false,
             );
         }
-        if is_restoring(image, topic) {
+        if is_restoring(topic) {
             // Consumers try again after this error, and do not take a part of the topic for all of it.
             return Err(ErrorCode::ReplicaNotAvailable);
         }

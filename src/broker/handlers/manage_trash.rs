@@ -80,11 +80,6 @@ async fn change<R: Runtime>(
         pauses.step().await;
     }
     let (image, mut found) = (node.newest_image(TIMEOUT_MS).await?, Vec::new());
-    if request.action == REPLACE && !image.features.has_formats_of_0_5() {
-        let message = "--replace requires coreline.format.version 2. Upgrade all nodes, then run \
-                       `coreline feature upgrade coreline.format.version=2`.";
-        return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
-    }
     for name in names {
         found.extend(find(&image, request, name)?);
         pauses.step().await;

@@ -327,7 +327,7 @@ impl<R: Runtime> ProduceHandler<R> {
             let code = if is_due { ErrorCode::NotEnoughReplicas } else { ErrorCode::PolicyViolation };
             return Err((code, Some(read_only_message(&topic.name, &mirrored.link))));
         }
-        if is_restoring(image, topic) {
+        if is_restoring(topic) {
             return Err((ErrorCode::PolicyViolation, Some(incomplete_message(&topic.name))));
         }
         if checks.acks == ACKS_ALL

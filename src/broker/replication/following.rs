@@ -178,8 +178,6 @@ pub(super) struct Follower<R: Runtime> {
     truncations: Rc<TruncationGuard>,
     checked_logs: CheckedLogs,
     setbacks: Setbacks,
-    /// True from level 1 of `coreline.replication.version` on: leaders send while they write, followers receive while they do.
-    overlaps_fsyncs: Cell<bool>,
     /// The longest time between a fetch and its response, if both brokers are healthy.
     silence_max: Duration,
 }
@@ -208,7 +206,6 @@ impl<R: Runtime> Follower<R> {
             truncations,
             checked_logs: CheckedLogs::default(),
             setbacks: Setbacks::new(shard.jobs.clone()),
-            overlaps_fsyncs: Cell::new(false),
             silence_max,
         })
     }
@@ -225,11 +222,6 @@ impl<R: Runtime> Follower<R> {
     /// Returns the leader that a partition follows, and in which epoch.
     pub(super) fn leader_of(&self, id: PartitionId) -> Option<(LeaderCore, LeaderEpoch)> {
         self.followed.borrow().get(&id).copied()
-    }
-
-    /// Receives records while earlier ones are being written, from now on. Returns false if that was so before.
-    pub(super) fn overlap_fsyncs(&self) -> bool {
-        !self.overlaps_fsyncs.replace(true)
     }
 
     /// Returns the cores of leaders that have not responded for too long.

@@ -64,7 +64,7 @@ impl TruncationGuard {
         let leader = LeaderLog { log_start: Offset(news.log_start), diverged_end: diverged.end };
         let verdict = shard.controller.look(|image| {
             let partition = image.partition(id).filter(|partition| partition.leader_epoch == leader_epoch)?;
-            Some((plan.judge(leader, image, partition, shard.node_id()), partition.is_candidate(shard.node_id())))
+            Some((plan.judge(leader, partition, shard.node_id()), partition.is_candidate(shard.node_id())))
         });
         // Otherwise another leader has been elected, which this shard is about to follow.
         let (verdict, may_lead) = verdict

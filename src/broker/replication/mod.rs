@@ -47,7 +47,6 @@ pub(crate) use serve_follower_fetches::Served;
 use crate::Shard;
 use common::{FetchSettings, LeaderCore, own_partitions, spawn};
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_cluster::replication::leading::lag_metrics::Lags;
 use coreline_cluster::settings::in_sync_settings;
@@ -234,8 +233,7 @@ impl<R: Runtime> Replication<R> {
         self.leader.report(pause).await
     }
 
-    /// Lets leaders send batches while they write them. Older controllers could not renew a leader epoch, so this waits for
-    /// a feature level, which is never lowered.
+    /// Lets leaders send batches while they write them.
     fn offer_uncommitted(self: &Rc<Self>) {
         let this = Rc::downgrade(self);
         let hook: OfferHook = Rc::new(move |id, offer| match (this.upgrade(), offer) {
@@ -257,6 +255,7 @@ impl<R: Runtime> Replication<R> {
         while !self.shard.image().is_active(self.shard.node_id()) {
             self.shard.controller.changed().await;
         }
+        self.offer_uncommitted();
         loop {
             self.follow_image().await;
             // Newer metadata may have come meanwhile.
@@ -274,9 +273,6 @@ impl<R: Runtime> Replication<R> {
         let has_same_settings = self.seen_changes.replace(changes) == changes;
         if image.index == seen.index && seen.index > 0 && has_same_settings {
             return;
-        }
-        if image.features.level(REPLICATION_VERSION) >= 1 && self.follower.overlap_fsyncs() {
-            self.offer_uncommitted();
         }
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id(), self.shard.runtime.now().since_start());
         // The address of a leader, a rack or a setting about in-sync replicas may have changed.

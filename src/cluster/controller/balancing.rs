@@ -12,13 +12,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-/// From this level of [`REPLICATION_VERSION`](super::features::REPLICATION_VERSION) on, the metadata may hold these records.
-pub const BALANCING_LEVEL: i16 = 3;
 /// The number of decisions that are kept.
 pub const DECISIONS_MAX: usize = 100;
 
-/// What an operator or the balancer has decided about a broker. The last two need
-/// [recorded decisions](super::features::FeatureLevels::has_recorded_decisions).
+/// What an operator or the balancer has decided about a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
     /// It keeps its replicas, and leads only partitions that no other broker can lead.

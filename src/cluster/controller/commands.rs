@@ -69,7 +69,7 @@ pub use acls_scram_quotas_and_tokens::{
     QuotaAlteration, RoleAlteration, ScramAlteration, SecurityCommand, delete_acls,
 };
 pub use audit_log::AuditLogSettings;
-pub use balancer_runs_and_moves::{BalanceCommand, Move, check_level as check_balancing_level};
+pub use balancer_runs_and_moves::{BalanceCommand, Move, check_is_cluster};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
 pub use elect_leaders::check_election;
 pub use internal_topic_replication::more_internal_replicas;

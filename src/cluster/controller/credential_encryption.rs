@@ -33,7 +33,7 @@ use std::fmt;
 /// The most credentials that one command converts.
 const CONVERTED_MAX: usize = 250;
 
-/// One change of an [`EncryptionImage`], from `coreline.format.version` 1 on. It is stored as JSON.
+/// One change of an [`EncryptionImage`]. It is stored as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EncryptionChange {
     /// A node has these keys.
@@ -222,9 +222,6 @@ impl Census {
 
 /// Evaluates [`Command::UpdateEncryption`]. The credentials that are due come back unchanged, for [`convert`].
 pub(super) fn update(image: &ClusterImage, node: BrokerId, keys: &KeyIds) -> Vec<MetadataRecord> {
-    if !image.features.has_recorded_decisions() {
-        return Vec::new();
-    }
     let (mut records, mut active) = (Vec::new(), image.encryption.active);
     if !image.encryption.knows(node, keys) {
         records.push(MetadataRecord::Encryption(EncryptionChange::Node(node, keys.clone())));
@@ -302,7 +299,6 @@ pub fn has_credentials(command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::features::FORMAT_VERSION;
     use crate::controller::mirrors::SourceAccess;
     use crate::controller::records::{decode_records, encode_image};
 
@@ -318,11 +314,10 @@ mod tests {
     }
 
     /// Returns a cluster of 2 brokers, with a mirror, a setting, and this number of users.
-    fn cluster(level: i16, users: usize) -> ClusterImage {
+    fn cluster(users: usize) -> ClusterImage {
         let security = BTreeMap::from([("sasl.jaas.config".to_owned(), Secret::new("hush"))]);
         let link = Link { access: SourceAccess { bootstrap: "a:1".to_owned(), security }, ..Link::default() };
         let mut records = vec![
-            MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level },
             Credential::Mirror("m", &link).to_record(),
             Credential::Setting(BrokerId(1), "listener.name.a.ssl.key.password", "hush").to_record(),
         ];
@@ -353,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_key_is_used_once_all_nodes_want_it() {
-        let (mut image, a, b) = (cluster(1, 1), Keyring::of(Some('a'), &[]), Keyring::of(Some('b'), &['a']));
+        let (mut image, a, b) = (cluster(1), Keyring::of(Some('a'), &[]), Keyring::of(Some('b'), &['a']));
         let plain = image.clone();
         report(&mut image, 1, &a);
         assert!(has_plain_secret(&image) && dissenters(&image, BrokerId(1), a.ids()) == [BrokerId(2)]);
@@ -373,7 +368,7 @@ mod tests {
 
     #[test]
     fn credentials_whose_key_is_lost_stay_until_it_returns() {
-        let (mut image, a, none) = (cluster(1, 1), Keyring::of(Some('a'), &[]), Keyring::default());
+        let (mut image, a, none) = (cluster(1), Keyring::of(Some('a'), &[]), Keyring::default());
         (1..=2).for_each(|node| assert!(report(&mut image, node, &a) > 0));
         report(&mut image, 1, &none);
         assert_eq!(forgotten_key(&image, BrokerId(1), none.ids()), a.ids().wanted.zip(Some(BrokerId(2))));
@@ -387,7 +382,7 @@ mod tests {
     /// All nodes were started without the key, and now get it back one by one.
     #[test]
     fn a_node_that_wants_encryption_never_decrypts() {
-        let (mut image, a) = (cluster(1, 1), Keyring::of(Some('a'), &[]));
+        let (mut image, a) = (cluster(1), Keyring::of(Some('a'), &[]));
         (1..=2).for_each(|node| assert!(report(&mut image, node, &a) > 0));
         (1..=2).for_each(|node| assert!(report(&mut image, node, &Keyring::default()) > 0));
         report(&mut image, 1, &a);
@@ -396,11 +391,9 @@ mod tests {
     }
 
     #[test]
-    fn many_credentials_take_several_commands_and_older_nodes_get_none() {
+    fn many_credentials_take_several_commands() {
         let a = Keyring::of(Some('a'), &[]);
-        let mut image = cluster(1, CONVERTED_MAX);
+        let mut image = cluster(CONVERTED_MAX);
         assert_eq!([1, 2, 2, 2].map(|node| report(&mut image, node, &a)), [1, 2 + CONVERTED_MAX, 2, 0]);
-        let mut image = cluster(0, 1);
-        assert_eq!([1, 2].map(|node| report(&mut image, node, &a)), [0, 0]);
     }
 }

@@ -11,10 +11,11 @@
 //! ```
 //!
 //! Departures follow from the changes of partitions, so only snapshots have records of their own for them. There are none
-//! below level 1 of [`FORMAT_VERSION`](super::features::FORMAT_VERSION), or while unclean elections are not recorded. A
+//! below level 1 of [`FORMAT_VERSION`], or while unclean elections are not recorded. A
 //! recovery of the quorum and a restore drop them.
 
 use super::encoding::{DecodeError, Decoder};
+use super::features::FORMAT_VERSION;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::records::MetadataRecord;
 use super::unclean_election_history::are_recorded;
@@ -84,8 +85,9 @@ impl DepartedReplicas {
     }
 }
 
+/// The metadata log may still have changes from below these levels, which must be applied as they were.
 fn is_recording(image: &ClusterImage) -> bool {
-    image.features.has_recorded_decisions() && are_recorded(image)
+    image.features.level(FORMAT_VERSION) >= 1 && are_recorded(image)
 }
 
 impl ClusterImage {
@@ -174,8 +176,8 @@ impl fmt::Display for Kept {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotRecorded => {
-                "the metadata has no record of the move, as after a rollback, a replaced disk, or a move before level 1 of \
-                 coreline.format.version and coreline.replication.version"
+                "the metadata has no record of the move, as after a rollback, a replaced disk, or a move at the feature \
+                 levels of an earlier release"
             }
             Self::Rollback => "the metadata may have been rolled back since its newest record",
             Self::UncleanElection => "the partition may have had an unclean leader election since its newest record",
@@ -237,7 +239,7 @@ pub fn judge(image: &ClusterImage, broker: BrokerId, id: PartitionId, newest: Le
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
+    use crate::controller::features::REPLICATION_VERSION;
     use crate::controller::quorum_recovery::Remains;
     use crate::controller::records::decode_records;
     use proptest::prelude::*;

@@ -39,7 +39,6 @@ pub use super::leaders_to_replace::{displaced, led_in_maintenance, without_room}
 
 use super::broker_list::BrokerList;
 use super::default_replicas::follows_factor;
-use super::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::leader_racks::LeaderRacks;
 use super::rack_settings::RackSettings;
@@ -155,27 +154,14 @@ impl ElectionRules<'_> {
 
     /// Returns true if none of these candidates may lead before their logs are compared, unless it is in sync.
     fn must_compare(&self, candidates: &[BrokerId]) -> bool {
-        self.can_compare(candidates, REPLICATION_VERSION)
+        self.compares_logs && candidates.len() > 1
     }
 
     /// Returns true if an unclean election must compare logs, because several replicas run and none of them has all records.
     pub(super) fn must_compare_incomplete(&self, partition: &PartitionImage) -> bool {
         let running: BrokerList = partition.replicas.iter().copied().filter(|id| self.can_lead(*id)).collect();
         let is_complete = |id: &BrokerId| partition.is_candidate(*id) && Some(*id) != self.emptied;
-        !running.iter().any(is_complete) && self.can_compare(&running, FORMAT_VERSION)
-    }
-
-    fn can_compare(&self, candidates: &[BrokerId], feature: &str) -> bool {
-        candidates.len() > 1 && self.all_report(candidates, feature)
-    }
-
-    /// A broker of a version without `feature` would never report its log.
-    fn all_report(&self, candidates: &[BrokerId], feature: &str) -> bool {
-        let reports = |id: &BrokerId| {
-            let member = self.image.brokers.get(id).and_then(|broker| broker.member.as_ref());
-            member.is_none_or(|member| member.levels.check(feature, 1).is_ok())
-        };
-        self.compares_logs && !candidates.is_empty() && candidates.iter().all(reports)
+        !running.iter().any(is_complete) && self.must_compare(&running)
     }
 
     /// Returns the in-sync replicas of a partition after a broker has `restarted`. That broker is only eligible then, even if
@@ -264,9 +250,8 @@ impl ElectionRules<'_> {
         }
         let present = order.iter().copied().filter(|id| self.can_lead(*id));
         // Also a single replica reports its log first: it may be empty, or a better one may be about to start.
-        let is_automatic = self.settings.unclean
-            && order.len() > 1
-            && self.all_report(&present.clone().collect::<BrokerList>(), FORMAT_VERSION);
+        let is_automatic =
+            self.settings.unclean && order.len() > 1 && self.compares_logs && present.clone().next().is_some();
         let awaits_comparison = self.preferred.is_none() && (is_automatic || self.must_compare_incomplete(partition));
         // One that a reassignment adds comes last: it may have next to nothing yet.
         let any = present.min_by_key(|id| (Some(*id) != self.preferred, partition.adding.contains(id)));

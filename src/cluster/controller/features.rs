@@ -2,7 +2,7 @@
 //! clients; [UpdateFeatures](super::feature_updates) changes them.
 //!
 //! A new feature has the default level 0, which stands for the existing formats. Default levels must never change,
-//! because only levels that differ from them are stored. In a cluster of mixed versions:
+//! because only levels that differ from them are stored. In a cluster that has nodes of the previous release:
 //!
 //! - An older node exits at an unknown kind or version of a record, because a skipped record would be missing from its
 //!   next snapshot. Write it only from a new level on.
@@ -38,16 +38,12 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// lowered, so from this level on the metadata may hold mirrors and subscriptions to client metrics.
 pub const RELEASE_4_4: i16 = 33;
 
-/// Coreline's own feature. From level 1 on, [unclean elections are recorded](super::unclean_election_history). A broker that supports
-/// level 1 also [reports its logs](super::log_comparison), whatever the level of the cluster is. From level 2 on, brokers
-/// can [move their replicas](super::MovedReplicas) between cores. From level 3 on, the metadata holds the
-/// [state of the balancer](super::balancing).
+/// Coreline's own feature, for the formats and messages of replication. From level 1 on,
+/// [unclean elections are recorded](super::unclean_election_history). See [`required_levels`](super::required_levels).
 pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 
-/// Coreline's own feature, of single nodes, too. From level 1 on, a cluster [records the decisions](FeatureLevels::has_recorded_decisions)
-/// that delete or hide data, in formats that release b1b18319 cannot read. A broker that supports level 1 also reports its
-/// [incomplete logs](super::log_comparison), whatever the level of the cluster is. Level 2 allows the
-/// [formats of 0.5.0](FeatureLevels::has_formats_of_0_5).
+/// Coreline's own feature, of single nodes, too, for the formats of the metadata and of object stores. See
+/// [`required_levels`](super::required_levels).
 pub const FORMAT_VERSION: &str = "coreline.format.version";
 
 /// Not a feature of the cluster: a broker that registers with level 1 takes part in [hand-overs](super::hand_overs).
@@ -273,33 +269,6 @@ impl FeatureLevels {
         let message = format!(
             "{what} require {METADATA_VERSION} {RELEASE_4_4} (4.4-IV2), but the cluster has level {level}. Upgrade all nodes, \
              then run `kafka-features upgrade --release-version 4.4`."
-        );
-        Err(CommandError::new(ErrorCode::UnsupportedVersion, message))
-    }
-
-    /// Returns true from level 1 of [`FORMAT_VERSION`] on, which no node of release b1b18319 supports and which cannot be
-    /// lowered. Only then may disks, buckets and messages between nodes hold what that release cannot read.
-    pub fn has_recorded_decisions(&self) -> bool {
-        self.level(FORMAT_VERSION) >= 1
-    }
-
-    /// Returns true from level 2 of [`FORMAT_VERSION`] on, which no node of 0.4.0 supports and which cannot be lowered. Only
-    /// then may disks, buckets and messages between nodes hold what that release cannot read.
-    pub fn has_formats_of_0_5(&self) -> bool {
-        self.level(FORMAT_VERSION) >= 2
-    }
-
-    /// Checks that the cluster [has recorded decisions](Self::has_recorded_decisions).
-    ///
-    /// # Errors
-    /// `UNSUPPORTED_VERSION`, with a message that names `what` and says how to raise the level.
-    pub fn require_recorded_decisions(&self, what: &str) -> Result<(), CommandError> {
-        if self.has_recorded_decisions() {
-            return Ok(());
-        }
-        let message = format!(
-            "{what} requires {FORMAT_VERSION} 1, but the cluster has level 0. Upgrade all nodes, then run `coreline feature \
-             upgrade {FORMAT_VERSION}=1`."
         );
         Err(CommandError::new(ErrorCode::UnsupportedVersion, message))
     }

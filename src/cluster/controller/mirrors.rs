@@ -172,11 +172,6 @@ pub struct Link {
 }
 
 impl Link {
-    /// Returns true if it has settings that need `coreline.format.version` 1, because release 0.3.0 would ignore them.
-    pub(crate) fn has_later_settings(&self) -> bool {
-        self.tiers || !self.filters.is_empty()
-    }
-
     /// Returns true if it may leave out topics, whose applications then stay at the source.
     pub fn is_partial(&self) -> bool {
         self.topics != ".*" || !self.filters.exclude_topics.is_empty()

@@ -1,5 +1,5 @@
 //! What the metadata hold about the object store of tiered storage and backups: which store is the cluster's, and whose
-//! objects may be deleted. Nothing is recorded below level 1 of [`FORMAT_VERSION`](super::features::FORMAT_VERSION).
+//! objects may be deleted.
 
 use super::encoding::{DecodeError, Decoder};
 use super::image::{ClusterImage, TopicImage};
@@ -114,9 +114,8 @@ pub fn may_have_objects(topic: &TopicImage) -> bool {
 }
 
 /// Returns the record that goes with the deletion of a topic.
-pub(super) fn discard(image: &ClusterImage, topic: &TopicImage) -> Option<MetadataRecord> {
-    (image.features.has_recorded_decisions() && may_have_objects(topic))
-        .then_some(MetadataRecord::ObjectStore(ObjectStoreChange::Discarded(topic.id)))
+pub(super) fn discard(topic: &TopicImage) -> Option<MetadataRecord> {
+    may_have_objects(topic).then_some(MetadataRecord::ObjectStore(ObjectStoreChange::Discarded(topic.id)))
 }
 
 /// Returns the record that gives the cluster a lineage unless it has one, and notes a location that a broker has `found`.
@@ -127,7 +126,7 @@ pub(super) fn identify(
 ) -> Option<MetadataRecord> {
     let known = &image.object_store;
     let found = found.filter(|found| *found != 0 && replaces_location(*found, known.location));
-    (image.features.has_recorded_decisions() && (known.lineage.is_none() || found.is_some())).then(|| {
+    (known.lineage.is_none() || found.is_some()).then(|| {
         let lineage = known.lineage.unwrap_or_else(|| random().max(1));
         MetadataRecord::ObjectStore(ObjectStoreChange::Identified { lineage, location: found.or(known.location) })
     })
@@ -137,7 +136,6 @@ pub(super) fn identify(
 pub(super) mod tests {
     use super::*;
     use crate::controller::ConfigResource;
-    use crate::controller::features::FORMAT_VERSION;
     use coreline_config::tiering::ENABLE;
     use proptest::prelude::*;
     use uuid::Uuid;
@@ -154,13 +152,9 @@ pub(super) mod tests {
         TopicId(Uuid::from_u128(n))
     }
 
-    fn at_level(level: i16) -> ClusterImage {
-        ClusterImage::from_records(1, &[MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level }])
-    }
-
     #[test]
     fn the_first_location_stays_until_an_operator_chooses_another() {
-        let (mut image, chosen) = (at_level(1), CHOSEN_LOCATIONS + 5);
+        let (mut image, chosen) = (ClusterImage::default(), CHOSEN_LOCATIONS + 5);
         let steps =
             [(None, None), (Some(3), Some(3)), (Some(4), Some(3)), (Some(chosen), Some(chosen)), (None, Some(chosen))];
         for (random, (found, expected)) in (7..).zip(steps.into_iter().chain([(Some(chosen - 1), Some(chosen))])) {
@@ -168,17 +162,16 @@ pub(super) mod tests {
             assert_eq!((image.object_store.lineage, image.object_store.location), (Some(7), expected));
         }
         assert_eq!(ClusterImage::from_records(1, &image.to_records()), image);
-        assert_eq!(identify(&at_level(0), Some(3), || 7), None);
     }
 
     #[test]
-    fn only_deletions_of_tiered_topics_are_recorded_and_only_from_level_1_on() {
-        for (level, is_tiered, expected) in [(1, true, true), (1, false, false), (0, true, false)] {
-            let mut image = at_level(level);
+    fn only_deletions_of_tiered_topics_are_recorded() {
+        for is_tiered in [true, false] {
+            let mut image = ClusterImage::default();
             image.apply(&MetadataRecord::TopicCreated { id: id(1), name: "t".to_owned() });
             let (resource, value) = (ConfigResource::Topic(id(1)), Some(is_tiered.to_string()));
             image.apply(&MetadataRecord::ConfigChanged { resource, name: ENABLE.to_owned(), value });
-            assert_eq!(discard(&image, image.topic("t").expect("created")).is_some(), expected);
+            assert_eq!(discard(image.topic("t").expect("created")).is_some(), is_tiered);
         }
     }
 

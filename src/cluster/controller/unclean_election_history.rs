@@ -9,8 +9,8 @@
 //!                └── may be lost ──┘└─ committed records of these epochs are protected
 //! ```
 //!
-//! At any level, an unclean election also empties the ISR and the eligible replicas, and so do those of older versions. So
-//! the committed records of a replica that is still in one of these lists are always protected.
+//! An unclean election also empties the ISR and the eligible replicas, at any level. So the
+//! committed records of a replica that is still in one of these lists are always protected.
 
 use super::features::REPLICATION_VERSION;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
@@ -18,9 +18,9 @@ use super::records::MetadataRecord;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 
 /// Returns true if a broker must not remove committed records of a partition. The newest of them is of `epoch`.
-pub fn is_protected(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
+pub fn is_protected(partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
     // A replica that is being added may have files from an earlier assignment, of which the metadata say nothing.
-    let is_recorded = are_recorded(image) && !partition.adding.contains(&broker);
+    let is_recorded = !partition.adding.contains(&broker);
     partition.is_candidate(broker) || is_recorded && epoch >= partition.unclean_epoch
 }
 

@@ -1,7 +1,7 @@
 //! Decides when a follower asks a leader for new records, and for how many.
 //!
 //! A position is an acknowledgement, so a request follows each commit. If a request is already waiting at the leader, the
-//! leader answers it as soon as it sees the next one. An idle follower sends nothing else. If the leader streams, a
+//! leader answers it as soon as it sees the next one. An idle follower sends nothing else. A busy
 //! follower also sends requests in these cases:
 //!
 //! | while | it asks for | so that |
@@ -65,7 +65,6 @@ pub struct Response {
 /// The requests of one connection. Times are since any fixed start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FetchPace {
-    streams: bool,
     /// The largest response. Only light records are requested while so many bytes are being committed.
     bytes_max: usize,
     /// The last response had to wait for another commit, or the leader had more than it could send.
@@ -82,27 +81,21 @@ pub struct FetchPace {
 
 impl FetchPace {
     /// Creates the pace of a new connection.
-    pub fn new(streams: bool, bytes_max: usize) -> Self {
-        Self { streams, bytes_max, ..Self::default() }
+    pub fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, ..Self::default() }
     }
 
     /// Creates the pace of a new connection for backlogs. `part` is `replica.fetch.max.bytes`.
     pub fn for_backlog(bytes_max: usize, part: usize) -> Self {
-        let mut pace = Self { backlog_part: Some(part), ..Self::new(true, bytes_max) };
+        let mut pace = Self { backlog_part: Some(part), ..Self::new(bytes_max) };
         // The leader is known to have at least this many responses.
         pace.ahead = pace.backlog_ahead_max(0).min(AHEAD_MAX - 1);
         pace
     }
 
-    /// Returns true if the leader sends records without waiting for the acknowledgement of earlier ones.
-    pub const fn streams(&self) -> bool {
-        self.streams
-    }
-
     /// Returns the request that is due, if one is. `has_changes`: the leader lacks new positions.
     pub fn due(&self, now: InProgress, has_changes: bool) -> Option<Wanted> {
-        let has_room =
-            |times: usize| self.streams && now.commits < times * COMMITS_MAX && now.bytes < times * self.bytes_max;
+        let has_room = |times: usize| now.commits < times * COMMITS_MAX && now.bytes < times * self.bytes_max;
         let (is_idle, may_replace) = (now.commits == 0, now.requests <= self.ahead + 1);
         let wants_all = match now.requests {
             0 => has_changes || is_idle || self.is_busy,
@@ -141,9 +134,7 @@ impl FetchPace {
             // The leader answers a waiting request as soon as the next one arrives, so one was too many.
             None => self.ahead.saturating_sub(1),
             // Their responses are read whether or not the disk keeps up, so together they stay within the room that is left.
-            Some(fitting) => {
-                (self.ahead + usize::from(has_more && self.streams)).min(fitting.saturating_sub(1)).min(AHEAD_MAX)
-            }
+            Some(fitting) => (self.ahead + usize::from(has_more)).min(fitting.saturating_sub(1)).min(AHEAD_MAX),
         };
     }
 
@@ -178,7 +169,7 @@ mod tests {
 
     #[test]
     fn an_idle_follower_sends_one_request_for_each_commit() {
-        let pace = FetchPace::new(true, MAX);
+        let pace = FetchPace::new(MAX);
         assert_eq!(pace.due(committing(1000, 0), false), None);
         assert_eq!(pace.due(committing(0, 0), true), ALL);
         assert_eq!(pace.due(committing(0, 1), false), None);
@@ -186,25 +177,24 @@ mod tests {
 
     #[test]
     fn light_records_are_requested_and_acknowledged_during_a_long_commit() {
-        let pace = FetchPace::new(true, MAX);
+        let pace = FetchPace::new(MAX);
         assert_eq!(pace.due(committing(MIB, 0), false), Some(Wanted::Light));
         assert_eq!(pace.due(committing(MIB, 1), false), None);
         assert_eq!(pace.due(committing(MIB, 1), true), ALL);
         assert_eq!(pace.due(committing(MAX, 1), true), Some(Wanted::Light));
         assert_eq!(pace.due(committing(2 * MAX, 0), true), None, "a hung disk");
-        assert_eq!(FetchPace::new(false, MAX).due(committing(MIB, 0), true), None, "the leader cannot stream");
     }
 
     #[test]
     fn a_request_for_light_records_is_replaced_when_all_is_committed() {
-        let mut pace = FetchPace::new(true, MAX);
+        let mut pace = FetchPace::new(MAX);
         pace.sent(Wanted::Light);
         assert_eq!(pace.due(committing(0, 1), false), ALL);
     }
 
     #[test]
     fn responses_are_small_only_beside_light_records() {
-        let (mut pace, at) = (FetchPace::new(true, MAX), Duration::from_secs);
+        let (mut pace, at) = (FetchPace::new(MAX), Duration::from_secs);
         pace.received(at(1), LIGHT, 0, MAX);
         pace.received(at(10), Response::default(), 0, MAX);
         assert_eq!(pace.due(committing(0, 0), false), Some(Wanted::All(MIB)));
@@ -214,7 +204,7 @@ mod tests {
 
     #[test]
     fn small_responses_fill_a_long_link_unless_the_disk_is_behind() {
-        let mut pace = FetchPace::new(true, MAX);
+        let mut pace = FetchPace::new(MAX);
         let full = Response { bytes: MIB, ..LIGHT };
         (0..20).for_each(|_| pace.received(Duration::ZERO, full, MIB, MAX));
         assert!(pace.due(committing(MIB, AHEAD_MAX), false).is_some());
@@ -241,12 +231,11 @@ mod tests {
         /// The leader always has records, and commits end at random or never.
         #[test]
         fn a_follower_keeps_asking_within_its_memory(
-            streams: bool,
             part in prop::option::of(0..2 * MAX),
             steps in prop::collection::vec(any::<(u8, bool)>(), 0..300),
         ) {
-            let mut pace = part.map_or(FetchPace::new(streams, MAX), |part| FetchPace::for_backlog(MAX, part));
-            let (streams, requests_max) = (pace.streams(), part.map_or(AHEAD_MAX + 2, |_| BACKLOG_REQUESTS_MAX));
+            let mut pace = part.map_or(FetchPace::new(MAX), |part| FetchPace::for_backlog(MAX, part));
+            let requests_max = part.map_or(AHEAD_MAX + 2, |_| BACKLOG_REQUESTS_MAX);
             let (mut requests, mut commits, mut has_changes) = (Vec::new(), Vec::new(), false);
             for (step, has_light) in steps {
                 let progress = |requests: &[Wanted], commits: &[usize]| {
@@ -266,7 +255,7 @@ mod tests {
                 if step % 4 == 0 && held > 0 {
                     commits.remove(0);
                     has_changes = has_light;
-                } else if !requests.is_empty() && (streams || held == 0) {
+                } else if !requests.is_empty()   {
                     let response = match requests.remove(0) {
                         Wanted::All(bytes) => Response { bytes, has_light, has_more: true, waits: false },
                         Wanted::Light => LIGHT,

@@ -7,8 +7,8 @@
 //! leader     parts at 100, begins at 180    truncate: the committed records were deleted there
 //! ```
 
+use crate::controller::PartitionImage;
 use crate::controller::unclean_election_history::is_protected;
-use crate::controller::{ClusterImage, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset};
 
 /// What a truncation would do to the log of a follower.
@@ -63,7 +63,7 @@ impl PlannedTruncation {
     }
 
     /// Returns what the follower `me` does.
-    pub fn judge(&self, leader: LeaderLog, image: &ClusterImage, partition: &PartitionImage, me: BrokerId) -> Verdict {
+    pub fn judge(&self, leader: LeaderLog, partition: &PartitionImage, me: BrokerId) -> Verdict {
         if self.to.max(leader.log_start) >= self.high_watermark {
             return Verdict::Truncate;
         }
@@ -73,7 +73,7 @@ impl PlannedTruncation {
             // The committed records were deleted here. A leader that ends before them would use their offsets again.
             return if is_candidate && !reaches_as_far { Verdict::Refuse } else { Verdict::Truncate };
         }
-        if is_protected(image, partition, me, self.committed_epoch) {
+        if is_protected(partition, me, self.committed_epoch) {
             // The leader has copied a log in which compaction had removed all records of the follower's last epochs.
             let is_gap = self.is_compacted && reaches_as_far && !is_candidate;
             return if is_gap { Verdict::Truncate } else { Verdict::Refuse };
@@ -87,7 +87,6 @@ impl PlannedTruncation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::features::REPLICATION_VERSION;
     use Verdict::{Refuse, SetAside, Truncate};
 
     const IN_SYNC: i32 = 2;
@@ -104,30 +103,26 @@ mod tests {
         is_compacted: false,
     };
 
-    /// `unclean_epoch` is `None` below the feature level.
-    fn judge(plan: PlannedTruncation, leader: (i64, i64), me: i32, unclean_epoch: Option<i32>) -> Verdict {
-        let mut image = ClusterImage::default();
-        image.features.set(REPLICATION_VERSION, unclean_epoch.is_some().into());
+    fn judge(plan: PlannedTruncation, leader: (i64, i64), me: i32, unclean_epoch: i32) -> Verdict {
         let partition = PartitionImage {
             replicas: (1..=BEING_ADDED).map(BrokerId).collect(),
             isr: [BrokerId(1), BrokerId(IN_SYNC)].into(),
             eligible: [BrokerId(ELIGIBLE)].into(),
             adding: [BrokerId(BEING_ADDED)].into(),
-            unclean_epoch: LeaderEpoch(unclean_epoch.unwrap_or(0)),
+            unclean_epoch: LeaderEpoch(unclean_epoch),
             ..PartitionImage::default()
         };
         let leader = LeaderLog { log_start: Offset(leader.0), diverged_end: Offset(leader.1) };
-        plan.judge(leader, &image, &partition, BrokerId(me))
+        plan.judge(leader, &partition, BrokerId(me))
     }
 
     #[test]
     fn committed_records_go_only_if_an_unclean_election_may_have_given_them_up() {
         let aside = SetAside(Offset(100));
         for (unclean_epoch, expected) in [
-            (None, [Refuse, Refuse, aside, aside]),
-            (Some(0), [Refuse, Refuse, Refuse, aside]),
-            (Some(4), [Refuse, Refuse, Refuse, aside]),
-            (Some(5), [Refuse, Refuse, aside, aside]),
+            (0, [Refuse, Refuse, Refuse, aside]),
+            (4, [Refuse, Refuse, Refuse, aside]),
+            (5, [Refuse, Refuse, aside, aside]),
         ] {
             let found =
                 [IN_SYNC, ELIGIBLE, OUT_OF_SYNC, BEING_ADDED].map(|me| judge(PLAN, (0, 100), me, unclean_epoch));
@@ -152,9 +147,9 @@ mod tests {
             ("or a gap of compaction", compacted, (0, 200), [Refuse, Truncate]),
             ("a compacted leader is short", compacted, (0, 100), [Refuse, Refuse]),
         ] {
-            assert_eq!([ELIGIBLE, OUT_OF_SYNC].map(|me| judge(plan, leader, me, Some(0))), expected, "{what}");
+            assert_eq!([ELIGIBLE, OUT_OF_SYNC].map(|me| judge(plan, leader, me, 0)), expected, "{what}");
         }
-        assert_eq!(judge(to(20), (0, 20), OUT_OF_SYNC, Some(5)), SetAside(Offset(50)), "the whole log");
+        assert_eq!(judge(to(20), (0, 20), OUT_OF_SYNC, 5), SetAside(Offset(50)), "the whole log");
     }
 
     #[test]
@@ -172,14 +167,12 @@ mod tests {
     #[test]
     fn an_unclean_election_is_not_taken_for_a_gap_of_compaction() {
         let compacted = PlannedTruncation { is_compacted: true, ..PLAN };
-        for unclean_epoch in [None, Some(5)] {
-            assert_eq!(judge(compacted, (0, 200), OUT_OF_SYNC, unclean_epoch), SetAside(Offset(100)));
-        }
+        assert_eq!(judge(compacted, (0, 200), OUT_OF_SYNC, 5), SetAside(Offset(100)));
     }
 
     #[test]
     fn records_that_the_leader_cannot_compare_are_set_aside_too() {
-        assert_eq!(judge(PLAN, (100, 100), OUT_OF_SYNC, Some(5)), SetAside(Offset(100)));
-        assert_eq!(judge(PLAN, (101, 100), OUT_OF_SYNC, Some(5)), SetAside(Offset(50)));
+        assert_eq!(judge(PLAN, (100, 100), OUT_OF_SYNC, 5), SetAside(Offset(100)));
+        assert_eq!(judge(PLAN, (101, 100), OUT_OF_SYNC, 5), SetAside(Offset(50)));
     }
 }

@@ -152,7 +152,6 @@ impl<H: MirrorHost> Mirrors<H> {
         if *change == LinkChange::default() {
             return Ok(link);
         }
-        self.host.image().features.require_recorded_decisions("A filter or --tiered")?;
         if change.tiers == Some(true) && !self.host.config().has_object_store() {
             return Err(invalid(format!(
                 "--tiered requires an object store. Set {} on all brokers first.",
@@ -268,7 +267,6 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
         // First, because only it can still be refused.
         if forget != Application::default() {
             forget.users = forget.users.iter().map(|user| principal(user)).collect();
-            image.features.require_recorded_decisions("To forget an application")?;
             messages.extend(submit(host, name, MirrorCommand::Forget(Box::new(forget))).await?);
             host.catch_up(SUBMIT_TIMEOUT_MS).await?;
             let (after, source) = (host.image(), &before.source_cluster_id);
@@ -308,7 +306,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                     return Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&topic.name)));
                 }
                 let topics = topics.iter().map(|topic| TopicRef::Id(topic.id)).collect();
-                deletion_command((self.host.config(), &image), topics, self.host.runtime().wall_ms())
+                Ok(deletion_command((self.host.config(), &image), topics, self.host.runtime().wall_ms()))
             };
             // A refusal must leave the mirror running.
             command()?;

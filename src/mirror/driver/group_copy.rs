@@ -72,7 +72,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if pass.only.is_some_and(|only| only.is_dry_run) || is_owned_here && found.offsets.is_empty() {
             return Ok(owned_here);
         }
-        let marks = !group.is_share && image.features.has_recorded_decisions();
+        let marks = !group.is_share;
         let sides =
             Sides { here: &here, there: &found.offsets, before: &before, aging: &local.aging, has_moved, marks };
         let plan = Plan::new(&image, pass, group, &sides);

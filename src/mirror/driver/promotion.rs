@@ -75,9 +75,6 @@ impl Position {
 /// Returns the application that a request names; `None` for the whole mirror.
 pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> Result<Option<Move>, CommandError> {
     let (name, named) = (request.name.as_str(), Options::of(request).map_err(invalid)?.named);
-    if named != Application::default() {
-        image.features.require_recorded_decisions("The promotion of groups, users and ids")?;
-    }
     Move::new(image, (name, find_link(image, name)?), &request.topics, named).map_err(invalid)
 }
 
@@ -184,9 +181,6 @@ impl<H: MirrorHost> Mirrors<H> {
         moving: &Move,
         is_gone: bool,
     ) -> Result<Surroundings, CommandError> {
-        if !self.host.image().features.has_recorded_decisions() {
-            return Ok(Surroundings::default());
-        }
         match Box::pin(self.survey_copies(name, is_gone)).await {
             Err(why) if !moving.waiting.is_empty() => {
                 Err(invalid(format!("Cannot read the groups: {why}. Try again.")))
@@ -246,7 +240,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
     fn records_move(&self) -> bool {
         let image = self.mirrors.host.image();
         let mut moving = self.moving.iter().zip(image.mirrors.links.get(&self.request.name));
-        image.features.has_recorded_decisions() && moving.any(|(moving, link)| !moving.is_recorded(&image, link))
+        moving.any(|(moving, link)| !moving.is_recorded(&image, link))
     }
 
     fn move_of_whole(&self) -> Option<Move> {
@@ -322,10 +316,6 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let Some(moving) = self.moving.as_ref().filter(|moving| !moving.is_recorded(&image, link)) else {
             return Ok(None);
         };
-        if let Err(error) = image.features.require_recorded_decisions("To move ACLs and quotas with topics") {
-            self.messages.push(format!("{} Then repeat this command.", error.message));
-            return Ok(None);
-        }
         moving.check_names(&image, link).map_err(invalid)?;
         let around = match self.around.take() {
             Some(around) => around,

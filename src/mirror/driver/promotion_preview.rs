@@ -107,11 +107,9 @@ impl<H: MirrorHost> Mirrors<H> {
                     check_groups(&notes)?;
                 }
             }
-            if image.features.has_recorded_decisions() {
-                let (application, advice) = moving.decide(&image, (name, link), &around);
-                preview.application = Some(application);
-                preview.advice.extend(advice);
-            }
+            let (application, advice) = moving.decide(&image, (name, link), &around);
+            preview.application = Some(application);
+            preview.advice.extend(advice);
         } else if link.extras.groups {
             Box::pin(self.try_last_copy(name, &share_groups, &Surroundings::default(), &mut preview)).await;
         }

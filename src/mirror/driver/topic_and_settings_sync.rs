@@ -182,10 +182,7 @@ impl<H: MirrorHost> Mirrors<H> {
             submit(&*self.host, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
         }
         let adds_log = survey.changed.iter().any(|topic| is_local_log(&topic.name));
-        if (is_full || adds_log)
-            && survey.conflicts.iter().any(|topic| topic == TOPIC)
-            && self.host.image().features.has_recorded_decisions()
-        {
+        if (is_full || adds_log) && survey.conflicts.iter().any(|topic| topic == TOPIC) {
             let is_copy = self.has_copy_of_schemas(source, cluster).await.map_err(|why| left.failures.push(why));
             survey.conflicts.retain(|topic| topic != TOPIC);
             // The local logs of another registry would change the subjects of this one.

@@ -8,7 +8,6 @@ use crate::group_offset_ownership::Handover;
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::mirrors::applications::{Application, Moved};
 use coreline_cluster::controller::mirrors::{Copied, Extras, Link, LinkChange};
 use coreline_formats::ids::LeaderEpoch;
@@ -75,7 +74,6 @@ fn with_groups() -> Link {
 impl Bed {
     pub(super) fn with_acls(texts: &str) -> Self {
         let mut bed = Self::new();
-        bed.image.features.set(FORMAT_VERSION, 1);
         bed.follow_acls(texts);
         bed
     }
@@ -255,7 +253,7 @@ fn a_move_outlasts_its_link_and_its_topics_but_not_a_reversal() {
 }
 
 #[test]
-fn new_records_wait_for_the_feature_level_and_filters_never_leave_out_a_denial() {
+fn filters_never_leave_out_a_denial() {
     let pattern = |text: &str| Some(text.to_owned());
     let change = LinkChange {
         exclude_topics: pattern("b"),
@@ -265,10 +263,6 @@ fn new_records_wait_for_the_feature_level_and_filters_never_leave_out_a_denial()
         ..Default::default()
     };
     let filtered = change.applied_to(link());
-    let (select, begin) = (MirrorCommand::Select(change.into()), MirrorCommand::BeginMove(Vec::new(), Box::default()));
-    for command in [select, begin, MirrorCommand::Create(filtered.clone().into())] {
-        assert!(Bed::new().mirror(command).is_err_and(|why| why.contains("coreline feature upgrade")));
-    }
     let released = serde_json::to_string(&link()).expect("encodes");
     assert!(!released.contains("filters") && !released.contains("tiers"));
     let selection = Selection::of(&filtered).expect("valid");

@@ -6,7 +6,6 @@ use crate::shared_schemas::{stay_shared, unusable_logs};
 use crate::source_response_parsing::{Cluster, Leader, Topic};
 use crate::topic_selection::{Selection, Surveyor};
 use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::controller::{Command, NewTopic};
 use coreline_formats::ids::LeaderEpoch;
@@ -17,7 +16,6 @@ use uuid::Uuid;
 /// Returns a cluster that mirrors `_schemas`, and the name of its local log, which does not exist yet.
 fn mirroring() -> (Bed, String) {
     let mut bed = Bed::new();
-    bed.image.features.set(FORMAT_VERSION, 1);
     bed.follow(TOPIC, 1, None).expect("created");
     let own = LocalLog::new(&bed.image.cluster_id, &[]).to_string();
     (bed, own)
@@ -108,11 +106,10 @@ fn a_lost_log_of_this_cluster_is_copied_and_gets_a_successor() {
 }
 
 #[test]
-fn the_logs_of_a_source_need_the_level_and_ranges_of_their_own() {
+fn the_logs_of_a_source_need_ranges_of_their_own() {
     let ((mut bed, _), selection) = (mirroring(), Selection::of(&link()).expect("valid"));
     let why = |bed: &Bed, name| unusable_logs(&bed.image, &selection, &source(&[name])).unwrap_or_default();
     bed.follow("__schemas_local_1_500_a", 1, None).expect("created");
     assert_eq!([why(&bed, "__schemas_local_1_500_a"), why(&bed, "__schemas_local_1_501_b")], ["", ""]);
     assert!(why(&bed, "__schemas_local_1_500_b").contains("the same range"));
-    assert!(why(&Bed::new(), "__schemas_local_1_500_a").contains("coreline feature upgrade"));
 }

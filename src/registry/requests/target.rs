@@ -10,13 +10,9 @@ use crate::rest::{RestMethod, RestRequest};
 use crate::schema::SchemaId;
 use crate::state::Registry;
 use crate::subject;
-use serde_json::{Map, Value};
 
 /// Stands for all contexts in the parameter `subjectPrefix`.
 pub(super) const ANY_CONTEXT: &str = ":*:";
-
-/// The settings that release 0.2.0 stores but ignores.
-const NEWER_SETTINGS: [&str; 5] = ["alias", "defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet"];
 
 impl RestRequest {
     /// Returns the position in the path of the subject, or of the context, that the request is about.
@@ -62,20 +58,6 @@ impl RestRequest {
             request.set_parameter("subject", name);
         }
         request
-    }
-
-    /// Names what nodes of release 0.2.0 would not understand, if this request changed the topic.
-    pub fn newer_feature(&self) -> Option<&'static str> {
-        let request = Some(self.qualified()).filter(|request| request.method != RestMethod::Delete)?;
-        let is_in_context = |name: &str| subject::context_of(name) != subject::DEFAULT;
-        let body: Map<String, Value> = request.json().unwrap_or_default();
-        let references = body.get("references").and_then(Value::as_array).into_iter().flatten();
-        let mut names = references.filter_map(|reference| reference["subject"].as_str());
-        if request.subject_position().is_some_and(|at| is_in_context(&request.path[at])) || names.any(is_in_context) {
-            return Some("contexts");
-        }
-        let is_set = |name: &&str| body.get(*name).is_some_and(|value| !value.is_null());
-        NEWER_SETTINGS.into_iter().find(is_set).filter(|_| request.path.first().is_some_and(|first| first == "config"))
     }
 }
 

@@ -191,20 +191,3 @@ fn neither_an_alias_nor_a_context_grants_permissions() {
     assert_eq!(ask(&["b"], "GET /subjects"), Ok(json!([":.eu:b-value"])));
     assert_eq!(bed.registry.subjects_of(SchemaId(1)), ["a-value"]);
 }
-
-#[test]
-fn what_the_previous_release_would_ignore_is_named() {
-    let refers = json!({ "schema": INT, "references": [{ "name": "A", "subject": ":.eu:a", "version": 1 }] });
-    for (line, body, expected) in [
-        ("POST /subjects/:.:a/versions", json!({ "schema": INT, "ruleSet": {} }), None),
-        ("PUT /config/a", json!({ "compatibility": "FULL", "alias": null }), None),
-        ("DELETE /subjects/:.eu:a", NOTHING, None),
-        ("POST /contexts/.eu/subjects/a/versions", schema(INT), Some("contexts")),
-        ("POST /subjects/a/versions", refers, Some("contexts")),
-        ("PUT /mode/:.__GLOBAL:", json!({ "mode": "READONLY" }), Some("contexts")),
-        ("PUT /config/a", json!({ "alias": "b" }), Some("alias")),
-        ("PUT /config", json!({ "overrideRuleSet": {} }), Some("overrideRuleSet")),
-    ] {
-        assert_eq!(request(line, &body).newer_feature(), expected, "{line}");
-    }
-}

@@ -116,9 +116,6 @@ impl<H: ShareHost> Shares<H> {
             &dropped,
             "they have reached share.delivery.count.limit, and the group has no dead-letter topic",
         );
-        if !self.host.look(|image| image.features.has_recorded_decisions()) {
-            (snapshot.lineage, snapshot.redriven) = (Lineage::default(), Redriven::default());
-        }
         Some(snapshot)
     }
 

@@ -32,11 +32,6 @@ async fn redrive<H: ShareHost>(
     rights.check(Operation::Read, Resource::Topic(&request.topic)).map_err(refusal)?;
     shares.check_enabled()?;
     let image = shares.host.image();
-    if !image.features.has_recorded_decisions() {
-        let message = "Earlier releases cannot store which letters were redriven. When all nodes are upgraded, run \
-            `coreline feature upgrade coreline.format.version=1`.";
-        return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
-    }
     let is_valid = |letter: &Letter| {
         letter.from.is_valid() && letter.position.is_valid() && letter.from <= letter.position && letter.offset >= 0
     };

@@ -57,7 +57,7 @@ async fn administer(world: &World, grants: &Grants) {
         world.pause(&rng).await;
         let Ok(admin) = Connection::open(world, "admin").await else { continue };
         let number = grants.borrow().len();
-        let way = if world.metadata.image().features.has_recorded_decisions() { Way::of(number) } else { Way::OwnAcl };
+        let way = Way::of(number);
         if way.prepare(&admin, &name(number)).await != Ok(true) {
             continue;
         }

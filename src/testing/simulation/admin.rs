@@ -8,9 +8,7 @@ use crate::scenario::{Fault, TopicPlan};
 use crate::small_cluster::lost;
 use crate::topics::{Asked, LifeNumber, Listed};
 use crate::world::{World, fail};
-use coreline_cluster::controller::features::{
-    FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4, SHARE_VERSION, STREAMS_VERSION,
-};
+use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4, SHARE_VERSION, STREAMS_VERSION};
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use futures_util::future::join;
@@ -30,8 +28,6 @@ use std::time::Duration;
 
 /// From this number of partitions on, a topic gets no more. Each one makes all clients slower, and some runs are long.
 const GROWN_MAX: usize = 40;
-/// A late upgrade comes within about 6 s.
-const LATE_PAUSES_MAX: u64 = 100;
 
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -149,32 +145,16 @@ async fn create(world: &World, connection: &Connection, plan: &TopicPlan) -> Res
 /// Raises the feature levels that tiered topics, mirrors, share groups and Streams groups need. A new cluster does that by itself
 /// only if all its controllers start before any broker restarts.
 pub(crate) async fn raise_levels(world: &World) -> Result<(), String> {
-    let features = world.scenario.features;
-    let format = match (features.upgrades_format, features.upgrades_format_late) {
-        (false, _) => 0,
-        (true, true) => 1,
-        (true, false) => 2,
-    };
-    let levels = [(METADATA_VERSION, RELEASE_4_4), (SHARE_VERSION, 2), (STREAMS_VERSION, 1), (FORMAT_VERSION, format)];
+    let levels = [(METADATA_VERSION, RELEASE_4_4), (SHARE_VERSION, 2), (STREAMS_VERSION, 1)];
     for (feature, level) in levels {
         raise_level(world, feature, level).await?;
     }
     Ok(())
 }
 
-/// Raises the levels at once, and `coreline.format.version` to 2 after a while, unless the run ends first.
+/// Raises those levels at once.
 pub(crate) async fn upgrade(world: Rc<World>) {
     world.retry("upgrade", async || raise_levels(&world).await).await;
-    if world.scenario.features.upgrades_format_late {
-        let rng = world.rng();
-        for _ in 0..rng.below(LATE_PAUSES_MAX) {
-            if world.finishing.get() {
-                return;
-            }
-            world.pause(&rng).await;
-        }
-        world.retry("upgrade", async || raise_level(&world, FORMAT_VERSION, 2).await).await;
-    }
 }
 
 /// Raises a feature to at least this level.

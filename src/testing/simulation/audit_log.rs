@@ -1,7 +1,6 @@
-//! The audit log through outages, shutdowns and upgrades, and against clients that try to change it. Seeds with the feature
+//! The audit log through outages and shutdowns, and against clients that try to change it. Seeds with the feature
 //! `audit` check that its writer never stays stuck, and that its replicas agree.
 
-use crate::admin::raise_level;
 use crate::client::Connection;
 use crate::cluster::{Beginning, ClusterPlan};
 use crate::groups::text;
@@ -11,7 +10,6 @@ use crate::side_topic;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_cluster_of};
 use crate::stuck_jobs::reports;
 use crate::world::World;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_io::Clock;
@@ -20,7 +18,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Three brokers and a dedicated controller, at level 0 of `coreline.format.version`.
+/// Three brokers and a dedicated controller, which begin at level 0 of `coreline.format.version`.
 fn with_audited_cluster(test: impl AsyncFnOnce(&mut Cluster)) {
     let mut scenario = scenario();
     let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
@@ -28,10 +26,6 @@ fn with_audited_cluster(test: impl AsyncFnOnce(&mut Cluster)) {
     scenario.cluster = Some(plan);
     scenario.features.audit = true;
     with_cluster_of(scenario, &[], test);
-}
-
-async fn upgrade(cluster: &mut Cluster) {
-    cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
 }
 
 async fn read(world: &World) -> Result<Vec<Value>, String> {
@@ -64,18 +58,10 @@ async fn delete(world: &World, server: usize, topic: &str, timeout_ms: i32) -> R
 }
 
 #[test]
-fn events_wait_for_the_upgrade_and_never_go_to_a_users_topic() {
+fn no_client_changes_or_escapes_the_log() {
     with_audited_cluster(async |cluster| {
-        cluster.create(AUDIT_TOPIC, 1, &[]).await;
-        reports(cluster, 0, Some(("audit", "coreline.format.version"))).await;
-        reports(cluster, 0, Some(("audit", "for controller 4"))).await;
-        upgrade(cluster).await;
-        reports(cluster, 0, Some(("audit", "a user has created"))).await;
-        assert!(cluster.until("read the user's topic", read).await.is_empty());
-        assert_eq!(delete(&cluster.world, 0, AUDIT_TOPIC, 5000).await, Ok(ErrorCode::None));
         written(cluster, 4, "auditing started", None).await;
         written(cluster, 1, "topic created", Some(TOPIC)).await;
-        written(cluster, 1, "topic deleted", Some(AUDIT_TOPIC)).await;
         reports(cluster, 0, None).await;
 
         let world = cluster.world.clone();
@@ -94,7 +80,6 @@ fn events_wait_for_the_upgrade_and_never_go_to_a_users_topic() {
 #[test]
 fn events_outlast_an_outage_of_the_topic_and_a_shutdown() {
     with_audited_cluster(async |cluster| {
-        upgrade(cluster).await;
         written(cluster, 4, "auditing started", None).await;
         cluster.kill(&[1, 2]);
         cluster.until("a change", async |world| side_topic::create_on(world, "during", 0).await).await;

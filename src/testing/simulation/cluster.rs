@@ -150,7 +150,7 @@ pub(crate) struct ClusterPlan {
     pub(crate) has_users: bool,
     /// `coreline.cluster.balance=on`.
     pub(crate) has_balancer: bool,
-    /// [`Beginning::Formatted`] chooses level 0 of `coreline.format.version`. A new cluster otherwise begins at the newest.
+    /// [`Beginning::Formatted`] stores level 0 of `coreline.format.version`, so that the nodes must raise it.
     pub(crate) has_old_format: bool,
 }
 

@@ -13,7 +13,6 @@ const OWN_OF_TRASH: u64 = 0x0074_7261_7368;
 const OWN_OF_GOVERNANCE: u64 = 0x7275_6c65;
 const OWN_OF_AUDIT: u64 = 0x0061_7564_6974;
 const OWN_OF_CORES: u64 = 0x0063_6f72_6573;
-const OWN_OF_FORMAT: u64 = 0x666f_726d_6174;
 const OWN_OF_SCRUB: u64 = 0x0073_6372_7562;
 
 /// The features that are on.
@@ -41,10 +40,8 @@ pub(crate) struct Features {
     pub(crate) deleted_keys: bool,
     /// The servers' files switch retention off, and a topic has old records.
     pub(crate) archive: bool,
-    /// A cluster that has begun below `coreline.format.version` 1 is raised to it.
-    pub(crate) upgrades_format: bool,
-    /// It reaches level 2 only in the middle of the run, so that it has both formats.
-    pub(crate) upgrades_format_late: bool,
+    /// The run may use the trash, policies, the audit log, limits of cores and a minimum of racks. Kafka's features are raised at once.
+    pub(crate) has_extras: bool,
     /// An operator deletes a topic into the trash, and undeletes it.
     pub(crate) trash: bool,
     /// The cluster has a policy, and encrypts its credentials.
@@ -149,19 +146,18 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scena
         unclean: rng.one_in(3) && is_replicated,
         deleted_keys: rng.one_in(if is_replicated { 2 } else { 8 }),
         archive: rng.one_in(if is_replicated { 3 } else { 8 }),
-        upgrades_format: !rng.one_in(3),
-        upgrades_format_late: SimRng::new(seed ^ OWN_OF_FORMAT).one_in(2) && is_cluster,
+        has_extras: !rng.one_in(3),
         scrubs: SimRng::new(seed ^ OWN_OF_SCRUB).one_in(3),
         ..Features::default()
     };
-    scenario.features.upgrades_format |= wanted.trash || wanted.racks || wanted.cores;
+    scenario.features.has_extras |= wanted.trash || wanted.racks || wanted.cores;
     let limits_cores = SimRng::new(seed ^ OWN_OF_CORES).one_in(3) || wanted.cores;
-    scenario.features.limits_cores = limits_cores && scenario.features.upgrades_format;
+    scenario.features.limits_cores = limits_cores && scenario.features.has_extras;
     let has_trash = SimRng::new(seed ^ OWN_OF_TRASH).one_in(if is_cluster { 3 } else { 8 }) || wanted.trash;
-    scenario.features.trash = has_trash && scenario.features.upgrades_format;
+    scenario.features.trash = has_trash && scenario.features.has_extras;
     let is_governed = SimRng::new(seed ^ OWN_OF_GOVERNANCE).one_in(if is_cluster { 4 } else { 10 });
-    scenario.features.governed = is_governed && scenario.features.upgrades_format;
-    scenario.features.audit = SimRng::new(seed ^ OWN_OF_AUDIT).one_in(4) && scenario.features.upgrades_format;
+    scenario.features.governed = is_governed && scenario.features.has_extras;
+    scenario.features.audit = SimRng::new(seed ^ OWN_OF_AUDIT).one_in(4) && scenario.features.has_extras;
     if rng.one_in(4) && scenario.group_members > 0 || wanted.streams {
         (scenario.group_plan, scenario.group_members) = (GroupPlan::Streams, scenario.group_members.max(1));
     }

@@ -1,11 +1,9 @@
 //! Leaders stay in the preferred racks, which the files of the servers name.
 
-use crate::admin::raise_level;
 use crate::client::Connection;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::small_cluster::{Cluster, lost, with_cluster};
 use crate::topics::ServerNumber;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use std::time::Duration;
 
@@ -17,7 +15,6 @@ async fn led_by(cluster: &mut Cluster, server: ServerNumber) {
 #[test]
 fn leadership_follows_the_preferred_racks_through_an_outage() {
     with_cluster(async |cluster| {
-        cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
         let first = cluster.leader().await;
         let (best, next) = ((first + 2) % 3, (first + 1) % 3);
         for server in 0..3 {

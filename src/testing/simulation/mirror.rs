@@ -17,7 +17,7 @@ use crate::run::{Stage, set_up};
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, produce_to, scenario};
 use crate::world::{PORT, Server, World};
-use coreline_cluster::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
+use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use coreline_formats::protocol::mirror::{
     Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, SecuritySettings, flag,
 };
@@ -115,8 +115,6 @@ async fn raise(cluster: &mut Cluster, feature: &str, level: i16) {
 
 async fn create(cluster: &mut Cluster, source: String, flags: i32, throttle: i64) {
     upgrade(cluster).await;
-    // A source that is reversed stays below this level, so that both are tested.
-    raise(cluster, FORMAT_VERSION, 2).await;
     let request = AlterMirrorRequest { source, pattern: ".*".to_owned(), flags, throttle, ..Default::default() };
     cluster.until("create the mirror", async |world| try_alter(world, Action::Create, &request).await).await;
     cluster.all_in_sync().await;

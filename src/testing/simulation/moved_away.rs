@@ -1,7 +1,6 @@
 //! A replica moves away while its broker is down or paused, or its disk is dead. Its directory must be freed afterwards, but never while it has
 //! the only copy of an acknowledged record.
 
-use crate::admin::raise_level;
 use crate::broker::{Host, Hosts};
 use crate::client::Connection;
 use crate::cluster::{ClusterPlan, node_id};
@@ -14,7 +13,6 @@ use crate::side_topic::{self, Writer};
 use crate::small_cluster::{lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
-use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_io::sim::DiskFaults;
@@ -110,12 +108,6 @@ fn kill(host: &mut Host) {
 }
 
 async fn play(world: &Rc<World>, hosts: &mut Hosts, story: Story, [gone, stays, new]: [ServerNumber; 3]) {
-    for feature in [FORMAT_VERSION, REPLICATION_VERSION] {
-        let has_level = || world.metadata.image().features.level(feature) >= 1;
-        hosts
-            .until("raise a level", async || if has_level() { Ok(()) } else { raise_level(world, feature, 1).await })
-            .await;
-    }
     hosts.until("create a topic", async || side_topic::create_on(world, TOPIC, gone).await).await;
     move_to(world, hosts, &[gone, stays]).await;
     let (mut writer, mut acknowledged) = (Writer::new(world, TOPIC), BTreeMap::new());

@@ -1,7 +1,6 @@
 //! Two brokers in one rack, one in another, and a controller that survives both: a short stall of the second rack, and the
 //! loss of the first.
 
-use crate::admin::raise_level;
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::groups::text;
@@ -15,7 +14,6 @@ use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, scenario, with_cl
 use crate::stuck_jobs::reports;
 use crate::topics::ServerNumber;
 use crate::world::World;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
@@ -42,7 +40,6 @@ fn with_two_racks(plan: ClusterPlan, test: impl AsyncFnOnce(&mut Cluster)) {
 
 /// Puts `min.insync.racks=2` into the file of one broker. The other nodes must get it from there.
 async fn promise_two_racks(cluster: &mut Cluster) {
-    cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
     cluster.hosts.all[B].set(MIN_RACKS, "2");
     cluster.hosts.pass(ms(1500)).await;
 }
@@ -126,7 +123,6 @@ fn a_write_that_waits_while_the_isr_becomes_too_small_times_out() {
             cluster.all_tell("it has left the ISR", |partition| !partition.in_sync.contains(&B)).await;
             cluster.start(&[B]);
             cluster.all_in_sync().await;
-            cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
             cluster.until("raise the minimum", async |world| set(world, Some(TOPIC), key, minimum).await).await;
             cluster.write(1).await;
             let leader = cluster.leader().await;

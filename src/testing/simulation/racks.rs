@@ -33,7 +33,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario) -> Scenario {
     }
     let (rng, is_replicated) = (SimRng::new(seed ^ OWN), scenario.replication().is_some());
     let features = &mut scenario.features;
-    features.promises_racks = is_replicated && features.upgrades_format;
+    features.promises_racks = is_replicated && features.has_extras;
     features.prefers_latency = rng.one_in(3);
     features.leader_racks = rng.one_in(2).then(|| pick(&rng, &["rack-0", "rack-1", "nowhere,rack-2,rack-1"]));
     for _ in 0..rng.below(3) {

@@ -66,9 +66,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         });
     }
     await_backup(hosts, &archive).await;
-    if world.metadata.image().features.has_recorded_decisions() {
-        one_topic::run(world, hosts).await;
-    }
+    one_topic::run(world, hosts).await;
 }
 
 /// Describes the head, the owner and the manifests, with their versions, and the objects of backups.

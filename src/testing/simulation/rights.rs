@@ -1,7 +1,6 @@
 //! Rights that change while clients work, and servers fail: what an administrator has taken away is refused by every
 //! server soon after the answer, also by one that has just started again.
 
-use crate::admin::raise_level;
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost, PLAIN_USER};
 use crate::cluster::ClusterPlan;
@@ -13,7 +12,6 @@ use crate::scenario::Scenario;
 use crate::small_cluster;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::roles::AlterRolesRequest;
 use coreline_io::sim::SimRng;
@@ -294,8 +292,6 @@ fn what_was_taken_away_is_refused_by_every_server() {
             hosts.start(&rng);
             hosts.wait_until_ready().await;
             administer(&world, &mut hosts, "create the topic", create_topic).await;
-            let raise = async || raise_level(&world, FORMAT_VERSION, 1).await.is_ok();
-            until_done(&world, &mut hosts, "raise the feature level", raise).await;
             change_rights(&world, &mut hosts, &rng).await;
         });
     }

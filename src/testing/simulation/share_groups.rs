@@ -2,7 +2,6 @@
 //! close connections with waiting fetches, limit the rate, tier the log and reuse offsets. The consumers and their checks are in
 //! `share_consumer`.
 
-use crate::admin::raise_level;
 use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
 use crate::coverage::Reach;
@@ -20,7 +19,6 @@ use crate::share_consumer::{
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_seeded_cluster};
 use crate::world::World;
 use crate::{mirror, replicas, side_topic};
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
@@ -45,13 +43,9 @@ async fn allow_short_locks(cluster: &mut Cluster) {
     cluster.hosts.wait_until_ready().await;
 }
 
-/// Has the cluster store the leader epochs of share-partitions, and creates the group.
+/// Creates the group.
 async fn begin(cluster: &mut Cluster, settings: &[(&str, &str)]) {
-    let attempt = async |world: &World| {
-        raise_level(world, FORMAT_VERSION, 1).await?;
-        create_group(world, settings).await
-    };
-    cluster.until("create the group", attempt).await;
+    cluster.until("create the group", async |world| create_group(world, settings).await).await;
 }
 
 async fn work(cluster: &mut Cluster, rounds: u64) {

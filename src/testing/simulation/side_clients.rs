@@ -42,7 +42,7 @@ impl SideClients {
 
     pub(crate) fn start(&self) {
         let (world, features) = (&self.world, self.world.scenario.features);
-        if features.upgrades_format && world.is_cluster() {
+        if features.has_extras && world.is_cluster() {
             world.start("upgrade", admin::upgrade(Rc::clone(world)));
         }
         if features.backups {

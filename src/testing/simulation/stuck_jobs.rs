@@ -1,7 +1,6 @@
 //! Checks liveness: once the faults are over, all background work finishes without a restart, and no broker calls a job stuck.
 
 use crate::broker::Hosts;
-use crate::bucket::of_operator;
 use crate::client::Connection;
 use crate::coverage::Reach;
 use crate::producer::REQUEST_TIMEOUT;
@@ -11,7 +10,6 @@ use crate::world::{World, server_name};
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, STUCK};
 use coreline_io::objects::ObjectFaults;
 use coreline_jobs::PATIENCE;
-use coreline_tiering::Bucket;
 
 pub(crate) async fn none_is_left(world: &World, hosts: &mut Hosts) {
     if world.scenario.outwaits_jobs {
@@ -28,23 +26,9 @@ pub(crate) async fn none_is_left(world: &World, hosts: &mut Hosts) {
             let connection = Connection::open_to(world, "operator", server).await.map_err(|_| "no connection")?;
             let answer = connection.call(0, &DescribeHealthRequest, REQUEST_TIMEOUT).await.map_err(|_| "no answer")?;
             let Some(row) = answer.problems.into_iter().find(counts) else { return Ok(()) };
-            discard_as_advised(world, &row.message).await;
             Err(row.message)
         };
         hosts.until(&format!("the jobs of {} advance", server_name(server)), none_is_stuck).await;
-    }
-}
-
-/// Below level 1 of `coreline.format.version`, a broker that has missed the deletion of a topic cannot prove it, and asks an
-/// operator to discard its objects.
-async fn discard_as_advised(world: &World, message: &str) {
-    let Some(plan) = world.scenario.cluster.as_ref().filter(|plan| plan.has_old_format) else { return };
-    let bucket = Bucket::new(of_operator(world), &plan.id);
-    for id in bucket.partitions().await.expect("this client has no faults") {
-        let is_deleted = world.oracle.borrow().topics.by_id(id.topic.0).is_some_and(|(_, life)| life.is_gone());
-        if is_deleted && message.contains(&format!("--topic-id {}", id.topic)) {
-            bucket.discard(id).await.expect("this client has no faults");
-        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! `coreline.max.cores`: an operator keeps changing it on random topics, beside all faults and features. Once the faults are
 //! over, every broker must reach it without a restart.
 
-use crate::admin::{raise_level, raise_levels};
 use crate::broker::Hosts;
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
@@ -13,7 +12,6 @@ use crate::small_cluster::{ALL, Cluster, lost, produce_to, scenario, with_cluste
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use crate::{records, side_topic, stuck_jobs};
-use coreline_cluster::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use coreline_cluster::controller::topic_cores::MAX_CORES;
 use coreline_formats::protocol::move_partition::MovePartitionRequest;
 use coreline_io::Clock;
@@ -27,21 +25,10 @@ use std::time::Duration;
 
 pub(crate) const WHO: &str = "limiter of cores";
 
-/// Replicas move from this level on. A cluster that has it or a higher one refuses the request.
-async fn allow_moves(world: &World) {
-    if world.is_cluster() {
-        drop(raise_level(world, REPLICATION_VERSION, 2).await);
-    }
-}
-
 /// Changes limits until the last fault.
 pub(crate) async fn run(world: Rc<World>) {
     let rng = world.rng();
     while !world.finishing.get() {
-        drop(raise_levels(&world).await);
-        if world.metadata.image().features.level(REPLICATION_VERSION) < 2 {
-            allow_moves(&world).await;
-        }
         let image = world.metadata.image();
         let names = Vec::from_iter(image.visible_topics().filter(|t| !t.internal).map(|t| t.name.to_string()));
         if !names.is_empty() {
@@ -94,13 +81,7 @@ pub(crate) async fn all_are_reached(world: &World, hosts: &mut Hosts) {
         return;
     }
     for server in world.brokers() {
-        let is_reached = async || {
-            let found = within_limits(world, server).await;
-            if found.is_err() {
-                allow_moves(world).await;
-            }
-            found
-        };
+        let is_reached = async || within_limits(world, server).await;
         hosts.until(&format!("{} reaches {MAX_CORES}", server_name(server)), is_reached).await;
     }
 }
@@ -112,7 +93,6 @@ const PARTITIONS: i32 = 12;
 fn with_wide_topic(test: impl AsyncFnOnce(&mut Cluster)) {
     let cluster = Some(ClusterPlan::of_many(&SimRng::new(1), 3, 4));
     with_cluster_of(Scenario { cluster, ..scenario() }, &[], async |cluster| {
-        cluster.until("raise the format", async |world| raise_level(world, FORMAT_VERSION, 1).await).await;
         cluster.create(WIDE, PARTITIONS, &[]).await;
         all_use(cluster, 4).await;
         test(cluster).await;

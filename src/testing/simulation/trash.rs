@@ -9,7 +9,7 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::side_topic::{self, Writer};
 use crate::small_cluster::{self, lost, scenario, with_cluster_of};
 use crate::world::{World, fail};
-use coreline_cluster::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
+use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::manage_trash::{ManageTrashRequest, PURGE, REPLACE, UNDELETE};
 use kafka_protocol::messages::DeleteTopicsRequest;
@@ -37,10 +37,9 @@ async fn delete(world: &World, id: TopicId) -> Result<(), String> {
 }
 
 /// Succeeds once the metadata show that the topic is back. Until then, it sends the request. It deletes a successor first, unless it
-/// `replaces` it and the cluster allows that.
+/// `replaces` it .
 async fn undelete(world: &World, name: &str, id: TopicId, replaces: bool) -> Result<(), String> {
     let image = world.metadata.image();
-    let replaces = replaces && image.features.has_formats_of_0_5();
     match image.topic(name).map(|holder| holder.id) {
         Some(holder) if holder == id => return Ok(()),
         Some(_) if replaces => {}
@@ -130,9 +129,7 @@ fn a_tiered_topic_comes_back_to_brokers_that_have_missed_or_forgotten_each_step(
     let mut scenario = with_object_store(scenario());
     scenario.features.trash = true;
     with_cluster_of(scenario, &[], async |cluster| {
-        for (feature, level) in [(METADATA_VERSION, RELEASE_4_4), (FORMAT_VERSION, 2)] {
-            cluster.until("raise a level", async |world| raise_level(world, feature, level).await).await;
-        }
+        cluster.until("raise a level", async |world| raise_level(world, METADATA_VERSION, RELEASE_4_4).await).await;
         let holder = |world: &World| world.metadata.image().topic(TOPIC).expect("it was created").id;
         let plain = holder(&cluster.world);
         cluster.until("make room for a topic with the settings", async |world| delete(world, plain).await).await;

@@ -79,14 +79,6 @@ fn a_deleted_topic_is_removed_once_a_backup_after_its_last_write_lacks_it() {
 }
 
 #[test]
-fn nothing_is_held_before_the_upgrade() {
-    let single = keeping();
-    single.broker.identity.update(|identity| crate::Identity { is_recorded: false, ..identity });
-    single.delete_before(40);
-    assert_eq!(single.stored().held, None);
-}
-
-#[test]
 fn an_export_has_just_the_objects_of_its_offsets_and_resumes() {
     let (single, id) = (keeping(), partition(0));
     single.delete_before(60);

@@ -88,7 +88,7 @@ impl Broker {
             LogConfig { retention_ms: -1, retention_bytes, file_delete_delay_ms: 1000, ..LogConfig::default() };
         let view = Cell::new(View { index: 1, leads: true, is_tiered: true, ..View::default() });
         let starts = RefCell::new(vec![0; partitions]);
-        let identity = Rc::new(Cell::new(Identity { is_recorded: true, ..Identity::default() }));
+        let identity = Rc::new(Cell::new(Identity::default()));
         Rc::new(Self { view, identity, starts, segment_batches, config, ..Self::default() })
     }
 

@@ -62,7 +62,7 @@ fn an_empty_cluster_recognises_a_backup_without_tiered_topics() {
 
 /// Release b1b18319 has written these objects: offsets 0 to 15, in two objects.
 #[test]
-fn a_store_of_the_last_release_opens_at_both_feature_levels() {
+fn a_store_without_an_owner_opens_and_gets_one() {
     let single = Single::new(1, [], small_options());
     single.bucket.borrow_mut().objects = include_str!("b1b18319.txt")
         .lines()
@@ -75,16 +75,13 @@ fn a_store_of_the_last_release_opens_at_both_feature_levels() {
     let (broker, released) = (Broker::new(1, 4, -1), single.keys());
     (0..8).for_each(|time| broker.append(time));
     broker.starts.replace(vec![16]);
-    for (epoch, is_recorded) in [(1, false), (2, true)] {
-        broker.view.set(View { epoch, ..broker.view.get() });
-        broker.identity.set(Identity { is_recorded, ..Identity::default() });
-        (0..4).for_each(|time| broker.append(time));
-        let upgraded = single.join(&broker);
-        assert_eq!(single.world.block_on(upgraded.tiers.obstacle_to_start(true)), Ok(None));
-        upgraded.clean_up_for(5);
-        assert_eq!(upgraded.read_all(), Ok((0, broker.between(0, broker.end()))));
-        assert_eq!(single.keys().contains(&"owner".to_owned()), is_recorded);
-    }
+    broker.view.set(View { epoch: 1, ..broker.view.get() });
+    (0..4).for_each(|time| broker.append(time));
+    let upgraded = single.join(&broker);
+    assert_eq!(single.world.block_on(upgraded.tiers.obstacle_to_start(true)), Ok(None));
+    upgraded.clean_up_for(5);
+    assert_eq!(upgraded.read_all(), Ok((0, broker.between(0, broker.end()))));
+    assert!(single.keys().contains(&"owner".to_owned()));
     assert!(has_all(&single, &released));
 }
 

@@ -181,8 +181,7 @@ fn simulate(seed: u64) {
     let (world, bucket) = (SimWorld::new(seed, SimOptions::default()), Rc::<RefCell<SimBucket>>::default());
     let (rt, has_retention) = (world.node("all").runtime(), seed.is_multiple_of(3));
     world.block_on(async {
-        // Half of the clusters are below the feature level that records the store.
-        let identity = Rc::new(Cell::new(Identity { is_recorded: seed.is_multiple_of(2), ..Identity::default() }));
+        let identity = Rc::new(Cell::new(Identity::default()));
         let node = |at: i64| {
             let mut broker = Broker::new(1, 3 + at, if has_retention { RETENTION_BYTES } else { -1 });
             Rc::get_mut(&mut broker).expect("not shared").identity = Rc::clone(&identity);

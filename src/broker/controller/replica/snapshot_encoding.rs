@@ -6,6 +6,7 @@ use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot};
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::records::{encode_image, encode_records};
+use coreline_cluster::controller::required_levels;
 use coreline_io::Blocking;
 
 impl Replica {
@@ -14,7 +15,8 @@ impl Replica {
         let Some(begun) = self.raft(RaftNode::begin_snapshot) else { return };
         self.needs_snapshot.set(false);
         let image = self.image();
-        let has_terms = image.features.has_recorded_decisions() && !image.voters.is_empty();
+        // Below these levels, a node that cannot read the terms may still get this snapshot.
+        let has_terms = required_levels::are_reached(&image) && !image.voters.is_empty();
         let terms = has_terms.then(|| encode_records(&[MetadataRecord::Terms(self.raft(RaftNode::term_history))]));
         // With a million partitions, this would hold the core for a tenth of a second.
         let encoded = helpers.run(move || {

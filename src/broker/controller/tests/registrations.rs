@@ -1,8 +1,7 @@
-//! Tests of what follows from a registration: new leader epochs, and a snapshot that tells them to older versions.
+//! Tests of what follows from a registration: new leader epochs, and a snapshot that has them.
 
 use super::*;
 use coreline_cluster::controller::Member;
-use coreline_cluster::controller::feature_updates::{FeatureUpdate, UpgradeType};
 use coreline_cluster::controller::raft_log::decode_snapshot;
 use coreline_config::Endpoint;
 use std::path::PathBuf;
@@ -88,9 +87,8 @@ fn records(node: &SimNode) -> (Vec<MetadataRecord>, Vec<MetadataRecord>) {
     (decode_records(snapshot.records).expect("known records"), later.collect())
 }
 
-/// Older versions take a registration for a new address, and leader epochs from the records of partitions.
 #[test]
-fn an_older_version_reads_the_same_epochs() {
+fn a_snapshot_replaces_the_registration_of_a_single_node() {
     let world = SimWorld::new(1, SimOptions::default());
     let node = world.node("n");
     let (lowest, highest) = started(&world, &node, 3);
@@ -102,27 +100,6 @@ fn an_older_version_reads_the_same_epochs() {
     let written: Vec<i32> = partitions.map(|partition| partition.leader_epoch.0).collect();
     assert_eq!((written.len(), written.iter().min(), written.iter().max()), (3, Some(&lowest), Some(&highest)));
     assert!(!later.iter().any(|record| matches!(record, MetadataRecord::BrokerRegistered { .. })));
-}
-
-/// Older versions do not know the record of a feature level.
-#[test]
-fn an_older_version_reads_the_metadata_once_levels_are_set_back() {
-    let world = SimWorld::new(1, SimOptions::default());
-    let node = world.node("n");
-    on_node(&world, &node, async |rt| {
-        let (controller, handle) = open(rt, LOG_BYTES_MAX).await.expect("opens");
-        for (level, upgrade) in [(0, UpgradeType::SafeDowngrade), (1, UpgradeType::Upgrade)] {
-            let updates = vec![FeatureUpdate { name: "group.version".into(), level, upgrade }];
-            let command = Command::UpdateFeatures { controller: BrokerId(1), updates, validate_only: false };
-            assert!(matches!(handle.submit(command).await, Ok(Outcome::Features(Ok(())))));
-            assert_eq!(handle.image().features.level("group.version"), level);
-        }
-        controller.shutdown().await;
-    });
-    let (snapshot, later) = records(&node);
-    // A new node has begun with the newest levels of other features.
-    let is_level = |record: &MetadataRecord| matches!(record, MetadataRecord::FeatureLevelChanged { name, .. } if name == "group.version");
-    assert!(!snapshot.iter().chain(&later).any(is_level), "{snapshot:?} {later:?}");
 }
 
 /// Older versions join segments in a compaction, and the lists would still name all of them. Such a version registers, but

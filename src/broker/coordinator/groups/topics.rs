@@ -131,7 +131,7 @@ impl Topics for TopicsView {
     }
 
     fn awaits_positions(&self, id: TopicId) -> bool {
-        self.image.topic_by_id(id).is_some_and(|topic| coreline_cluster::settings::awaits_positions(&self.image, topic))
+        self.image.topic_by_id(id).is_some_and(|topic| coreline_cluster::settings::awaits_positions(topic))
     }
 
     fn names(&self) -> Vec<Arc<str>> {

@@ -177,7 +177,6 @@ fn no_topic(name: &str) -> String {
 /// ACLs need, and all nodes must follow them alike.
 fn check_group_settings<R: Runtime>(
     node: &MetadataAccess<'_, R>,
-    image: &ClusterImage,
     resource: &ResourceRef,
     values: &[(String, Option<String>)],
 ) -> Result<(), CommandError> {
@@ -187,7 +186,6 @@ fn check_group_settings<R: Runtime>(
             _ if value.is_none() => {}
             _ => return refuse(ErrorCode::InvalidConfig, format!("{key} can be set only for all brokers.")),
         }
-        value.iter().try_for_each(|_| image.features.require_recorded_decisions(key))?;
     }
     Ok(())
 }
@@ -223,7 +221,7 @@ pub(in crate::handlers) fn validate_change<R: Runtime>(
     mut own: BTreeMap<String, String>,
     values: Vec<(String, Option<String>)>,
 ) -> Result<(), CommandError> {
-    check_group_settings(node, image, resource, &values)?;
+    check_group_settings(node, resource, &values)?;
     check_cluster_settings(node, resource, &values)?;
     for (key, value) in values {
         match value {
@@ -234,7 +232,6 @@ pub(in crate::handlers) fn validate_change<R: Runtime>(
     let invalid = |error: ConfigError| CommandError::new(ErrorCode::InvalidConfig, error.to_string());
     match resource {
         ResourceRef::Group(_) => validate_group(node.config, &own).map_err(invalid),
-        // Checked here, too, because an active controller of an older version could not decode the command.
         ResourceRef::ClientMetrics(_) => image.features.require_release_4_4(client_metrics::SUBSCRIPTIONS),
         // Whether the topic exists, only the active controller knows: another node may have just created it.
         ResourceRef::Topic(_) => {

@@ -37,8 +37,6 @@ pub(in crate::handlers) async fn check<R: Runtime>(
             None => Ok(()),
         };
     }
-    // Checked here, too, because an active controller of an older version could not say what to do.
-    node.image().features.require_recorded_decisions("A dynamic key store or trust store")?;
     for (key, value) in alter(Scope::Broker, &own, &change.operations)? {
         match value {
             Some(value) => drop(own.insert(key, value)),

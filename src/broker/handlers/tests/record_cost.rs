@@ -3,8 +3,6 @@
 use super::fetching::{fetch, partitions_of, put, wanted};
 use super::harness::*;
 use super::replicas::{LONG_MS, NODES, partition_on, start_with, to_first, write};
-use coreline_cluster::controller::MetadataRecord;
-use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_formats::protocol::ApiKey;
 use coreline_io::Clock;
 use kafka_protocol::messages::FetchRequest;
@@ -30,12 +28,11 @@ fn responses_to_followers(node: &Node) -> u64 {
 /// The high watermark goes with the next record, and neither a commit nor an acknowledgement causes another read.
 #[test]
 fn a_replicated_record_takes_one_round_trip_and_one_read_for_each_follower() {
-    for (seed, level) in [(1, 0), (2, 1), (3, 1), (4, 1)] {
+    for seed in 1..=4 {
         let long_waits = &[("replica.fetch.wait.max.ms", "10000"), ("broker.session.timeout.ms", "40000")];
         let nodes = Node::start_cluster(seed, NODES as usize, long_waits);
         nodes[0].world.block_on(async {
             let mut clients = start_with(&nodes, [("t", vec![partition_on(&[1, 2, 3], 1, 0)])]).await;
-            Node::decide(&nodes, &[MetadataRecord::FeatureLevelChanged { name: REPLICATION_VERSION.into(), level }]);
             let mut write_slowly = async |records: usize| {
                 for _ in 0..records {
                     assert_eq!(write(&mut clients[0], &to_first(-1, LONG_MS, "v")).await, [0]);

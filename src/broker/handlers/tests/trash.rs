@@ -8,7 +8,6 @@ use super::rights::allow;
 use super::transactions::{Kind, Producer, complete, load_coordinators, read, stable_offset};
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::MetadataRecord;
-use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_config::deletion::{PROTECTION, TRASH_MS};
 use coreline_formats::error_code::ErrorCode as E;
 use coreline_formats::protocol::codec::text;
@@ -26,11 +25,9 @@ use std::time::Duration;
 
 const WITH_TRASH: &[(&str, &str)] = &[(TRASH_MS, "86400000"), ("coreline.topic.trash.min.free.percent", "0")];
 
-/// Creates topic `t` in a cluster that can have a trash.
+/// Creates topic `t` .
 async fn ready(node: &Node, settings: &[(&str, &str)]) -> Client {
     let client = node.connect().await;
-    let level = MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 1 };
-    Node::decide(std::slice::from_ref(node), &[level]);
     node.create("t", 2, settings).await;
     client
 }

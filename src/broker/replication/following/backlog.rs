@@ -19,7 +19,7 @@ const WAIT_MS_MAX: i32 = 500;
 impl<R: Runtime> Follower<R> {
     /// Returns true if a partition can be fetched on the connection for backlogs.
     pub(super) fn can_stream(&self, id: PartitionId) -> bool {
-        self.overlaps_fsyncs.get() && !self.with_gaps.borrow().contains(&id)
+        !self.with_gaps.borrow().contains(&id)
     }
 
     /// Fetches a partition from this position on, on the connection for backlogs.

@@ -122,7 +122,7 @@ impl<R: Runtime> Follower<R> {
         let [bytes, bytes_max] = [terms.max_bytes, self.response_bytes_max()].map(|size| size.unsigned_abs() as usize);
         let requests = if streams { link.streamed_requests(bytes, bytes_max) } else { link.requests(bytes, bytes_max) };
         // Throttles are checked between rounds.
-        if requests == 1 || !self.overlaps_fsyncs.get() || fetcher.behind.borrow().is_limited() {
+        if requests == 1 || fetcher.behind.borrow().is_limited() {
             return Round { requests: 1, version: 0, terms };
         }
         // The last request would wait if the others have brought everything.

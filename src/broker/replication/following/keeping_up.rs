@@ -46,11 +46,6 @@ struct InFlight<'a> {
 }
 
 impl InFlight<'_> {
-    /// Returns true if the next response is handled when it arrives. Only a stream continues after uncommitted records.
-    fn awaits_response(&self) -> bool {
-        !self.requests.is_empty() && (self.pace.streams() || self.commits.is_empty())
-    }
-
     fn progress(&self) -> InProgress {
         let bytes = self.commits.iter().map(|commit| commit.bytes).sum();
         InProgress { requests: self.requests.len(), commits: self.commits.len(), bytes }
@@ -64,8 +59,8 @@ impl InFlight<'_> {
                 return Some(Event::Committed(received));
             }
         }
-        if self.awaits_response()
-            && let Poll::Ready(response) = self.requests[0].as_mut().poll(cx)
+        if let Some(request) = self.requests.front_mut()
+            && let Poll::Ready(response) = request.as_mut().poll(cx)
         {
             self.requests.pop_front();
             return Some(Event::Response(response));
@@ -83,7 +78,7 @@ impl<R: Runtime> Follower<R> {
         let is_backlog = fetcher.purpose == Purpose::Backlog;
         let pace = match is_backlog {
             true => FetchPace::for_backlog(bytes_max, self.part_bytes() as usize),
-            false => FetchPace::new(self.overlaps_fsyncs.get(), bytes_max),
+            false => FetchPace::new(bytes_max),
         };
         let mut in_flight = InFlight { pace, ..InFlight::default() };
         let ended = self.exchange(fetcher, connection, &mut in_flight).await;
@@ -118,8 +113,6 @@ impl<R: Runtime> Follower<R> {
         connection: &'a Connection<R>,
         in_flight: &mut InFlight<'a>,
     ) -> Result<(), End> {
-        let streams = in_flight.pace.streams();
-        let (version, gap) = if streams { (STREAMING, LeadingGap::Refuse) } else { (0, LeadingGap::Accept) };
         let is_backlog = fetcher.purpose == Purpose::Backlog;
         let request = |wanted| {
             let max_bytes = match wanted {
@@ -127,12 +120,12 @@ impl<R: Runtime> Follower<R> {
                 Wanted::Light => ONLY_LIGHT,
             };
             let terms = if is_backlog { self.backlog_terms(max_bytes) } else { self.keep_up_terms(max_bytes) };
-            Box::pin(self.request(fetcher, connection, version, terms))
+            Box::pin(self.request(fetcher, connection, STREAMING, terms))
         };
         in_flight.requests.push_back(request(Wanted::All(in_flight.pace.response_bytes())));
         loop {
             let since = || fetcher.waits_since.get().unwrap_or_else(|| self.shard.runtime.now());
-            fetcher.waits_since.set(in_flight.awaits_response().then(since));
+            fetcher.waits_since.set((!in_flight.requests.is_empty()).then(since));
             let mut joined = pin!(fetcher.joined.notified());
             let event = poll_fn(|cx| match in_flight.poll_event(fetcher.following.borrow().has_changes(), cx) {
                 Some(event) => Poll::Ready(event),
@@ -140,7 +133,7 @@ impl<R: Runtime> Follower<R> {
             });
             match event.await {
                 Event::Committed(received) => self.finish(fetcher, received),
-                Event::Response(response) => match self.begin_commit(fetcher, response?, gap, in_flight).await {
+                Event::Response(response) => match self.begin_commit(fetcher, response?, in_flight).await {
                     Err(End::Moved) => {
                         // A second request has gone to the right core, but does not begin a session.
                         for request in in_flight.requests.drain(..) {
@@ -152,8 +145,7 @@ impl<R: Runtime> Follower<R> {
                     begun => begun?,
                 },
                 Event::Request(wanted) => {
-                    let is_outdated = connection.is_used_up() || streams != self.overlaps_fsyncs.get();
-                    if is_outdated || fetcher.following.borrow().is_empty() {
+                    if connection.is_used_up() || fetcher.following.borrow().is_empty() {
                         return Ok(());
                     }
                     in_flight.pace.sent(wanted);
@@ -168,7 +160,6 @@ impl<R: Runtime> Follower<R> {
         self: &Rc<Self>,
         fetcher: &Fetcher,
         mut response: ReplicaFetchResponse,
-        gap: LeadingGap,
         in_flight: &mut InFlight<'_>,
     ) -> Result<(), End> {
         let (store, now) = (&self.shard.store, self.shard.runtime.now());
@@ -190,10 +181,10 @@ impl<R: Runtime> Follower<R> {
         if received.has_light && received.bytes + committing > SHORT_COMMIT_BYTES {
             let partitions = response.partitions.extract_if(.., |news| is_light(news)).collect();
             let light = ReplicaFetchResponse { error_code: response.error_code, partitions };
-            let commit = self.add_records(fetcher, light, gap).await?;
+            let commit = self.add_records(fetcher, light).await?;
             in_flight.commits.extend(commit.map(|commit| Commit { overtakes: true, ..commit }));
         }
-        in_flight.commits.extend(self.add_records(fetcher, response, gap).await?);
+        in_flight.commits.extend(self.add_records(fetcher, response).await?);
         Ok(())
     }
 
@@ -202,10 +193,9 @@ impl<R: Runtime> Follower<R> {
         self: &Rc<Self>,
         fetcher: &Fetcher,
         response: ReplicaFetchResponse,
-        gap: LeadingGap,
     ) -> Result<Option<Commit>, End> {
         let (bytes, has_news) = (record_bytes(&response.partitions), !response.partitions.is_empty());
-        let done = self.receive(fetcher, response, gap).await?;
+        let done = self.receive(fetcher, response, LeadingGap::Refuse).await?;
         Ok(has_news.then(|| Commit { done: Box::pin(done), bytes, overtakes: false }))
     }
 }

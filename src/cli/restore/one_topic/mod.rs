@@ -115,7 +115,7 @@ fn restorable<'a>(old: &'a ClusterImage, choice: &Choice, from: &str) -> Result<
     if choice.deleted.contains(&topic.id) {
         return Err(format!("topic {from} was purged from the backups"));
     }
-    if is_restoring(old, topic) {
+    if is_restoring(topic) {
         return Err(format!("topic {from} was itself being restored in backup {backup}: choose another one"));
     }
     Ok(topic)

@@ -56,9 +56,8 @@ impl RoleAlteration {
     /// Checks that the change can be made for all its users.
     ///
     /// # Errors
-    /// A name is invalid, a limit would be exceeded, or the feature level is too low.
+    /// A name is invalid, or a limit would be exceeded.
     pub fn check(&self, image: &ClusterImage) -> Result<(), CommandError> {
-        image.features.require_recorded_decisions("A role")?;
         let invalid = |message| CommandError::new(ErrorCode::InvalidRequest, message);
         if !(1..=USERS_MAX).contains(&self.users.len()) {
             return Err(invalid(format!(
@@ -286,8 +285,6 @@ mod tests {
             let Outcome::Items(results) = outcome else { panic!("{outcome:?}") };
             (records.len(), results[0].clone().map_err(|error| error.code))
         };
-        assert_eq!(alter(&mut image, "r", &["a"], true), (0, Err(ErrorCode::UnsupportedVersion)));
-        image.features = crate::controller::features::FeatureLevels::newest();
         assert_eq!(alter(&mut image, "r", &["a", "*"], true), (0, Err(ErrorCode::InvalidRequest)));
         assert_eq!(alter(&mut image, "r", &[], true), (0, Err(ErrorCode::InvalidRequest)));
         assert_eq!(alter(&mut image, "r", &["a"], true), (1, Ok(())));

@@ -85,9 +85,8 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
     let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
     let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
-    check_guards(image, own, &after)?;
     check_policies(image, &change.resource, own, &after)?;
-    check_stores(image, &change.resource, &values)?;
+    check_stores(&change.resource, &values)?;
     rack_checks::check_settings(image, &change.resource, own, &after)?;
     if let ResourceRef::Topic(name) = &change.resource {
         let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
@@ -116,18 +115,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     Ok(records)
 }
 
-/// Checks that protection and the trash are enabled only where no node of an older version could ignore them.
-pub(super) fn check_guards(
-    image: &ClusterImage,
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
-) -> Result<(), CommandError> {
-    let mut added = deletion::GUARDS.into_iter().filter(|key| after.contains_key(*key) && !before.contains_key(*key));
-    added.try_for_each(|key| image.features.require_recorded_decisions(key))
-}
-
-/// Checks that a limit on the cores of a topic can be honoured: no node of an older version could ignore it, and the topic's
-/// partitions can move.
+/// Checks that a limit on the cores of a topic can be honoured: the topic's partitions can move.
 pub(super) fn check_max_cores(
     image: &ClusterImage,
     topic: &str,
@@ -142,16 +130,11 @@ pub(super) fn check_max_cores(
         let message = format!("{MAX_CORES} cannot be set on {topic}: partitions of internal topics cannot be moved.");
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
-    image.features.require_recorded_decisions(MAX_CORES)
+    Ok(())
 }
 
-/// Checks that key stores and trust stores are set only for one broker, which has checked them, and that no node of an older
-/// version could ignore them.
-fn check_stores(
-    image: &ClusterImage,
-    resource: &ResourceRef,
-    values: &[(String, Option<String>)],
-) -> Result<(), CommandError> {
+/// Checks that key stores and trust stores are set only for one broker, which has checked them.
+fn check_stores(resource: &ResourceRef, values: &[(String, Option<String>)]) -> Result<(), CommandError> {
     let mut set = values.iter().filter(|(_, value)| value.is_some());
     let Some((key, _)) = set.find(|(key, _)| dynamic_stores::listener_of(key).is_some()) else { return Ok(()) };
     if *resource == ResourceRef::Broker(None) {
@@ -159,7 +142,7 @@ fn check_stores(
             format!("Cannot update these configs at default cluster level, broker id must be specified: Set({key})");
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
-    image.features.require_recorded_decisions(key)
+    Ok(())
 }
 
 /// Checks that tiered storage may be enabled or disabled by a change of a topic's settings.

@@ -77,7 +77,6 @@ fn create(
     settings: AuditLogSettings,
     context: &mut Context<'_>,
 ) -> Result<Vec<MetadataRecord>, CommandError> {
-    image.features.require_recorded_decisions("The audit log")?;
     check_name_is_free(image, AUDIT_TOPIC)?;
     let own = SETTINGS.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
     let configs = own.chain(settings.of_topic()).collect();
@@ -98,11 +97,8 @@ fn new_id(_: &ClusterImage, context: &mut Context<'_>) -> TopicId {
 
 /// Checks that a client may give a topic this name. One that differs only in `.` and `_` would keep the audit log from being
 /// created.
-pub(super) fn check_name(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
-    if image.features.has_recorded_decisions()
-        && name.len() == AUDIT_TOPIC.len()
-        && name.replace('.', "_") == AUDIT_TOPIC
-    {
+pub(super) fn check_name(name: &str) -> Result<(), CommandError> {
+    if name.len() == AUDIT_TOPIC.len() && name.replace('.', "_") == AUDIT_TOPIC {
         let message = format!("The name {name} is reserved for the audit log, which {} enables.", audit::ENABLE);
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }

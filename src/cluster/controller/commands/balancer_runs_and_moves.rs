@@ -6,8 +6,7 @@ use super::decommission_and_maintenance::{
 };
 use super::reassignments::{ReassignmentRules, alter};
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
-use crate::controller::balancing::{BALANCING_LEVEL, BalancingChange, Decision, OwnMove, Reason};
-use crate::controller::features::REPLICATION_VERSION;
+use crate::controller::balancing::{BalancingChange, Decision, OwnMove, Reason};
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
@@ -44,7 +43,7 @@ impl Move {
             Reason::Repair(broker) => !image.is_active(broker),
             Reason::OfflineDisk(broker) => {
                 let is_waited_for = partition.isr.contains(&broker) || state.is_in_maintenance(broker);
-                !is_waited_for && image.features.has_recorded_decisions()
+                !is_waited_for
             }
             Reason::Restarts(broker) => state.is_unstable(broker),
             Reason::DiskUsage(_) => true,
@@ -125,7 +124,7 @@ pub(super) fn evaluate(
     (at_ms, validate_only): (i64, bool),
     context: &Context<'_>,
 ) -> Evaluated {
-    match check_level(image).and_then(|()| changes(image, command, context)) {
+    match changes(image, command, context) {
         Ok(Changes { mut records, decisions }) if !validate_only => {
             let decided = |text: &String| BalancingChange::Decided(Decision { at_ms, text: text.clone() });
             records.extend(decisions.iter().map(decided).map(MetadataRecord::Balancing));
@@ -135,23 +134,15 @@ pub(super) fn evaluate(
     }
 }
 
-/// Checks that the metadata may hold the records of the balancer.
+/// Checks that other nodes can join this one, so that there can be anything to balance.
 ///
 /// # Errors
-/// `UNSUPPORTED_VERSION`, with the next step.
-pub fn check_level(image: &ClusterImage) -> Result<(), CommandError> {
-    let level = image.features.level(REPLICATION_VERSION);
-    let message = if level >= BALANCING_LEVEL {
-        return Ok(());
-    } else if image.voters.is_empty() {
-        "this node is not part of a multi-node cluster".to_owned()
-    } else {
-        format!(
-            "this requires {REPLICATION_VERSION}={BALANCING_LEVEL}, but the cluster has level {level}. Upgrade all \
-             nodes, then run `kafka-features upgrade --feature {REPLICATION_VERSION}={BALANCING_LEVEL}`"
-        )
-    };
-    Err(CommandError::new(ErrorCode::UnsupportedVersion, message))
+/// `UNSUPPORTED_VERSION`.
+pub fn check_is_cluster(image: &ClusterImage) -> Result<(), CommandError> {
+    if image.voters.is_empty() {
+        return Err(CommandError::new(ErrorCode::UnsupportedVersion, "this node is not part of a multi-node cluster"));
+    }
+    Ok(())
 }
 
 fn changes(image: &ClusterImage, command: &BalanceCommand, context: &Context<'_>) -> Result<Changes, CommandError> {

@@ -2,15 +2,11 @@
 
 use super::reassignments::is_reassigning;
 use super::{CommandError, Evaluated, Outcome};
-use crate::controller::features::REPLICATION_VERSION;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::topic_cores;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
-
-/// From this level of [`REPLICATION_VERSION`] on, the metadata can hold a core for each replica.
-const REPLICA_MOVES_LEVEL: i16 = 2;
 
 fn moved(result: Result<Vec<MetadataRecord>, CommandError>) -> Evaluated {
     match result {
@@ -138,8 +134,6 @@ pub fn may_move_replica(
 pub fn obstacle_to_move(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId) -> Option<&'static str> {
     if partition.replicas.len() <= 1 {
         None
-    } else if image.features.level(REPLICATION_VERSION) < REPLICA_MOVES_LEVEL {
-        Some("it has several replicas, which requires level 2 of the feature coreline.replication.version")
     } else if image.leader_of(partition).is_none() {
         Some("it has no leader")
     } else if is_reassigning(partition) {

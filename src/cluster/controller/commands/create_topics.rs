@@ -84,7 +84,7 @@ fn check_registry_topic(image: &ClusterImage, topic: &NewTopic, partitions: i64)
     };
     let has_settings =
         local_schema_logs::SETTINGS.iter().all(|(key, value)| topic.configs.get(*key).is_some_and(|set| set == value));
-    let is_due = image.features.has_recorded_decisions() && (mirror.is_some() || has_logs) && own_log(image).is_none();
+    let is_due = (mirror.is_some() || has_logs) && own_log(image).is_none();
     if is_due && log.is_of(&image.cluster_id) && has_settings && partitions == 1 {
         return Ok(());
     }
@@ -99,7 +99,6 @@ pub(super) fn create_topic(
     check_name(image, &topic.name)?;
     config::validate_topic(&topic.configs).map_err(|e| CommandError::new(ErrorCode::InvalidConfig, e.to_string()))?;
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
-    super::alter_configs::check_guards(image, &Default::default(), &topic.configs)?;
     super::alter_configs::check_max_cores(image, &topic.name, &Default::default(), &topic.configs)?;
     rack_checks::check_settings(image, &ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
     place_topic(image, topic, new_topic_id, context)
@@ -136,7 +135,7 @@ pub(super) fn place_topic(
 
 /// Checks that a topic may get this name.
 pub(super) fn check_name(image: &ClusterImage, name: &str) -> Result<(), CommandError> {
-    check_name_is_free(image, name).and_then(|()| super::audit_log::check_name(image, name))
+    check_name_is_free(image, name).and_then(|()| super::audit_log::check_name(name))
 }
 
 /// Checks that a name is valid, and that no other topic has it.

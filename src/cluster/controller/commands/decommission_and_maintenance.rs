@@ -173,7 +173,6 @@ pub(super) fn maintenance(
 
 /// Notes that a broker keeps restarting, or no longer does. What an operator has decided about it takes precedence.
 pub(super) fn set_unstable(image: &ClusterImage, broker: BrokerId, is_unstable: bool) -> Result<Changes, CommandError> {
-    image.features.require_recorded_decisions("The repair of a broker that keeps restarting")?;
     let (mode, text) = match (image.balancing.mode(broker), is_unstable) {
         (None, true) if image.brokers.contains_key(&broker) => {
             (Some(Mode::Unstable), format!("replacing the replicas of broker {broker}, because it keeps restarting"))
@@ -190,7 +189,7 @@ pub(super) fn decommission(
     may_be_unknown: bool,
 ) -> Result<Changes, CommandError> {
     let text = format!("decommissioning broker {broker} at an operator's request");
-    if image.balancing.mode(broker) == Some(Mode::Decommissioned) && image.features.has_recorded_decisions() {
+    if image.balancing.mode(broker) == Some(Mode::Decommissioned) {
         return Ok(Changes::of(BalancingChange::Mode(broker, Some(Mode::Retired)), text));
     }
     if image.balancing.is_leaving(broker) {
@@ -235,8 +234,7 @@ pub(super) fn finish_decommission(image: &ClusterImage, broker: BrokerId) -> Res
         return refuse(format!("broker {broker} still has replicas or a vote"));
     }
     let text = format!("unregistered broker {broker}, because it has no replicas left");
-    let mode = if image.features.has_recorded_decisions() { Mode::Retired } else { Mode::Decommissioned };
-    let mut changes = Changes::of(BalancingChange::Mode(broker, Some(mode)), text);
+    let mut changes = Changes::of(BalancingChange::Mode(broker, Some(Mode::Retired)), text);
     let registered = image.brokers.get(&broker);
     changes
         .records

@@ -112,14 +112,14 @@ pub(super) fn check_deletable(topic: &TopicImage) -> Result<(), CommandError> {
 
 /// Returns the records that delete a topic, with its files and objects.
 pub(super) fn permanently(image: &ClusterImage, topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
-    std::iter::once(MetadataRecord::TopicDeleted { id: topic.id }).chain(object_store::discard(image, topic))
+    std::iter::once(MetadataRecord::TopicDeleted { id: topic.id }).chain(object_store::discard(topic))
 }
 
 /// Returns the records that move a topic into the trash, if it goes there. The topics of coordinators never do: a running
 /// coordinator could not take its old log back.
 fn into_trash(image: &ClusterImage, topic: &TopicImage, rule: TrashRule) -> Option<[MetadataRecord; 2]> {
     let kept_ms = trash_ms(&topic.configs).unwrap_or(rule.default_ms);
-    let is_kept = kept_ms > 0 && !topic.internal && image.features.has_recorded_decisions();
+    let is_kept = kept_ms > 0 && !topic.internal;
     is_kept.then(|| hide(image, topic, rule.now_ms, kept_ms))
 }
 

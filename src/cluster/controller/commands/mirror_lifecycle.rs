@@ -212,9 +212,6 @@ fn changes(
     let own = |id: &TopicId| Some((image.topic_by_id(*id)?, image.mirrors.read_only(*id).filter(|t| t.link == name)?));
     let mirroring = |id: &TopicId| own(id).filter(|(_, topic)| topic.state == TopicState::Mirroring);
     let source = link.source_cluster_id.as_str();
-    if link.has_later_settings() || matches!(command, MirrorCommand::BeginMove(..) | MirrorCommand::Select(_)) {
-        image.features.require_recorded_decisions("This use of a mirror")?;
-    }
     match command {
         MirrorCommand::Create(_) => create(image, name, link, context, &mut changes)?,
         MirrorCommand::Select(change) => {
@@ -310,9 +307,7 @@ fn changes(
             let mut promoted = BTreeSet::new();
             for (id, source_epoch) in topics {
                 let Some((local, topic)) = own(id).filter(|(_, t)| t.state == TopicState::Promoting) else { continue };
-                let stays_a_copy = &*local.name == schema_ids::TOPIC
-                    && image.features.has_recorded_decisions()
-                    && own_log(image).is_some();
+                let stays_a_copy = &*local.name == schema_ids::TOPIC && own_log(image).is_some();
                 changes.topic(
                     *id,
                     MirroredTopic {

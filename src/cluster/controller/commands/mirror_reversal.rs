@@ -5,7 +5,6 @@ use super::mirrored_topics::new_leader_epochs;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{MirroredTopic, Rewind, SetAside, TopicState};
 use crate::controller::records::MetadataRecord;
-use crate::controller::unclean_election_history;
 use coreline_config::deletion::is_protected;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
@@ -63,7 +62,7 @@ pub(super) fn begin(
             since_ms: topic.promoted_ms,
             state: TopicState::Rewinding,
             rewinds: ends.map(|end| Rewind { common_end: *end, ..Rewind::default() }).collect(),
-            marks_copies: image.features.has_recorded_decisions(),
+            marks_copies: true,
             ..MirroredTopic::default()
         };
         changes.topic(topic.id, mirrored);
@@ -93,7 +92,7 @@ pub(super) fn rewind(image: &ClusterImage, link: &str, steps: &[RewindStep], cha
                 rewind.copies.push(copy.clone());
             } else {
                 rewind.is_done = true;
-                partitions.extend((!rewind.copies.is_empty()).then(|| (*index, led_alone(image, partition))));
+                partitions.extend((!rewind.copies.is_empty()).then(|| (*index, led_alone(partition))));
             }
         }
         changes.topic(local.id, topic);
@@ -105,13 +104,12 @@ pub(super) fn rewind(image: &ClusterImage, link: &str, steps: &[RewindStep], cha
 
 /// Makes the leader's log the only valid one, as an unclean election does. The followers then set their surplus aside,
 /// truncate, and rejoin the ISR, however long they have been offline.
-fn led_alone(image: &ClusterImage, before: &PartitionImage) -> PartitionImage {
+fn led_alone(before: &PartitionImage) -> PartitionImage {
     let leader_epoch = LeaderEpoch(before.leader_epoch.0.saturating_add(1));
-    let is_recorded = unclean_election_history::are_recorded(image);
     PartitionImage {
         leader_epoch,
         partition_epoch: before.partition_epoch.wrapping_add(1),
-        unclean_epoch: if is_recorded { leader_epoch } else { before.unclean_epoch },
+        unclean_epoch: leader_epoch,
         isr: [before.leader].into(),
         eligible: Default::default(),
         ..before.clone()

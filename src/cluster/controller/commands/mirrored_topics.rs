@@ -127,7 +127,7 @@ fn new_topic(
         link: name.to_owned(),
         source_id: source.id,
         since_ms: now_ms,
-        marks_copies: image.features.has_recorded_decisions(),
+        marks_copies: true,
         ..MirroredTopic::default()
     };
     records.push(MetadataRecord::Mirror(MirrorChange::Topic(id, Box::new(mirrored))));

@@ -147,7 +147,5 @@ pub(super) fn check_policies(
         let message = format!("{key} cannot be set for one broker. Set it as the default of all brokers.");
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
-    // A controller of an older release would not apply it.
-    image.features.require_recorded_decisions("A policy")?;
     policy::check_all(after).map_err(|message| CommandError::new(ErrorCode::InvalidConfig, message))
 }

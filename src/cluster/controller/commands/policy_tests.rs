@@ -1,7 +1,7 @@
 //! Tests that each command about topics meets the policies. The rules themselves are tested in `coreline_config::policy`.
 
 use super::*;
-use crate::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
+use crate::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use crate::controller::mirrors::Link;
 
 const REFUSED: Result<(), ErrorCode> = Err(ErrorCode::PolicyViolation);
@@ -47,7 +47,6 @@ fn grow(image: &mut ClusterImage, name: &str, count: i32) -> Result<(), ErrorCod
 /// Returns a cluster with a policy for all topics but `free…`, and with the topic `old` from before that.
 fn governed() -> ClusterImage {
     let mut image = image();
-    image.features.set(FORMAT_VERSION, 1);
     image.features.set(METADATA_VERSION, RELEASE_4_4);
     assert_eq!(add(&mut image, "old", 5, "-1"), Ok(()));
     let rules = [
@@ -141,8 +140,7 @@ fn a_refused_change_of_a_mirrored_topic_holds_up_no_other() {
 
 #[test]
 fn a_policy_belongs_to_the_whole_cluster_and_survives_alter_configs() {
-    let (rule, image, old) = ([("coreline.policy.q.prefixes", "a")], &mut governed(), &mut image());
-    assert_eq!(set(old, CLUSTER, &rule, false), Err(ErrorCode::UnsupportedVersion));
+    let (rule, image) = ([("coreline.policy.q.prefixes", "a")], &mut governed());
     assert_eq!(set(image, ResourceRef::Broker(Some(BrokerId(1))), &rule, false), Err(ErrorCode::InvalidRequest));
     assert_eq!(set(image, CLUSTER, &[("coreline.policy.q.partitions", "1")], false), Err(ErrorCode::InvalidConfig));
     assert_eq!(set(image, CLUSTER, &[], true), Ok(()));

@@ -34,10 +34,6 @@ pub(super) fn check_settings(
             format!("{LEADER_RACKS} takes at most {LEADER_RACKS_MAX} racks and {LEADER_RACKS_BYTES_MAX} bytes.");
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
-    if changed(MIN_RACKS).is_some_and(|value| value.trim().parse() != Ok(1)) {
-        // A leader of an older release would acknowledge writes that are in one rack.
-        image.features.require_recorded_decisions(MIN_RACKS)?;
-    }
     Ok(())
 }
 

@@ -3,7 +3,6 @@
 use super::*;
 use crate::controller::RackSettings;
 use crate::controller::commands::{MorePartitions, NewTopic};
-use crate::controller::features::FORMAT_VERSION;
 use coreline_config::racks::{KEEP_RACKS, LEADER_RACKS, MIN_RACKS, MIN_RACKS_CAP};
 
 const DEFAULT: ResourceRef = ResourceRef::Broker(None);
@@ -138,8 +137,6 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, String>, expected: &str)
 #[test]
 fn a_minimum_is_raised_only_where_the_replicas_allow_it() {
     let mut cluster = Cluster::in_racks("aa-b", &[1, 2, 3], 1);
-    assert_refused(cluster.try_set(topic(), MIN_RACKS, Some("2")), "requires coreline.format.version 1");
-    cluster.image.features.set(FORMAT_VERSION, 1);
     assert_refused(cluster.try_set(ResourceRef::Broker(Some(BrokerId(1))), MIN_RACKS, Some("2")), "for one broker");
     for resource in [topic(), DEFAULT] {
         assert_refused(
@@ -216,7 +213,6 @@ fn the_value_in_a_file_becomes_the_default_only_if_there_is_none_and_the_replica
     let add = Command::AddDefault { name: MIN_RACKS.into(), value: "2".into() };
     for (replicas, earlier, expected) in [([1, 3], None, 2), ([1, 2], None, 1), ([1, 3], Some("1"), 1)] {
         let mut cluster = Cluster::in_racks("aab", &replicas, 2);
-        cluster.image.features.set(FORMAT_VERSION, 1);
         earlier.into_iter().for_each(|value| cluster.set(DEFAULT, MIN_RACKS, value));
         cluster.run(&add);
         let stored = RackSettings::default().of_topic(&cluster.image, &Default::default()).min;

@@ -73,7 +73,7 @@ fn decide_one(
     if told != known {
         return refuse(ErrorCode::FencedLeaderEpoch, format!("the leader epoch is {known}, not {told}"));
     }
-    if !is_protected(image, partition, follower, refusal.committed_epoch) {
+    if !is_protected(partition, follower, refusal.committed_epoch) {
         return refuse(ErrorCode::ElectionNotNeeded, "an unclean election may have discarded these records".to_owned());
     }
     if !partition.is_candidate(follower) && refusal.high_watermark <= refusal.leader_high_watermark {

@@ -214,28 +214,8 @@ fn a_new_broker_that_fails_does_not_keep_internal_topics_from_growing() {
 }
 
 #[test]
-fn replicas_stay_on_their_cores_below_the_feature_level() {
-    let mut image = cluster(2);
-    create_on(&mut image, &[&[1, 2], &[1, 2]]);
-    assert_eq!(reassign(&mut image, &[(1, Some(&[1]))], true), [None]);
-    let topic = image.topic("t").expect("created").id;
-    let mut moved = |index: i32| {
-        let to = 1 - partitions(&image, "t")[index as usize].core(2);
-        let partition = PartitionId { topic, index: PartitionIndex(index) };
-        match run(&mut image, &Command::MovePartition { partition, partition_epoch: None, to }) {
-            Outcome::Moved(moved) => moved.map_err(|error| error.to_string()),
-            other => panic!("expected the outcome of a move, got {other:?}"),
-        }
-    };
-    let refusal = "INVALID_REQUEST: t-0 cannot be moved: it has several replicas, which requires level 2 of the feature \
-                   coreline.replication.version";
-    assert_eq!([moved(0), moved(1)], [Err(refusal.to_owned()), Ok(())]);
-}
-
-#[test]
 fn a_replica_moves_alone_and_only_from_the_state_that_its_broker_has_closed() {
     let mut image = cluster(3);
-    image.features.set(crate::controller::features::REPLICATION_VERSION, 2);
     create_on(&mut image, &[&[1, 2]]);
     let partition = image.topic("t").expect("created").partition_id(0);
     let before = partitions(&image, "t").remove(0);

@@ -229,21 +229,7 @@ fn a_replica_that_has_not_restarted_leads_without_a_wait() {
     assert_eq!(alone.state(), "1 | 1 | ", "there is no other candidate");
 }
 
-#[test]
-fn nobody_waits_for_the_report_of_an_older_version() {
-    let mut cluster = Cluster::after_outage(&[1]);
-    let known = cluster.image.brokers[&BrokerId(2)].member.clone().expect("a member");
-    let levels = SupportedLevels::default();
-    let older = levels.all().filter(|(name, _)| *name != REPLICATION_VERSION);
-    let member = Some(Member { levels: older.map(|(name, levels)| (name.to_owned(), levels)).collect(), ..known });
-    let (id, host, served) = (BrokerId(2), "h".to_owned(), cluster.image.last_epoch_of(BrokerId(2)));
-    cluster.run(&Command::RegisterBroker { id, host, port: 1, rack: None, served, member });
-    cluster.serve(2, true);
-    assert_eq!(cluster.state(), "1 | 1 | 2 3");
-    assert!(!cluster.set_level(1, UpgradeType::Upgrade));
-}
-
-/// A controller of an older version may take over at any time.
+/// A controller that does not compare logs may take over at any time.
 #[test]
 fn the_rules_without_a_comparison_end_a_wait() {
     let mut cluster = Cluster { reports: None, ..Cluster::after_outage(&[1, 2, 3]) };
@@ -347,7 +333,7 @@ fn only_a_new_cluster_raises_the_feature_level_by_itself() {
         let is_newest = cluster.image.features.require_release_4_4("Tests").is_ok();
         assert_eq!(is_newest, expected == 3, "only if all nodes support the levels of 4.4: {told:?}, {restarts}");
         let has_formats = is_newest && told[1].1 == &new;
-        assert_eq!(cluster.image.features.has_recorded_decisions(), has_formats, "{told:?}, {restarts}");
+        assert_eq!(cluster.image.features.level(FORMAT_VERSION) > 0, has_formats, "{told:?}, {restarts}");
     }
 }
 

@@ -1,7 +1,6 @@
 //! Tests of `coreline.max.cores`: every way in which a partition gets a core.
 
 use super::*;
-use crate::controller::features::{FORMAT_VERSION, REPLICATION_VERSION};
 use crate::controller::topic_cores::{MAX_CORES, SPREADING, Step, TopicCores, next_step};
 use coreline_config::AlterOperation;
 use proptest::prelude::*;
@@ -14,8 +13,6 @@ fn restart_with(image: &mut ClusterImage, broker: i32, shards: u16) {
 /// Creates a cluster of brokers with these numbers of cores.
 fn brokers_with(cores: &[u16]) -> ClusterImage {
     let mut image = cluster(cores.len() as i32);
-    image.features.set(FORMAT_VERSION, 1);
-    image.features.set(REPLICATION_VERSION, 2);
     (1..).zip(cores).for_each(|(broker, cores)| restart_with(&mut image, broker, *cores));
     image
 }
@@ -187,10 +184,7 @@ fn a_broker_with_more_cores_spreads_a_topic_once() {
 #[test]
 fn a_limit_that_cannot_be_honoured_is_refused() {
     let mut image = cluster(1);
-    assert_eq!(create(&mut image, limited("t", 1, 1, 1)), [Err(ErrorCode::UnsupportedVersion)]);
     assert!(create(&mut image, vec![new("t"), new("__consumer_offsets")]).iter().all(Result::is_ok));
-    assert_eq!(set_limit(&mut image, "t", 1), Err(ErrorCode::UnsupportedVersion));
-    image.features.set(FORMAT_VERSION, 1);
     assert_eq!(set_limit(&mut image, "__consumer_offsets", 1), Err(ErrorCode::InvalidConfig));
     assert_eq!(set_limit(&mut image, "t", 1), Ok(()));
 }

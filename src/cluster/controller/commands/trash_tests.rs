@@ -1,7 +1,7 @@
 //! Tests of deletion protection and of the trash.
 
 use super::*;
-use crate::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
+use crate::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use crate::controller::records::{decode_records, encode_image};
 use coreline_config::deletion::{MIN_FREE_PERCENT, PROTECTION, TRASH_MS};
 use coreline_formats::ids::PartitionIndex;
@@ -16,7 +16,6 @@ fn with(name: &str, settings: &[(&str, &str)]) -> Vec<NewTopic> {
 /// Returns a cluster that can have a trash, with topic `t`.
 fn with_topic(settings: &[(&str, &str)]) -> (ClusterImage, TopicId) {
     let mut image = image();
-    image.features.set(FORMAT_VERSION, 1);
     image.features.set(METADATA_VERSION, RELEASE_4_4);
     assert_eq!(create(&mut image, with("t", settings)), [Ok((1, 1))]);
     let id = image.topic("t").expect("created").id;
@@ -204,13 +203,6 @@ fn nothing_shortens_the_life_of_protected_records() {
     assert_eq!(allowed(&mut image, &[(&topic, "retention.ms"), (&all, "log.retention.ms=30")]), [true, false]);
     assert_eq!(allowed(&mut image, &[(&topic, PROTECTION)]), [true]);
     assert_eq!(allowed(&mut image, &[(&topic, "retention.ms=30"), (&all, "log.retention.ms=30")]), [true, true]);
-}
-
-#[test]
-fn older_nodes_get_no_setting_that_they_would_ignore() {
-    for setting in [(PROTECTION, "true"), (TRASH_MS, "5")] {
-        assert_eq!(create(&mut image(), with("t", &[setting])), [Err(ErrorCode::UnsupportedVersion)]);
-    }
 }
 
 fn replace(image: &mut ClusterImage, id: TopicId, validate_only: bool) -> Result<(), ErrorCode> {

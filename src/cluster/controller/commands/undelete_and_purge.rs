@@ -158,11 +158,10 @@ fn check_return(
     accept_loss: bool,
 ) -> Result<(), CommandError> {
     if image.topic(name).is_some() {
-        let advice = match image.features.has_formats_of_0_5() {
-            true => "Add --replace to move that topic to the trash in the same step",
-            false => "Stop its producers and delete it first",
-        };
-        let message = format!("Topic '{name}' already exists. {advice}, or choose another name with --as.");
+        let message = format!(
+            "Topic '{name}' already exists. Add --replace to move that topic to the trash in the same step, or choose \
+             another name with --as."
+        );
         return Err(CommandError::new(ErrorCode::TopicAlreadyExists, message));
     }
     check_name(image, name)?;

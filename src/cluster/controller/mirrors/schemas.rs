@@ -25,7 +25,7 @@ pub(crate) fn mirror_of_schemas(image: &ClusterImage) -> Option<&String> {
     match image.topic(TOPIC) {
         Some(topic) => image.mirrors.read_only(topic.id).map(|mirrored| &mirrored.link),
         None => {
-            let mut links = image.mirrors.links.iter().filter(|_| image.features.has_recorded_decisions());
+            let mut links = image.mirrors.links.iter();
             links.find(|(_, link)| link.extras.schemas && link.state != LinkState::Promoted).map(|(name, _)| name)
         }
     }
@@ -41,7 +41,7 @@ pub(crate) fn origin_to_keep(image: &ClusterImage, link: &str, source_cluster_id
 /// Returns true if a mirror may continue a topic that no mirror follows now, because it is a copy that this cluster never writes:
 /// the local log of another cluster, or `_schemas` of that source if it was promoted beside a local log.
 pub fn may_continue(image: &ClusterImage, local: &TopicImage, (source_cluster_id, source_id): (&str, Uuid)) -> bool {
-    if !image.features.has_recorded_decisions() || image.mirrors.read_only(local.id).is_some() {
+    if image.mirrors.read_only(local.id).is_some() {
         return false;
     }
     if let Some(log) = LocalLog::parse(&local.name) {

@@ -29,10 +29,6 @@ pub(crate) async fn run(world: &World, ledger: &RefCell<Ledger>, is_over: impl F
     let (rng, mut redriven) = (world.rng(), Redriven::new());
     while !is_over() {
         world.client.sleep(Duration::from_millis(rng.below(1500))).await;
-        // Only random runs, which have topics of their own, follow the metadata. The other tests raise the level first.
-        if !world.scenario.topics.is_empty() && !world.metadata.image().features.has_recorded_decisions() {
-            continue;
-        }
         let Ok(mut request) = read(world).await else { continue };
         request.letters.retain(|letter| letter.offset % 2 == 0);
         // All new letters that fit, and some that were redriven before.

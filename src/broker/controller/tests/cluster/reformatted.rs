@@ -77,7 +77,9 @@ fn a_lost_disk_makes_no_majority_with_a_voter_that_is_behind() {
 fn a_node_keeps_changes_that_a_later_snapshot_lacks() {
     let cluster = Cluster::new(1, 3, 0, 0);
     let ahead = cluster.agreed();
-    assert!(cluster.image(ahead).is_some_and(|image| image.features.has_recorded_decisions()));
+    assert!(
+        cluster.image(ahead).is_some_and(|image| coreline_cluster::controller::required_levels::are_reached(&image))
+    );
     let (restored, behind) = ((ahead + 1) % 3, (ahead + 2) % 3);
     let disk = &cluster.machines[restored].node;
     let with_contents = |(path, _): (std::path::PathBuf, u64)| Some((disk.file_contents(&path)?, path));
