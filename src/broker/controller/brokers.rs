@@ -94,6 +94,14 @@ impl<R: Runtime> Brokers<R> {
         }
     }
 
+    /// Notes another sign of life than a heartbeat. It begins no session.
+    pub(super) fn prolong_session(&self, id: BrokerId) {
+        let (mut sessions, now) = (self.sessions.borrow_mut(), self.node.now());
+        if sessions.is_alive(id, now) {
+            sessions.heard(id, now);
+        }
+    }
+
     /// Notes what a command says of the broker that has sent it.
     pub(super) fn note_session(&self, command: &Command, outcome: &Outcome) {
         if !matches!(outcome, Outcome::Broker(Ok(()))) {

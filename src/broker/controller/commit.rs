@@ -287,10 +287,15 @@ impl<R: Runtime> Committer<R> {
             let mut defaults = self.node.policy_defaults(&done.image, command);
             defaults.extend(waiting.defaults.clone());
             let policies = PolicyCheck::new(defaults);
-            let (mut records, outcome) = self.evaluate_one((base, &done.image), command, (elections, &policies)).await;
+            let (mut records, mut outcome) =
+                self.evaluate_one((base, &done.image), command, (elections, &policies)).await;
             if let Some(awaited) = self.awaited_hand_over(&done.image, command, &mut waiting.claim, &records) {
-                self.hold_back(batch.remove(done.outcomes.len()), awaited);
-                continue;
+                let Some(first) = self.before_late_shutdown(&done.image, command, waiting.claim.as_ref()) else {
+                    self.hold_back(batch.remove(done.outcomes.len()), awaited);
+                    continue;
+                };
+                done.add(first, &self.node.runtime).await;
+                (records, outcome) = self.evaluate_one((base, &done.image), command, (elections, &policies)).await;
             }
             self.violations.borrow_mut().note(self.node.now(), policies.finish());
             let keys = &self.node.config.credential_keys;

@@ -1,6 +1,6 @@
 //! The [hand-overs](coreline_cluster::controller::hand_overs) that commands wait for while this node leads.
 
-use coreline_cluster::controller::hand_overs::{Claims, HandOver, Version};
+use coreline_cluster::controller::hand_overs::{Claims, HandOver, Late, Version};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
 use std::cell::{Ref, RefCell};
@@ -44,6 +44,10 @@ impl SharedClaims {
     pub(super) fn confirm(&self, broker: BrokerId, version: Version) {
         self.claims.borrow_mut().confirm(broker, version);
         self.changed.notify_all();
+    }
+
+    pub(super) fn note_late(&self, broker: BrokerId, late: Late) {
+        self.claims.borrow_mut().note_late(broker, late);
     }
 
     /// Waits until a condition holds.

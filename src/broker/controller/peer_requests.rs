@@ -94,7 +94,7 @@ impl<R: Runtime> Controller<R> {
                 Some(usual_write) => NodeResponse::Compared { usual_write },
                 None => NodeResponse::Done,
             },
-            NodeRequest::HandOvers { node, ready, .. } => match self.next_hand_overs(node, ready).await {
+            NodeRequest::HandOvers { node, ready, late, .. } => match self.next_hand_overs(node, ready, late).await {
                 Some(list) => NodeResponse::HandOvers(list),
                 None => NodeResponse::NotLeader(self.node.view()),
             },

@@ -211,8 +211,8 @@ impl<R: Runtime> Replication<R> {
         has_stopped
     }
 
-    /// Prepares the planned changes of leaders. Returns true if the successors have all that this shard has acknowledged.
-    pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> bool {
+    /// Prepares the planned changes of leaders. Returns the replicas that lack records which this shard has acknowledged.
+    pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> Vec<(PartitionId, BrokerId)> {
         self.leader.hand_over(partitions).await
     }
 

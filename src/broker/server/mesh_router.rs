@@ -188,7 +188,7 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 }
                 let handlers = handlers.clone();
                 self.runtime.spawn(TaskGroup::Replication, "hand-over", async move {
-                    reply.send(Reply::HandOver { is_ready: handlers.replication().hand_over(&partitions).await });
+                    reply.send(Reply::HandOver { late: handlers.replication().hand_over(&partitions).await });
                 });
             }
             (Request::Report, Some(handlers)) => {

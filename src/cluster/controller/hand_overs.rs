@@ -12,12 +12,15 @@
 //! The old leader thus acknowledges nothing that its successor lacks, however late it learns of the change. Writes go on
 //! meanwhile, so a hand-over that is never committed costs only latency. Nothing is stored: the next active controller begins
 //! with empty lists, and with metadata that has all that its predecessor has committed.
+//!
+//! A shutdown cannot be refused. So while a leader is not ready, it names the replicas that lack records, and in the end these
+//! lose their right to lead. Another replica takes over, or the partition waits for its leader.
 
 use super::commands::{Command, Election};
 use super::features::HAND_OVERS;
-use super::image::ClusterImage;
+use super::image::{ClusterImage, PartitionImage};
 use super::records::MetadataRecord;
-use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +44,7 @@ fn is_planned(image: &ClusterImage, command: &Command) -> bool {
             image.balancing.is_in_maintenance(*broker)
         }
         // A reassignment completes with a change of the ISR, or with the heartbeat of a broker that it has waited for.
-        Command::ElectLeaders { election: Election::Preferred, .. }
+        Command::ElectLeaders { election: Election::Preferred | Election::WithRoom, .. }
         | Command::AlterReassignments { .. }
         | Command::Balance { .. }
         | Command::AlterIsr { .. }
@@ -74,12 +77,41 @@ pub fn needed(
             let (leader, successor) = (before.leader, after.leader);
             // Any other replica may never catch up.
             let is_in_sync = before.isr.contains(&successor) || matches!(command, Command::AlterIsr { .. });
-            if successor != leader && is_in_sync && hands_over(leader) {
-                needed.insert(HandOver { leader, partition, partition_epoch: before.partition_epoch, successor });
-            }
+            let successors = match command {
+                _ if successor == leader || !hands_over(leader) => Vec::new(),
+                _ if is_in_sync => vec![successor],
+                // One of these leads next, after a comparison of their logs.
+                Command::Heartbeat { serves: false, .. } => {
+                    before.eligible.iter().copied().filter(|id| image.is_active(*id)).collect()
+                }
+                _ => Vec::new(),
+            };
+            let partition_epoch = before.partition_epoch;
+            let hand_over = |successor| HandOver { leader, partition, partition_epoch, successor };
+            needed.extend(successors.into_iter().map(hand_over));
         }
     }
     needed
+}
+
+/// Returns the records after which the replicas that `leader` has found `late` are neither in sync nor eligible.
+pub fn disqualify(image: &ClusterImage, leader: BrokerId, late: &Late) -> Vec<MetadataRecord> {
+    let mut changed = BTreeMap::<TopicId, BTreeMap<PartitionIndex, PartitionImage>>::new();
+    for &(id, replica) in late.replicas.iter().filter(|(_, replica)| *replica != leader) {
+        let Some(before) = image.partition(id).filter(|found| found.leader == leader && found.is_candidate(replica))
+        else {
+            continue;
+        };
+        let next = || PartitionImage { partition_epoch: before.partition_epoch.wrapping_add(1), ..before.clone() };
+        let after = changed.entry(id.topic).or_default().entry(id.index).or_insert_with(next);
+        after.isr.retain(|id| *id != replica);
+        after.eligible.retain(|id| *id != replica);
+    }
+    let record = |(topic, partitions): (TopicId, BTreeMap<_, _>)| MetadataRecord::PartitionsChanged {
+        topic,
+        partitions: partitions.into_iter().collect(),
+    };
+    changed.into_iter().map(record).collect()
 }
 
 /// Identifies the list of one broker. Later lists have higher versions.
@@ -102,6 +134,15 @@ pub struct List {
     pub partitions: Vec<(PartitionId, BrokerId)>,
 }
 
+/// Why a broker is not ready for a list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Late {
+    /// The version of the list.
+    pub version: Version,
+    /// Of each partition whose successor is late, all replicas that lack acknowledged records. Empty if the broker is ready.
+    pub replicas: Vec<(PartitionId, BrokerId)>,
+}
+
 /// The hand-overs that the commands on the active controller wait for.
 #[derive(Debug, Default)]
 pub struct Claims {
@@ -113,6 +154,8 @@ pub struct Claims {
     changed: BTreeMap<BrokerId, u64>,
     /// The newest list for which each broker was ready.
     ready: BTreeMap<BrokerId, Version>,
+    /// What each broker has said last.
+    late: BTreeMap<BrokerId, Late>,
 }
 
 impl Claims {
@@ -154,6 +197,16 @@ impl Claims {
         *ready = version.max(*ready);
     }
 
+    /// Notes why a broker is not ready, or that it is.
+    pub fn note_late(&mut self, broker: BrokerId, late: Late) {
+        self.late.insert(broker, late);
+    }
+
+    /// Returns why a broker is not ready in this term, if it has said so.
+    pub fn late(&self, broker: BrokerId, term: u64) -> Option<&Late> {
+        self.late.get(&broker).filter(|late| late.version.term == term && !late.replicas.is_empty())
+    }
+
     /// Returns the version of a broker's list.
     pub fn version(&self, broker: BrokerId, term: u64) -> Version {
         Version { term, number: self.changed.get(&broker).copied().unwrap_or(0) }
@@ -170,8 +223,8 @@ impl Claims {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::Member;
     use crate::controller::features::SupportedLevels;
-    use crate::controller::{Member, PartitionImage};
 
     const OLD: BrokerId = BrokerId(1);
     const NEW: BrokerId = BrokerId(2);
@@ -201,6 +254,7 @@ mod tests {
         };
         let (current, older) = (SupportedLevels::of_broker, SupportedLevels::default);
         assert!(waits(Election::Preferred, current(), NEW, true));
+        assert!(waits(Election::WithRoom, current(), NEW, true));
         assert!(!waits(Election::Preferred, older(), NEW, true));
         assert!(!waits(Election::Preferred, current(), NEW, false));
         assert!(!waits(Election::Preferred, current(), OLD, true));

@@ -14,7 +14,7 @@ use super::commands::{Command, CommandError, Outcome};
 use super::encoding::{DecodeError, Decoder, put_bytes};
 use super::features::SupportedLevels;
 use super::format::FIRST_INDEX;
-use super::hand_overs::{List, Version};
+use super::hand_overs::{Late, List, Version};
 use super::image::NamedAddress;
 use super::raft_wire::encode_without_snapshot;
 use super::voters::Voter;
@@ -101,6 +101,8 @@ pub enum NodeRequest {
         node: BrokerId,
         /// The newest list for which the sender was ready.
         ready: Version,
+        /// Why it is not ready for a later one.
+        late: Late,
     },
     /// The stuck jobs of a controller that is no broker.
     StuckJobs {

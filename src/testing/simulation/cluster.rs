@@ -69,7 +69,7 @@ pub(crate) struct Replication {
     /// `min.insync.replicas`.
     pub(crate) min_in_sync: i16,
     /// `replica.lag.time.max.ms`.
-    lag_ms: u64,
+    pub(crate) lag_ms: u64,
     /// `replica.fetch.wait.max.ms`.
     wait_ms: u64,
     /// `replica.fetch.response.max.bytes`, and `replica.fetch.max.bytes` for each partition.

@@ -3,6 +3,7 @@
 
 mod deleted_divergence;
 mod first_copy;
+mod late_successors;
 mod removed_tombstones;
 mod replaced_leader;
 mod stuck_replicas;

@@ -169,8 +169,8 @@ pub enum Reply {
     MoveStep(MoveStepResult),
     /// To `HandOver`.
     HandOver {
-        /// True if the successors have all that the sender has acknowledged.
-        is_ready: bool,
+        /// Empty if the successors have all that the sender has acknowledged. Otherwise the replicas that lack some.
+        late: Vec<(PartitionId, BrokerId)>,
     },
     /// To `LogSizes`: bytes on the disk and, if known, in the object store. Partitions that cannot be read are left out.
     LogSizes(Vec<(PartitionId, u64, Option<u64>)>),

@@ -20,9 +20,10 @@ impl<R: Runtime> Leader<R> {
         self.hand_overs.borrow().contains_key(&id)
     }
 
-    /// Begins the hand-overs of these partitions to their successors, and ends all others. Returns true once the successors
-    /// have all that was acknowledged, or false after a short time.
-    pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> bool {
+    /// Begins the hand-overs of these partitions to their successors, and ends all others. Returns nothing once the
+    /// successors have all that was acknowledged. Otherwise returns, after a short time, all replicas that lack records
+    /// in the partitions whose successors do.
+    pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> Vec<(PartitionId, BrokerId)> {
         let (shard, image) = (&self.shard, self.shard.image());
         let (mut listed, mut awaited) = (HandOvers::new(), Vec::new());
         for &(id, successor) in partitions {
@@ -47,10 +48,19 @@ impl<R: Runtime> Leader<R> {
             } else if self.now() < until {
                 shard.runtime.sleep(LOOK_AGAIN).await;
             } else {
-                return false;
+                break;
             }
         }
-        true
+        let mut late = Vec::new();
+        for (id, successor, end) in awaited {
+            if let Some(partition) = image.partition(id).filter(|_| !self.has_reached(id, successor, end)) {
+                let others = partition.replicas.iter().copied().filter(|other| *other != shard.node_id());
+                let lacking = others.filter(|other| *other == successor || !self.has_reached(id, *other, end));
+                late.extend(lacking.map(|other| (id, other)));
+            }
+            shard.runtime.yield_if_due().await;
+        }
+        late
     }
 
     /// Returns an offset above all records that this process has acknowledged, or is about to.

@@ -1,0 +1,39 @@
+//! A leader is shut down while followers lack a record that it has acknowledged with `acks=1`.
+
+use super::Order;
+use crate::cluster::ClusterPlan;
+use crate::nemesis::ms;
+use crate::scenario::Scenario;
+use crate::small_cluster::{scenario, with_cluster_of};
+use coreline_io::sim::SimRng;
+
+#[test]
+fn a_shutdown_leaves_a_partition_only_to_a_replica_with_all_records() {
+    // The followers that are cut off, `replica.lag.time.max.ms`, and whether they are only eligible at the shutdown.
+    for (cut, lag_ms, have_left) in [(1, 30_000, false), (2, 30_000, false), (2, 1000, true)] {
+        let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+        plan.replication.as_mut().expect("3 replicas").lag_ms = lag_ms;
+        // The session is shorter than the wait for the followers.
+        let scenario = Scenario { cluster: Some(ClusterPlan { session_ms: 3000, ..plan }), ..scenario() };
+        with_cluster_of(scenario, &[("min.insync.replicas", "3")], async |cluster| {
+            cluster.write(2).await;
+            let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+            [next, last][..cut].iter().for_each(|other| cluster.cut(leader, *other));
+            assert!(cluster.try_write(leader, 1).await);
+            if have_left {
+                cluster.partition("the followers leave the ISR", |partition| partition.in_sync.len() == 1).await;
+            }
+            cluster.hosts.all[leader].stop().await;
+            cluster.hosts.all[leader].stay_down();
+            cluster.hosts.pass(ms(15_000)).await;
+            let successor = cluster.partition("any metadata", |_| true).await.leader;
+            assert_eq!(successor, (cut == 1).then_some(last), "{cut} followers are cut off, {lag_ms} ms");
+            [next, last].into_iter().for_each(|other| cluster.heal(leader, other));
+            cluster.start(&[leader]);
+            cluster.all_in_sync().await;
+            cluster.write(1).await;
+            cluster.check_all().await;
+            assert_eq!(cluster.records(leader).await.len(), 4, "{cut} followers are cut off, {lag_ms} ms");
+        });
+    }
+}
