@@ -226,6 +226,9 @@ fn to_text(status: &Status, colours: bool) -> String {
                 let progress = if quorum.is_silent(voter) { bad(&progress) } else { progress };
                 let _ = writeln!(out, "            node {}: {progress}", voter.id);
             }
+            if let Some(warning) = status.two_voters_in_words() {
+                let _ = writeln!(out, "            {}", paint(warning, Colour::Yellow, colours));
+            }
         }
     }
     for broker in &status.brokers {
@@ -348,6 +351,7 @@ mod tests {
             "cluster     id",
             "controllers node 1 is active",
             "            node 2: 3 changes and 0.5 s behind",
+            "            2 voters tolerate no failure: the quorum stops if either is down. Add a third with `coreline quorum add`",
             "broker 1    b:1, version 1.2, I/O backend io_uring",
             "            /data: 3.0 of 4.0 GiB free",
             "partitions  12 in 2 topics; all are available",

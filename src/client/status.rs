@@ -138,6 +138,13 @@ impl Status {
         self.controllers.as_ref().is_none_or(|found| found.as_ref().is_ok_and(has_all))
     }
 
+    /// Returns the warning for a quorum of 2 voters, with the next step.
+    pub fn two_voters_in_words(&self) -> Option<&'static str> {
+        (self.controllers.as_ref()?.as_ref().ok()?.voters.len() == 2).then_some(
+            "2 voters tolerate no failure: the quorum stops if either is down. Add a third with `coreline quorum add`",
+        )
+    }
+
     /// Returns how far the metadata of a broker is behind, if that lasts. Voters are listed with the controllers.
     pub fn lag_in_words(&self, broker: i32) -> Option<String> {
         let quorum = self.controllers.as_ref()?.as_ref().ok()?;

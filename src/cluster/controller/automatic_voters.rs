@@ -34,8 +34,8 @@ pub struct PlannedChange {
 /// - Where the leader's file names the voters, nobody else joins: the file of another machine may be a careless copy.
 /// - A node that comes back with an empty disk replaces its old directory, unless that still answers: then two machines
 ///   have the same node id.
-/// - A single voter waits until all others that are named have caught up, and takes them in one step. With two voters,
-///   the loss of the new one would stop everything.
+/// - A single voter waits until all others that are named have caught up, or any two if none are named, and takes
+///   them in one step. With two voters, the loss of the new one would stop everything.
 pub fn plan(voters: &[KnownVoter], named: &[BrokerId], candidates: &[Candidate]) -> Option<PlannedChange> {
     let of_node = |node: BrokerId| voters.iter().find(|known| known.voter.node == node);
     let mut change = PlannedChange::default();
@@ -57,7 +57,8 @@ pub fn plan(voters: &[KnownVoter], named: &[BrokerId], candidates: &[Candidate])
         change.add.push(candidate.as_voter(address));
     }
     let joins = |node: &BrokerId| change.add.iter().any(|voter| voter.node == *node);
-    let waits = voters.len() == 1 && named.iter().any(|node| of_node(*node).is_none() && !joins(node));
+    let lacks_named = named.iter().any(|node| of_node(*node).is_none() && !joins(node));
+    let waits = voters.len() == 1 && (lacks_named || named.is_empty() && change.add.len() == 1);
     (!change.add.is_empty() && !waits).then_some(change)
 }
 
@@ -93,7 +94,10 @@ mod tests {
         assert_eq!(plan(&first, &all, &[candidate(2, 20)]), None, "node 3 has not caught up");
         let both = [candidate(2, 20), candidate(3, 30)];
         assert_eq!(plan(&first, &all, &both), change(vec![voter(2, 20), voter(3, 30)], &[]));
-        assert_eq!(plan(&first, &[], &both[..1]), change(vec![voter(2, 20)], &[]), "it joins by its own setting");
+        assert_eq!(plan(&first, &[], &both[..1]), None, "2 voters tolerate no failure");
+        assert_eq!(plan(&first, &[], &both), change(vec![voter(2, 20), voter(3, 30)], &[]));
+        assert_eq!(plan(&three[..2], &[], &both[1..]), change(vec![voter(3, 30)], &[]), "the third one joins alone");
+        assert_eq!(plan(&first, &all[..2], &both[..1]), change(vec![voter(2, 20)], &[]), "the file names only 2");
         assert_eq!(plan(&three, &all, &[candidate(2, 21)]), change(vec![voter(2, 21)], &[20]), "its disk was empty");
         assert_eq!(plan(&three, &all, &[candidate(3, 31)]), None, "the old directory of node 3 answers");
         assert_eq!(plan(&three, &all, &[candidate(3, 30)]), None, "it is a voter");

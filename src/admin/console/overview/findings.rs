@@ -67,7 +67,8 @@ pub(super) fn remarks(status: &Status) -> Vec<Finding> {
         let what = format!("Topics with a single replica: {}{more}", single[..single.len().min(LISTED_MAX)].join(", "));
         Finding::new(Mood::Plain, what, FOR_SINGLE_REPLICA, topics())
     });
-    reassigning.into_iter().chain(single).collect()
+    let voters = status.two_voters_in_words().map(|what| Finding::new(Mood::Plain, what.to_owned(), "", nodes()));
+    voters.into_iter().chain(reassigning).chain(single).collect()
 }
 
 fn nodes() -> String {

@@ -88,22 +88,23 @@ fn a_node_that_names_no_other_gives_no_votes() {
 
 #[test]
 fn a_node_that_names_no_other_gives_no_votes_to_those_that_ask() {
-    let mut cluster = Cluster::stopped(1, 2, 0, 0);
+    let mut cluster = Cluster::stopped(1, 3, 0, 0);
     for (at, machine) in cluster.machines.iter_mut().enumerate() {
         let mut config = BrokerConfig::clone(&machine.config);
         let quorum = &mut config.quorum;
-        // The first one names itself, and the second one only the first.
+        // The first one names itself, and the others only the first.
         quorum.servers = vec![quorum.voters.remove(0).address];
         quorum.voters.clear();
-        (quorum.names_others, quorum.joins) = (at == 1, at == 1);
+        (quorum.names_others, quorum.joins) = (at > 0, at > 0);
         machine.config = Arc::new(config);
     }
     cluster.start(0);
     cluster.until("the first node runs", 10, || cluster.image(0).is_some());
     let cluster_id = cluster.image(0).expect("it runs").cluster_id.clone();
     format_directory(&cluster.machines[1].node, 2, &cluster_id, 2);
-    cluster.start(1);
-    cluster.until("the second node runs", 30, || cluster.image(1).is_some());
+    format_directory(&cluster.machines[2].node, 3, &cluster_id, 3);
+    (1..3).for_each(|at| cluster.start(at));
+    cluster.until("the other nodes run", 30, || (1..3).all(|at| cluster.image(at).is_some()));
     cluster.world.run_for(Duration::from_secs(5));
     assert_eq!(cluster.image(0).map(|image| image.voters.len()), Some(1));
 }
