@@ -47,7 +47,7 @@ fn run_beside(image: &mut ClusterImage, (alive, running): (&[i32], &[i32]), comm
     };
     let mut context = Context {
         num_partitions: 3,
-        replication_factor: 1,
+        replication_factor: -1,
         delete_topics: true,
         now_ms: 0,
         policies: &Default::default(),

@@ -8,6 +8,9 @@
 //!
 //! Topics of release 0.5.0 and earlier keep the minimum of 1, because a higher one could stop their producers. The id of a
 //! topic tells them apart: unlike a stored setting, it hides no later setting of the cluster, and older versions keep it.
+//!
+//! The id also marks a topic that got fewer than 3 replicas only for lack of brokers. It gets one on each broker that registers for
+//! the first time, until it has 3. Nothing else adds any, so a lower factor that an operator chooses later stays.
 
 use super::image::{ClusterImage, PartitionImage};
 use super::replica_placement::candidates;
@@ -15,9 +18,11 @@ use coreline_config::{Described, Source};
 use coreline_formats::ids::TopicId;
 use uuid::Uuid;
 
-const FACTOR: usize = 3;
+pub(super) const FACTOR: usize = 3;
 /// The version in the UUID of a new topic. Kafka and earlier releases make version 4, and the audit log has version 8.
 const ID_VERSION: u8 = 15;
+/// The same for a topic that [grows].
+const GROWING_ID_VERSION: u8 = 14;
 
 /// Returns the replication factor of a new topic. Brokers that are down count, or the topic would lack their replicas for good.
 pub(super) fn replication_factor(image: &ClusterImage) -> i16 {
@@ -25,15 +30,21 @@ pub(super) fn replication_factor(image: &ClusterImage) -> i16 {
 }
 
 /// Returns the id of a new topic.
-pub(super) fn topic_id(random: Uuid) -> TopicId {
+pub(super) fn topic_id(random: Uuid, grows: bool) -> TopicId {
     let mut bytes = uuid::Builder::from_random_bytes(random.into_bytes()).into_uuid().into_bytes();
-    bytes[6] = (ID_VERSION << 4) | (bytes[6] & 0x0f);
+    let version = if grows { GROWING_ID_VERSION } else { ID_VERSION };
+    bytes[6] = (version << 4) | (bytes[6] & 0x0f);
     TopicId(Uuid::from_bytes(bytes))
 }
 
 /// Returns true if the default `min.insync.replicas` of a topic depends on its replication factor.
 pub(super) const fn follows_factor(topic: TopicId) -> bool {
-    topic.0.get_version_num() == ID_VERSION as usize
+    topic.0.get_version_num() == ID_VERSION as usize || grows(topic)
+}
+
+/// Returns true if a topic gets replicas on new brokers.
+pub(super) const fn grows(topic: TopicId) -> bool {
+    topic.0.get_version_num() == GROWING_ID_VERSION as usize
 }
 
 /// Returns that default. With 2 replicas, a minimum of 2 would stop writes during every restart.
@@ -93,7 +104,8 @@ mod tests {
     #[test]
     fn new_topics_with_three_replicas_need_two_unless_anything_sets_the_minimum() {
         const KEY: &str = "min.insync.replicas";
-        let (new, old) = (topic_id(Uuid::nil()), TopicId(uuid::Builder::from_random_bytes([0xff; 16]).into_uuid()));
+        let (new, old) =
+            (topic_id(Uuid::nil(), false), TopicId(uuid::Builder::from_random_bytes([0xff; 16]).into_uuid()));
         let node = BrokerId(BrokerConfig::default().node_id);
         // The topic, its replicas, where the minimum is set to 1, and the effective minimum.
         let cases = [

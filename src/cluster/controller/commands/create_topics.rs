@@ -1,7 +1,7 @@
 //! Creates topics: checks their names and settings, and gives them ids.
 
 use super::create_partitions::{check_partition_limit, count_names, place_partitions};
-use super::new_replica_assignment::replicas_of_new_topic;
+use super::new_replica_assignment::{lacks_brokers, replicas_of_new_topic};
 use super::{CommandError, Context, Evaluated, NewTopic, Outcome, ResourceRef, TopicOutcome, rack_checks};
 use crate::controller::core_placement::Placer;
 use crate::controller::default_replicas;
@@ -101,14 +101,15 @@ pub(super) fn create_topic(
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
     super::alter_configs::check_max_cores(image, &topic.name, &Default::default(), &topic.configs)?;
     rack_checks::check_settings(image, &ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
-    place_topic(image, topic, new_topic_id, context)
+    let grows = lacks_brokers(image, topic, context);
+    place_topic(image, topic, |image, context| new_topic_id(image, context, grows), context)
 }
 
 /// Places a topic whose name and settings are checked.
 pub(super) fn place_topic(
     image: &ClusterImage,
     topic: &NewTopic,
-    new_id: fn(&ClusterImage, &mut Context<'_>) -> TopicId,
+    new_id: impl FnOnce(&ClusterImage, &mut Context<'_>) -> TopicId,
     context: &mut Context<'_>,
 ) -> Result<NewPartitions, CommandError> {
     let replicas = replicas_of_new_topic(image, topic, context)?;
@@ -158,10 +159,10 @@ pub(super) fn check_name_is_free(image: &ClusterImage, name: &str) -> Result<(),
     Ok(())
 }
 
-fn new_topic_id(image: &ClusterImage, context: &mut Context<'_>) -> TopicId {
+fn new_topic_id(image: &ClusterImage, context: &mut Context<'_>, grows: bool) -> TopicId {
     loop {
         let (high, low) = ((context.random)(), (context.random)());
-        let id = default_replicas::topic_id(Uuid::from_u64_pair(high, low));
+        let id = default_replicas::topic_id(Uuid::from_u64_pair(high, low), grows);
         // As in Kafka: no id that starts with `-`, which command lines would take for an option, and no id twice.
         let looks_like_option = id.0.as_bytes()[0] >> 2 == 62;
         if !looks_like_option && image.topic_by_id(id).is_none() {

@@ -1,9 +1,13 @@
 //! More replicas for internal topics. They are created with as many as there are brokers, which may be one, and get the
 //! others when the cluster grows: a few partitions at a time, because copies take disks and network from clients.
+//!
+//! Other topics [grow](default_replicas) at the first registration of a broker.
 
-use super::Command;
+use super::new_replica_assignment::explicit_factor;
 use super::reassignments::{is_reassigning, reassigned};
+use super::{Command, Context};
 use crate::controller::core_placement::slot_of_shared;
+use crate::controller::default_replicas;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
@@ -58,10 +62,7 @@ pub(super) fn add(image: &ClusterImage, factors: &[(String, i16)]) -> Vec<Metada
             }
             let target = chooser.choose(&partition.replicas, factor);
             if target.len() > partition.replicas.len() {
-                let mut after = reassigned(partition, &target);
-                after.partition_epoch = partition.partition_epoch.wrapping_add(1);
-                after.shard = slot_of_shared(image, PartitionId { topic: topic.id, index }, partition);
-                partitions.push((index, after));
+                partitions.push((index, grown(image, PartitionId { topic: topic.id, index }, partition, &target)));
                 left -= 1;
             }
         }
@@ -70,6 +71,43 @@ pub(super) fn add(image: &ClusterImage, factors: &[(String, i16)]) -> Vec<Metada
         }
     }
     records
+}
+
+/// Adds to the records of a command the replicas for a broker that they register for the first time.
+pub(super) fn add_to_new_broker(before: &ClusterImage, records: &mut Vec<MetadataRecord>, context: &Context<'_>) {
+    let new = records.iter().find_map(|record| match record {
+        MetadataRecord::BrokerRegistered { id, .. } if !before.brokers.contains_key(id) => Some(*id),
+        _ => None,
+    });
+    let Some(new) = new.filter(|id| !before.balancing.is_leaving(*id)) else { return };
+    let factor = explicit_factor(before, context).map_or(default_replicas::FACTOR, |set| set.unsigned_abs().into());
+    let brokers = candidates(before).len();
+    if brokers >= factor.min(default_replicas::FACTOR) {
+        return;
+    }
+    let mut image = before.clone();
+    records.iter().for_each(|record| image.apply(record));
+    for topic in image.topics().filter(|topic| default_replicas::grows(topic.id) && !topic.is_trashed()) {
+        let mut partitions = Vec::new();
+        for (index, partition) in (0..).map(PartitionIndex).zip(&topic.partitions) {
+            // Otherwise an operator has chosen fewer replicas, or is moving some.
+            if partition.replicas.len() == brokers && partition.removing.is_empty() && !partition.is_on(new) {
+                let target: Vec<BrokerId> = partition.replicas.iter().copied().chain([new]).collect();
+                partitions.push((index, grown(&image, PartitionId { topic: topic.id, index }, partition, &target)));
+            }
+        }
+        if !partitions.is_empty() {
+            records.push(MetadataRecord::PartitionsChanged { topic: topic.id, partitions });
+        }
+    }
+}
+
+/// Returns a partition that is being reassigned to `target`, which includes its replicas.
+fn grown(image: &ClusterImage, id: PartitionId, partition: &PartitionImage, target: &[BrokerId]) -> PartitionImage {
+    let mut after = reassigned(partition, target);
+    after.partition_epoch = partition.partition_epoch.wrapping_add(1);
+    after.shard = slot_of_shared(image, id, partition);
+    after
 }
 
 /// Returns true if a new replica is being filled. A replica whose broker is away does not count: it waits.

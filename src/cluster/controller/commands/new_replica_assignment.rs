@@ -34,13 +34,26 @@ pub(super) fn replicas_of_new_topic(
 /// Returns `default.replication.factor`: as stored for the cluster, as in the file of the active controller, or by
 /// the number of brokers.
 pub(super) fn default_factor(image: &ClusterImage, context: &Context<'_>) -> i16 {
+    explicit_factor(image, context).unwrap_or_else(|| default_replicas::replication_factor(image))
+}
+
+/// Returns `default.replication.factor` if anything sets it.
+pub(super) fn explicit_factor(image: &ClusterImage, context: &Context<'_>) -> Option<i16> {
     let stored = image.broker_configs.get(&None).and_then(|all| all.get("default.replication.factor"));
     let stored = stored.and_then(|text| text.trim().parse::<i32>().ok());
-    match (stored, context.replication_factor) {
-        (Some(factor), _) => i16::try_from(factor).unwrap_or(i16::MAX),
-        (None, -1) => default_replicas::replication_factor(image),
-        (None, of_file) => of_file,
-    }
+    let of_file = (context.replication_factor != -1).then_some(context.replication_factor);
+    stored.map(|factor| i16::try_from(factor).unwrap_or(i16::MAX)).or(of_file)
+}
+
+fn is_alone(image: &ClusterImage) -> bool {
+    image.brokers.values().all(|broker| broker.member.is_none())
+}
+
+/// Returns true if a new topic of a cluster gets fewer replicas than usual only because there are not enough brokers yet.
+pub(super) fn lacks_brokers(image: &ClusterImage, topic: &NewTopic, context: &Context<'_>) -> bool {
+    let is_default =
+        topic.replication_factor == -1 && topic.assignments.is_empty() && explicit_factor(image, context).is_none();
+    is_default && !is_alone(image) && candidates(image).len() < default_replicas::FACTOR
 }
 
 /// Returns the replicas that the controller chooses for a new topic's partitions.
@@ -48,8 +61,7 @@ fn placed(image: &ClusterImage, topic: &NewTopic, context: &Context<'_>) -> Resu
     let refuse = |code, message: &str| Err(CommandError::new(code, message));
     // A node that is a cluster of its own refuses several replicas only where a topic asks for them: the default in a
     // file that was written for several nodes must not prevent every new topic.
-    let is_alone = image.brokers.values().all(|broker| broker.member.is_none());
-    let default = if is_alone { 1 } else { default_factor(image, context) };
+    let default = if is_alone(image) { 1 } else { default_factor(image, context) };
     let factor = if topic.replication_factor == -1 { default } else { topic.replication_factor };
     let Some(replicas) = usize::try_from(factor).ok().filter(|factor| *factor > 0) else {
         let message = "Replication factor must be larger than 0, or -1 to use the default value.";

@@ -191,6 +191,25 @@ fn internal_topics_get_replicas_when_the_cluster_grows() {
 }
 
 #[test]
+fn a_topic_that_has_lacked_brokers_gets_its_replicas_when_they_register() {
+    let mut image = cluster(1);
+    create(&mut image, vec![NewTopic { partitions: 2, replication_factor: -1, ..new("t") }, new("explicit")]);
+    for id in 2..=4 {
+        assert_eq!(run(&mut image, &join(id, id as u128, None)), Outcome::Broker(Ok(())));
+        let serves = heartbeat(&image, id, true);
+        run(&mut image, &serves);
+    }
+    catch_up(&mut image, "t");
+    assert_eq!(replicas_of(&image, "t"), [[1, 2, 3], [1, 2, 3]]);
+    assert!(!partitions(&image, "t").iter().any(is_reassigning));
+    assert_eq!(replicas_of(&image, "explicit"), [[1]]);
+
+    assert_eq!(reassign(&mut image, &[(0, Some(&[1]))], true), [None]);
+    run(&mut image, &join(5, 5, None));
+    assert_eq!(replicas_of(&image, "t")[0], [1], "the choice of an operator stays");
+}
+
+#[test]
 fn a_new_broker_that_fails_does_not_keep_internal_topics_from_growing() {
     const TOPIC: &str = "__consumer_offsets";
     let config = BrokerConfig::default();

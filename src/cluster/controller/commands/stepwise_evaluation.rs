@@ -2,7 +2,7 @@
 //! too long for a core that also sends the heartbeats of Raft and serves clients.
 
 use super::partition_sweep::Sweep;
-use super::{Command, Context, Evaluated, Outcome, decide, reassignments};
+use super::{Command, Context, Evaluated, Outcome, decide, internal_topic_replication, reassignments};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::unclean_election_history;
@@ -62,6 +62,7 @@ impl<'a> Evaluation<'a> {
             unclean_election_history::record(self.image, &mut records);
         }
         reassignments::complete_all(self.image, &mut records, context);
+        internal_topic_replication::add_to_new_broker(self.image, &mut records, context);
         (records, self.decision.outcome)
     }
 }
