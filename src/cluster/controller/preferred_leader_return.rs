@@ -1,9 +1,9 @@
 //! Decides when leadership returns to preferred leaders.
 //!
 //! As in Kafka, it does every `leader.imbalance.check.interval.seconds`. It returns sooner after an operator has ended a
-//! maintenance or started a balancing run, and with `coreline.cluster.balance=on` also after a broker has come back. Each
-//! partition is tried once between two such events, so a leader that hands over again, because its disk hangs for example, does
-//! not get the partition back at once.
+//! maintenance or started a balancing run, and with `coreline.cluster.balance=on` also after a broker has come back. So it
+//! does when a full disk has free space again. Each partition is tried once between two such events, so a leader that hands
+//! over again, because its disk hangs for example, does not get the partition back at once.
 //!
 //! Topics with `coreline.leader.racks` have further events, which leave other topics alone: a change of that setting, new
 //! replicas, and a broker that comes back.
@@ -46,13 +46,25 @@ pub struct LeaderReturn {
     seen: ClusterImage,
     /// Each with the broker that was to lead it: a replica in a better rack may catch up later.
     tried: BTreeSet<(PartitionId, BrokerId)>,
+    /// The brokers whose disks were full, and have had no free space since.
+    full: BTreeSet<BrokerId>,
 }
 
 impl LeaderReturn {
     /// Creates the state of a node that has just become the active controller.
     pub fn new(interval: Option<Duration>, now: Duration) -> Self {
-        let (events, prompt_until, racks_prompt_until, seen, tried) = Default::default();
-        Self { interval, last_check: now, is_checking: false, events, prompt_until, racks_prompt_until, seen, tried }
+        let (events, prompt_until, racks_prompt_until, seen, tried, full) = Default::default();
+        Self {
+            interval,
+            last_check: now,
+            is_checking: false,
+            events,
+            prompt_until,
+            racks_prompt_until,
+            seen,
+            tried,
+            full,
+        }
     }
 
     /// Returns the partitions whose preferred leader is to be elected now. Call this about once a second.
@@ -75,7 +87,9 @@ impl LeaderReturn {
             is_balancing: state.is_running || !state.moves.is_empty(),
             active: active.map(|(id, broker)| (*id, broker.epoch)).collect(),
         };
-        let has_changed = events != self.events;
+        self.full.extend(image.brokers.keys().filter(|id| disk_of(**id) == DiskState::Full));
+        let freed = self.full.extract_if(.., |id| disk_of(*id) == DiskState::HasRoom).count();
+        let has_changed = events != self.events || freed > 0 && self.interval.is_some();
         if has_changed || events.is_balancing {
             (self.events, self.prompt_until) = (events, now + PROMPT_FOR);
         }

@@ -29,6 +29,18 @@ fn leader_at(cluster: &mut Cluster, returns: &mut LeaderReturn, seconds: u64) ->
 }
 
 #[test]
+fn leadership_returns_without_the_interval_once_a_full_disk_has_space() {
+    let mut cluster = cluster();
+    let mut returns = LeaderReturn::new(Some(Duration::from_secs(300)), Duration::ZERO);
+    assert_eq!(cluster.elect(Election::InPlaceOf(BrokerId(1))), Ok(()));
+    for (disk, count) in
+        [(DiskState::HasRoom, 0), (DiskState::Full, 0), (DiskState::InDoubt, 0), (DiskState::HasRoom, 1)]
+    {
+        assert_eq!(returns.next(&cluster.image, &|_| disk, false, Duration::from_secs(1)).len(), count, "{disk:?}");
+    }
+}
+
+#[test]
 fn failover_follows_the_racks_and_goes_beyond_them() {
     let mut cluster = preferring("a,b");
     for (failed, next) in [(1, 4), (4, 5), (5, 3), (3, 2)] {
