@@ -134,6 +134,7 @@ impl<R: Runtime> LogStore<R> {
         let verifier = Verifier::new(&common, &files, &loader);
         let retention = Retention::new(
             &common,
+            &reserve,
             &cleaner_queue,
             &states,
             &files,

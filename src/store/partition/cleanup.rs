@@ -24,13 +24,23 @@ impl Log {
         !first.is_sealed() && first.size > 0 && self.end_of_segment(0) <= self.log_start && self.files.has_directory()
     }
 
-    /// Removes all segments before the log start offset, and lets their batches count as flushed. Returns their base offsets and sizes.
-    pub(crate) fn discard_dead(&mut self, generation: u64) -> (Vec<(i64, u64)>, Freed) {
+    /// Closes the active segment if all its records are deleted. Returns the offset and the bytes of the snapshot that must be written
+    /// before [`Self::discard_dead`], unless that is done.
+    pub(crate) fn prepare_discard(&mut self) -> Option<(i64, Vec<u8>)> {
         self.assert_segments_locked();
         if self.log_start == self.log_end && self.segments.active().size > 0 {
             self.snapshots.take_if_new(self.log_end, self.producers.states());
             self.segments.roll(self.log_end);
         }
+        let first = self.segments.holding(self.log_start).base;
+        // Without producers, there is nothing to lose, and the snapshot can follow when there is space.
+        let snapshot = self.snapshots.pending_at(first).filter(|_| !self.producers.states().is_empty())?;
+        Some((first, snapshot.to_vec()))
+    }
+
+    /// Removes all segments before the log start offset, and lets their batches count as flushed. Returns their base offsets and sizes.
+    pub(crate) fn discard_dead(&mut self, generation: u64) -> (Vec<(i64, u64)>, Freed) {
+        self.assert_segments_locked();
         let dead = self.segments.remove_first(self.segments.index_of(self.log_start), generation);
         dead.iter().for_each(|(base, _)| self.files.truncated(*base));
         let (from, first) = (self.flushed_end, self.segments[0].base);

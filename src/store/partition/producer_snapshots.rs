@@ -68,6 +68,11 @@ impl ProducerSnapshots {
         if is_due { self.pending.pop_front() } else { None }
     }
 
+    /// Returns the pending snapshot at `offset`.
+    pub(super) fn pending_at(&self, offset: i64) -> Option<&[u8]> {
+        self.pending.iter().rfind(|(at, _)| *at == offset).map(|(_, bytes)| &bytes[..])
+    }
+
     /// Puts back a snapshot that could not be written, as the next one.
     pub(crate) fn put_back(&mut self, offset: i64, bytes: Vec<u8>) {
         self.pending.push_front((offset, bytes));
@@ -98,7 +103,7 @@ impl ProducerSnapshots {
     }
 
     /// Drops the pending snapshots before `start`, because those batches will never be flushed.
-    pub(super) fn skip_pending(&mut self, start: i64) {
+    pub(crate) fn skip_pending(&mut self, start: i64) {
         self.pending.retain(|(offset, _)| *offset >= start);
     }
 

@@ -33,6 +33,7 @@ use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
 use crate::counters::Counters;
+use crate::disk_reserve::Reserve;
 use crate::failing_partitions::FailingPartitions;
 use crate::files::guard::WriteGuard;
 use crate::files::{PartitionFiles, PartitionPath};
@@ -75,6 +76,7 @@ pub(crate) struct Retention<R: Runtime> {
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
+    reserve: Rc<Reserve>,
     cleaner_queue: Rc<CleanerQueue>,
     states: Rc<StateCheckpoints<R>>,
     files: Rc<PartitionFiles<R>>,
@@ -98,6 +100,7 @@ impl<R: Runtime> Retention<R> {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
         common: &Common<R>,
+        reserve: &Rc<Reserve>,
         cleaner_queue: &Rc<CleanerQueue>,
         states: &Rc<StateCheckpoints<R>>,
         files: &Rc<PartitionFiles<R>>,
@@ -115,6 +118,7 @@ impl<R: Runtime> Retention<R> {
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
             counters: Rc::clone(&common.counters),
+            reserve: Rc::clone(reserve),
             cleaner_queue: Rc::clone(cleaner_queue),
             states: Rc::clone(states),
             files: Rc::clone(files),

@@ -1,15 +1,17 @@
 //! Deletes segments that a full disk has no space to flush and seal. Their last batches are only in the journal, and are dropped.
 //!
-//! The journal has the new log start already, so a load after a crash at any step finds the same records.
+//! The journal has the new log start already, so a load after a crash at any step finds the same records. Their producers are saved
+//! first: otherwise a batch that is sent again would be stored again.
 
 use super::delete_records::ROLL_BYTES_MIN;
 use super::{Retention, io};
-use crate::lifecycle::DISK_FULL_CODE;
+use crate::checkpoints::states::Invalidated;
+use crate::files::guard::WriteGuard;
 use crate::partition::Partition;
 use crate::types::StoreError;
 use coreline_formats::log::retention::Policy;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::{IoErrorKind, IoResult, Runtime};
 use std::rc::Rc;
 
 impl<R: Runtime> Retention<R> {
@@ -42,11 +44,14 @@ impl<R: Runtime> Retention<R> {
         if !self.must_discard(partition) {
             return Ok(());
         }
+        // The log start may move during each write.
+        while let Some((offset, snapshot)) = partition.with(|log| log.prepare_discard()).flatten() {
+            let saved = self.save_producers(&guard, partition, offset, &snapshot).await;
+            saved.map_err(io("save the producers of deleted segments"))?;
+            partition.with(|log| log.snapshots.skip_pending(offset + 1));
+        }
         let dead = self.segments.discard_dead(partition);
         self.count_deleted(&dead);
-        let write = async || self.segments.write_snapshots(partition).await.map_err(|_| DISK_FULL_CODE);
-        // If not even the reserve has room, the next flush writes the snapshot. A crash before that forgets these producers.
-        let _ = self.commits.with_reserve(write).await;
         // An older snapshot may have a transaction open whose marker is deleted now.
         let outdated = partition.with(|log| log.snapshots.remove_all_before(log.segments[0].base)).unwrap_or_default();
         let snapshots = outdated.into_iter().map(|offset| (offset, FileKind::Snapshot)).collect();
@@ -67,5 +72,39 @@ impl<R: Runtime> Retention<R> {
         // That writes the log start, and releases the journal.
         self.flush_queue.push(partition);
         Ok(())
+    }
+
+    /// Writes the snapshot at `offset`, before which all records are deleted. If necessary, it takes the space of the disk reserve,
+    /// and that of the indexes of those records: the reserve may be gone, and nothing else may ever free this disk.
+    async fn save_producers(
+        &self,
+        guard: &WriteGuard<'_, R, Invalidated>,
+        partition: &Rc<Partition>,
+        offset: i64,
+        snapshot: &[u8],
+    ) -> IoResult<()> {
+        match self.segments.write_snapshot(partition, offset, snapshot).await {
+            Err(error) if error.kind == IoErrorKind::StorageFull => {
+                self.lifecycle.space_ran_out("producer snapshot", &error);
+            }
+            written => return written,
+        }
+        let _alone = self.reserve.use_alone().await;
+        self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
+        match self.segments.write_snapshot(partition, offset, snapshot).await {
+            Err(error) if error.kind == IoErrorKind::StorageFull => {}
+            written => return written,
+        }
+        let bases = partition.with(|log| Vec::from_iter(log.segments.iter().map(|segment| segment.base)));
+        for base in bases.into_iter().flatten().filter(|base| *base < offset) {
+            for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
+                let path = self.files.segment_path(partition, base, kind);
+                // Most of these segments have no files yet.
+                let _ = guard.remove(&path).await;
+                self.files.forget(&path);
+            }
+        }
+        self.files.sync_dir(&guard.dir()).await.map_err(|error| self.lifecycle.sync_failed(error))?;
+        self.segments.write_snapshot(partition, offset, snapshot).await
     }
 }

@@ -349,27 +349,33 @@ impl<R: Runtime> SegmentWriter<R> {
         loop {
             let next = partition.with(|log| log.next_snapshot());
             let Some((offset, bytes, segment)) = next.flatten() else { return Ok(()) };
-            let dir = self.files.dir(partition);
             // A load that begins at the snapshot reads earlier aborted transactions from the transaction index.
-            if let Err(error) = self.indexes.write_txn_index(partition, segment, offset).await {
+            let mut written = self.indexes.write_txn_index(partition, segment, offset).await;
+            if written.is_ok() {
+                written = self.write_snapshot(partition, offset, &bytes).await;
+            }
+            if let Err(error) = written {
                 partition.with(|log| log.snapshots.put_back(offset, bytes));
                 return Err(error);
             }
-            let path = dir.join(file_name(offset, FileKind::Snapshot));
-            let written = self.files.side_files(partition).write_atomic(&path, &bytes).await;
-            if let Err(error) = written {
-                partition.with(|log| log.snapshots.put_back(offset, bytes));
-                return Err(self.lifecycle.directory_failed(error));
-            }
-            let old = partition.with(|log| {
-                let high_watermark = log.ends().high_watermark.0;
-                log.snapshots.written(offset, high_watermark)
-            });
-            for offset in old.unwrap_or_default() {
-                // An error is harmless: it only leaves one snapshot too many.
-                let _ = self.files.side_files(partition).remove(&dir.join(file_name(offset, FileKind::Snapshot))).await;
-            }
         }
+    }
+
+    /// Writes one producer snapshot, and removes those that are not needed any more.
+    pub(crate) async fn write_snapshot(&self, partition: &Rc<Partition>, offset: i64, bytes: &[u8]) -> IoResult<()> {
+        let dir = self.files.dir(partition);
+        let path = dir.join(file_name(offset, FileKind::Snapshot));
+        let written = self.files.side_files(partition).write_atomic(&path, bytes).await;
+        written.map_err(|error| self.lifecycle.directory_failed(error))?;
+        let old = partition.with(|log| {
+            let high_watermark = log.ends().high_watermark.0;
+            log.snapshots.written(offset, high_watermark)
+        });
+        for offset in old.unwrap_or_default() {
+            // An error is harmless: it only leaves one snapshot too many.
+            let _ = self.files.side_files(partition).remove(&dir.join(file_name(offset, FileKind::Snapshot))).await;
+        }
+        Ok(())
     }
 
     /// Writes the pending whole blocks of the offset index of the segment at `base`. If there are any, writes all

@@ -42,6 +42,42 @@ fn a_leader_continues_after_the_uploaded_records_also_after_a_crash() {
 }
 
 #[test]
+fn the_last_segment_stays_on_a_full_disk_until_its_producers_are_saved() {
+    for has_space_in_time in [false, true] {
+        let ((world, node), fatals) = (world(2), Fatals::default());
+        let batch = |number: u64| with_producer(&[number], 30_000, Some((7, 0, number as i32)));
+        let has_segment = || paths(&node).iter().any(|path| path.ends_with("00000000000000000000.log"));
+        world.block_on(async {
+            let store = open_tiered(&node, &fatals, 1).await;
+            for number in 0..3 {
+                store.append(id(0), batch(number), LOCAL).await.expect("acked");
+            }
+            flush(&store, id(0)).await;
+            node.disk_faults(|f| {
+                f.no_room(DiskOp::Write, ".timeindex");
+                f.no_room(DiskOp::Write, ".snapshot");
+            });
+            store.log(id(0)).advance_local_start(LeaderEpoch(1), Offset(3)).await.expect_err("there is no space");
+            assert!(has_segment());
+            if has_space_in_time {
+                node.disk_faults(|f| f.clear());
+                store.retention.retain_all().await;
+                assert!(!has_segment());
+            }
+        });
+        node.crash();
+        node.disk_faults(|f| f.clear());
+        node.restart();
+        world.block_on(async {
+            let store = open_tiered(&node, &fatals, 2).await;
+            let again = store.append(id(0), batch(2), LOCAL).await.expect("a duplicate");
+            assert_eq!((again.base_offset, ends(&store)), (Offset(2), (3, 3, 3)));
+        });
+        assert!(fatals.borrow().is_empty());
+    }
+}
+
+#[test]
 fn a_transaction_that_has_ended_before_a_skip_stays_so_after_a_crash() {
     let ((world, node), fatals) = (world(1), Fatals::default());
     world.block_on(async {
