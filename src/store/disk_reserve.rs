@@ -2,6 +2,8 @@
 //! first, which fails on a full disk. Then the file `reserve` in the journal's directory is removed, and the operation
 //! is tried once more. What it leaves is for others that failed at the same time: a topic may have many partitions on
 //! the shard. The file is created again when there is space.
+//!
+//! A truncation frees little, but a follower learns of its leader's deletions only afterwards. So it may take half of the reserve.
 
 use crate::lifecycle::{Lifecycle, RETRY_AFTER};
 use bytes::Bytes;
@@ -104,6 +106,19 @@ impl Reserve {
         let is_spent = rt.remove_file(&self.path).await.is_ok() && rt.sync_dir(self.dir()).await.is_ok();
         self.times_spent.set(self.times_spent.get() + u64::from(is_spent));
         is_spent
+    }
+
+    /// Frees the second half of the reserve, and restores it in the background.
+    pub(crate) async fn spend_half<R: Runtime>(self: &Rc<Self>, rt: &R, lifecycle: &Rc<Lifecycle<R>>) {
+        let Ok(file) = rt.open(&self.path, OpenOptions::default()).await else { return };
+        let half = self.bytes / 2;
+        if file.size().await.is_ok_and(|size| size > half) && file.truncate(half).await.is_ok() {
+            // Journaling file systems reuse freed blocks only after their own journal is written.
+            if let Err(error) = file.sync_data().await {
+                lifecycle.directory_failed(error);
+            }
+            self.keep(rt, lifecycle);
+        }
     }
 
     fn dir(&self) -> &Path {

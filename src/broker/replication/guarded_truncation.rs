@@ -100,11 +100,8 @@ impl TruncationGuard {
                 }
                 let mut diverged = diverged;
                 match plan.relief(leader, may_lead) {
-                    Some(Relief::FollowLogStart) => {
-                        store.log(id).follow_log_start(leader_epoch, leader.log_start).await?;
-                    }
-                    Some(Relief::DropLog) => diverged.end = Offset(plan.log_start.0 - 1),
-                    _ => {}
+                    Relief::FollowLogStart(start) => store.log(id).follow_log_start(leader_epoch, start).await?,
+                    Relief::DropLog => diverged.end = Offset(plan.log_start.0 - 1),
                 }
                 store.log(id).truncate_to(leader_epoch, diverged).await.map(drop)
             }
@@ -113,7 +110,10 @@ impl TruncationGuard {
                 let truncated = store.log(id).set_aside_and_truncate(leader_epoch, diverged, from).await;
                 drop(turn);
                 if truncated.as_ref().is_err_and(|error| error.code == ErrorCode::KafkaStorageError) {
+                    // What the leader has deleted may make the space for the copy.
+                    let followed = store.log(id).follow_log_start(leader_epoch, leader.log_start.min(from)).await;
                     shard.runtime.sleep(SET_ASIDE_AGAIN).await;
+                    followed?;
                 }
                 truncated
             }

@@ -49,8 +49,8 @@ pub enum Verdict {
 /// How a follower frees a full disk for a truncation, which needs space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relief {
-    /// It first deletes what the leader has deleted.
-    FollowLogStart,
+    /// It first deletes the records before this offset, which the leader has deleted.
+    FollowLogStart(Offset),
     /// It drops its whole log, which needs no space. No record would stay anyway.
     DropLog,
 }
@@ -58,8 +58,15 @@ pub enum Relief {
 impl PlannedTruncation {
     /// Returns how a follower that may [truncate](Verdict::Truncate) frees its full disk. One that may still be elected
     /// never drops its log.
-    pub fn relief(&self, leader: LeaderLog, may_lead: bool) -> Option<Relief> {
-        if self.to > leader.log_start { Some(Relief::FollowLogStart) } else { (!may_lead).then_some(Relief::DropLog) }
+    pub fn relief(&self, leader: LeaderLog, may_lead: bool) -> Relief {
+        if self.to > leader.log_start {
+            Relief::FollowLogStart(leader.log_start)
+        } else if may_lead {
+            // The end of a batch: a log that begins inside the one that it truncates would be dropped.
+            Relief::FollowLogStart(self.to.min(self.high_watermark))
+        } else {
+            Relief::DropLog
+        }
     }
 
     /// Returns what the follower `me` does.
@@ -155,9 +162,9 @@ mod tests {
     #[test]
     fn a_full_disk_loses_only_what_the_leader_has_deleted() {
         for (what, log_start, expected) in [
-            ("a record stays", 99, [Some(Relief::FollowLogStart); 2]),
-            ("the leader has not told its start", -1, [Some(Relief::FollowLogStart); 2]),
-            ("none would stay", 100, [None, Some(Relief::DropLog)]),
+            ("a record stays", 99, [Relief::FollowLogStart(Offset(99)); 2]),
+            ("the leader has not told its start", -1, [Relief::FollowLogStart(Offset(-1)); 2]),
+            ("none would stay", 100, [Relief::FollowLogStart(Offset(100)), Relief::DropLog]),
         ] {
             let leader = LeaderLog { log_start: Offset(log_start), diverged_end: Offset(100) };
             assert_eq!([true, false].map(|may_lead| PLAN.relief(leader, may_lead)), expected, "{what}");

@@ -97,7 +97,16 @@ impl<R: Runtime> Committer<R> {
     /// Journals a truncation or a new log start offset, and returns once the entry is durable.
     pub(crate) async fn journal_entry(self: &Rc<Self>, entry: Entry) -> Result<(), ErrorCode> {
         match entry {
-            Entry::Truncate { .. } => self.try_journal_entry(entry).await,
+            Entry::Truncate { .. } => {
+                let written = self.try_journal_entry(entry.clone()).await;
+                if written.is_ok() || !self.lifecycle.disk_is_full() {
+                    return written;
+                }
+                let _alone = self.reserve.use_alone().await;
+                self.reserve.spend_half(&self.rt, &self.lifecycle).await;
+                // Another truncation may have spent that half, and left some of it.
+                self.try_journal_entry(entry).await
+            }
             Entry::LogStart { .. } => self.with_reserve(async || self.try_journal_entry(entry.clone()).await).await,
             _ => unreachable!("{entry:?} is neither a truncation nor a log start offset"),
         }
@@ -122,7 +131,7 @@ impl<R: Runtime> Committer<R> {
     }
 
     /// Runs a write that will free disk space. If the disk is full, spends the reserve and tries once more.
-    pub(crate) async fn with_reserve<T>(&self, write: impl AsyncFn() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+    async fn with_reserve<T>(&self, write: impl AsyncFn() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
         let times_spent = self.reserve.times_spent();
         let written = write().await;
         if written.is_ok() || !self.lifecycle.disk_is_full() {

@@ -282,3 +282,28 @@ fn a_full_disk_has_room_for_the_new_names_of_what_is_deleted() {
     });
     assert!(fatals.borrow().is_empty());
 }
+
+#[test]
+fn a_truncation_takes_half_of_the_reserve() {
+    let (world, node) = world(15);
+    let fatals = Fatals::default();
+    let reserve = || node.files().iter().find(|(path, _)| path.ends_with("reserve")).map_or(0, |(_, len)| *len);
+    world.block_on(async {
+        let store = open_with_reserve(&node, &fatals).await;
+        until(&node, || reserve() == RESERVE).await;
+        node.disk_faults(|f| {
+            f.no_room(DiskOp::Write, ".journal");
+            // There is room again before the shorter reserve is durable.
+            f.slow(DiskOp::Sync, "reserve", Duration::from_millis(10));
+        });
+        let frees_space = async {
+            until(&node, || reserve() == RESERVE / 2).await;
+            node.disk_faults(|f| f.clear());
+        };
+        let entry = coreline_formats::log::journal::Entry::Truncate { partition: id(0), to: Offset(0) };
+        let (journaled, ()) = join(store.commits.journal_entry(entry), frees_space).await;
+        journaled.expect("there is a reserve for it");
+        until(&node, || reserve() == RESERVE).await;
+    });
+    assert!(fatals.borrow().is_empty());
+}
