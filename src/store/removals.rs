@@ -18,6 +18,9 @@ use std::time::Duration;
 /// Time from a load that did not read the directory to the removal of files that retention had renamed before a crash.
 const SWEEP_AFTER: Duration = Duration::from_secs(10);
 
+/// For how long files go without their delay after the disk has needed space. The first few only bring it back above its reserve.
+const URGENT_FOR: Duration = Duration::from_secs(300);
+
 /// Renamed files that wait for their removal, and partitions that may have some from before a crash.
 pub(crate) struct Removals<R: Runtime> {
     rt: R,
@@ -28,6 +31,8 @@ pub(crate) struct Removals<R: Runtime> {
     due: RefCell<BTreeMap<Monotonic, Vec<PartitionPath>>>,
     /// A task that removes the `due` files is running.
     armed: Cell<bool>,
+    /// Until this time, files are removed at once.
+    urgent_until: Cell<Monotonic>,
     /// Partitions that were loaded from a state checkpoint. Their directories may contain files of segments that were
     /// deleted before a crash.
     unswept: RefCell<BTreeSet<PartitionId>>,
@@ -45,6 +50,7 @@ impl<R: Runtime> Removals<R> {
             locks: Rc::clone(locks),
             due: RefCell::default(),
             armed: Cell::default(),
+            urgent_until: Cell::default(),
             unswept: RefCell::default(),
             is_sweeping: Cell::default(),
         })
@@ -139,7 +145,10 @@ impl<R: Runtime> Removals<R> {
         loop {
             let Some(due) = self.due.borrow().keys().next().copied() else { return };
             let now = self.rt.now();
-            if now < due && !self.lifecycle.needs_space() {
+            if self.lifecycle.needs_space() {
+                self.urgent_until.set(now.plus(URGENT_FOR));
+            }
+            if now < due && now >= self.urgent_until.get() {
                 // Sleep in short steps: files that are added later may be due earlier, and do not wake this task.
                 self.rt.sleep(due.since(now).min(Duration::from_secs(1))).await;
                 continue;

@@ -105,10 +105,12 @@ impl<R: Runtime> LogStore<R> {
         if let Some(partition) = self.partitions.get(id) {
             self.cleaner_queue.configured(id, config.compacted);
             let before = std::mem::replace(&mut partition.spec.borrow_mut().config, Arc::clone(&config));
-            // A follower with a full disk is out of sync, and waits for the deletions of this leader, which may have space.
             let limits = |config: &LogConfig| (config.retention_ms, config.retention_bytes, config.tiering);
-            if limits(&before) != limits(&config) && !partition.spec.borrow().all_in_sync {
-                self.retention.hurry();
+            if limits(&before) != limits(&config) {
+                self.retention.limits_changed();
+                if !partition.spec.borrow().all_in_sync {
+                    self.retention.replica_is_missing();
+                }
             }
             partition.retention_due_ms.set(i64::MIN);
             self.commits.sync_if_durable(id);
@@ -131,6 +133,9 @@ impl<R: Runtime> LogStore<R> {
         // One that has departed may be taken back.
         if let Some(partition) = self.partitions.get(id).or_else(|| self.partitions.departed(id)) {
             partition.spec.borrow_mut().all_in_sync = all_in_sync;
+            if !all_in_sync {
+                self.retention.replica_is_missing();
+            }
         }
     }
 

@@ -92,6 +92,8 @@ pub(crate) struct Retention<R: Runtime> {
     is_in_doubt: OnceCell<DoubtHook>,
     /// Until this time, passes follow each other as on a disk that needs space.
     urgent_until: Cell<Monotonic>,
+    /// Until this time, changed limits may still wait for their regular pass.
+    has_new_limits_until: Cell<Monotonic>,
     /// `producer.id.expiration.check.interval.ms`
     pub(crate) producer_check_interval: Cell<Duration>,
 }
@@ -133,6 +135,7 @@ impl<R: Runtime> Retention<R> {
             failing: FailingPartitions::new(&common.options.jobs, Kind::Retention),
             is_in_doubt: OnceCell::new(),
             urgent_until: Cell::default(),
+            has_new_limits_until: Cell::default(),
             producer_check_interval: Cell::new(producer_expiration::CHECK_INTERVAL),
         })
     }
@@ -142,8 +145,21 @@ impl<R: Runtime> Retention<R> {
         self.is_in_doubt.get_or_init(|| hook);
     }
 
+    /// Notes that the retention of a partition has changed.
+    pub(crate) fn limits_changed(&self) {
+        self.has_new_limits_until.set(self.rt.now().plus(self.options.retention_check_interval));
+    }
+
+    /// Applies changed limits without delay. A follower with a full disk is out of sync, and waits for the deletions of its leader,
+    /// which may have space.
+    pub(crate) fn replica_is_missing(&self) {
+        if self.rt.now() < self.has_new_limits_until.get() {
+            self.hurry();
+        }
+    }
+
     /// Makes the next passes without waiting for the check interval.
-    pub(crate) fn hurry(&self) {
+    fn hurry(&self) {
         self.urgent_until.set(self.rt.now().plus(URGENT_FOR));
     }
 

@@ -587,3 +587,33 @@ fn a_log_is_compacted_once_deletions_have_made_its_dirty_share_large_enough() {
         until(node, || compacted_end() == Some(Offset(20))).await;
     });
 }
+
+#[test]
+fn a_lower_retention_applies_at_once_if_a_replica_leaves_the_isr_afterwards() {
+    in_world(90, async |_, node| {
+        let store = filled(node, &Fatals::default(), 11, small_config()).await;
+        // The first pass is over.
+        node.runtime().sleep(Duration::from_secs(40)).await;
+        store.reconfigure(id(0), Arc::new(LogConfig { retention_bytes: 200 << 10, ..small_config() }));
+        store.set_all_in_sync(id(0), false);
+        node.runtime().sleep(Duration::from_secs(10)).await;
+        assert_eq!(start(&store), 6);
+    });
+}
+
+#[test]
+fn deleted_files_go_without_their_delay_for_a_while_after_the_disk_was_full() {
+    in_world(91, async |_, node| {
+        let config = LogConfig { deletes: true, file_delete_delay_ms: 3_600_000, ..small_config() };
+        let store = filled(node, &Fatals::default(), 11, config).await;
+        flush(&store, id(0)).await;
+        store.lifecycle.space_ran_out("segment", &crate::lifecycle::storage_full());
+        store.lifecycle.disk_has_space();
+        for start in [2, 4] {
+            store.log(id(0)).delete_local_records(Offset(start)).await.expect("deleted");
+            node.runtime().sleep(Duration::from_secs(20)).await;
+            assert!(!store.lifecycle.needs_space());
+            assert_eq!((files(node, ".log")[0], files(node, ".log.deleted")), (start, vec![]));
+        }
+    });
+}
