@@ -51,10 +51,15 @@ impl ActiveSegment {
         let waited_ms = first.map_or(0, |first| header.max_timestamp.saturating_sub(first));
         let jitter_ms = roll_jitter_ms(jitter_salt, self.base, config.segment_jitter_ms, config.roll_ms());
         let index_entries_max = config.segment_index_bytes / 8;
-        self.size + len > config.segment_bytes.min(i32::MAX as u64)
+        self.size + len > config.segment_bytes
             || waited_ms > config.roll_ms() - jitter_ms
             || self.size / config.index_interval_bytes.max(1) >= index_entries_max
-            || header.last_offset().0 - self.base > i64::from(i32::MAX)
+            || self.overflows(header, len)
+    }
+
+    /// True if the indexes of the segment could not hold the position or the offsets of a batch of `len` bytes.
+    pub fn overflows(&self, header: &RecordBatchHeader, len: u64) -> bool {
+        self.size > 0 && (self.size + len > i32::MAX as u64 || header.last_offset().0 - self.base > i64::from(i32::MAX))
     }
 }
 

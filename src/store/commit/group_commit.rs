@@ -461,7 +461,8 @@ impl<R: Runtime> Committer<R> {
             self.journal.pending().add_unflushed(bytes);
             let progress = partition.with(|log| {
                 let progress = log.journal_done(bytes, group.sync, group.times);
-                (progress, log.journaled_bytes() >= partition.flush_share(self.options.flush_bytes))
+                let is_large = log.journaled_bytes() >= partition.flush_share(self.options.flush_bytes);
+                (progress, is_large || log.snapshots.need_flush())
             });
             let Some((progress, flush)) = progress else { continue };
             if flush {

@@ -158,8 +158,10 @@ impl Log {
         if self.epochs.note(header.partition_leader_epoch, header.base_offset) {
             self.files.epochs_outdated();
         }
-        let roll = self.segments.must_roll(config, header, len);
-        if roll || self.snapshots.is_due() {
+        // Each roll costs a snapshot and several syncs, so the disk sets their pace.
+        let postpones = self.snapshots.are_too_many();
+        let roll = self.segments.must_roll(config, header, len, postpones);
+        if roll || self.snapshots.is_due() && !postpones {
             self.snapshots.take(base, self.producers.states());
         }
         if roll {

@@ -14,6 +14,9 @@ const KEPT: usize = 2;
 const KEPT_MAX: usize = 32;
 /// Record bytes after which a snapshot is due. This bounds what a load after a crash has to scan.
 const INTERVAL_BYTES: u64 = 64 << 20;
+/// While this many snapshots wait to be written, or this many bytes of them, the active segment grows beyond its limits.
+const PENDING_MAX: usize = 32;
+const PENDING_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ProducerSnapshots {
@@ -47,6 +50,20 @@ impl ProducerSnapshots {
     /// Returns true if the last snapshot was taken long ago.
     pub(super) fn is_due(&self) -> bool {
         self.bytes_since >= INTERVAL_BYTES
+    }
+
+    /// Returns true if no further snapshot should be taken before some are written.
+    pub(super) fn are_too_many(&self) -> bool {
+        self.reach(PENDING_MAX, PENDING_BYTES_MAX)
+    }
+
+    /// Returns true if the log should be flushed, so that they do not become too many.
+    pub(crate) fn need_flush(&self) -> bool {
+        self.reach(PENDING_MAX / 2, PENDING_BYTES_MAX / 2)
+    }
+
+    fn reach(&self, count: usize, bytes: usize) -> bool {
+        self.pending.len() >= count || self.pending.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() >= bytes
     }
 
     /// Takes a snapshot at the log end, `offset`.

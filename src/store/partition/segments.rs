@@ -83,11 +83,15 @@ impl Segments {
         self.list[..self.index_of(base)].iter().map(|s| s.size).sum()
     }
 
-    /// Returns true if a batch of `len` bytes must begin the next segment.
-    pub(super) fn must_roll(&self, config: &LogConfig, header: &RecordBatchHeader, len: u64) -> bool {
+    /// Returns true if a batch of `len` bytes must begin the next segment. With `postpones`, the limits of the topic do not count.
+    pub(super) fn must_roll(&self, config: &LogConfig, header: &RecordBatchHeader, len: u64, postpones: bool) -> bool {
         let active = self.active();
         let facts = ActiveSegment { base: active.base, size: active.size, first_timestamp: active.first_timestamp };
-        self.close_active && active.size > 0 || facts.is_full(config, u64::from(self.jitter_salt), header, len)
+        let is_full = match postpones {
+            true => facts.overflows(header, len),
+            false => facts.is_full(config, u64::from(self.jitter_salt), header, len),
+        };
+        self.close_active && active.size > 0 || is_full
     }
 
     /// Begins the next segment at `base`, the log end.

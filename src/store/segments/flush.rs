@@ -78,6 +78,7 @@ impl<R: Runtime> SegmentWriter<R> {
         limit: Limit,
         ends: bool,
     ) -> IoResult<()> {
+        let committed_before = partition.with(|log| log.ends().committed.0).unwrap_or(0);
         loop {
             let bytes_max = self.flush_queue.piece_bytes(limit);
             let piece = partition.with(|log| match limit {
@@ -95,18 +96,31 @@ impl<R: Runtime> SegmentWriter<R> {
             self.states.remember_producers(partition.id, producers);
             self.make_dir(partition).await?;
             self.write_epochs(partition).await?;
+            let mut has_sealed = false;
             while let Some(base) = partition.with(|log| log.to_seal()).flatten() {
                 self.seal(partition, base).await?;
+                has_sealed = true;
             }
             if let Limit::Committed = limit {
                 self.flush_queue.wait_for_group_commit(piece.bytes).await;
             }
             let is_last = ends && piece.end >= end;
+            let is_renewed = has_sealed && matches!(limit, Limit::Committed) && piece.end > committed_before;
             self.write_piece(&guard, partition, piece, limit, is_last).await?;
             if is_last {
                 return Ok(());
             }
+            // While segments roll faster than they are sealed, this would never end, and retention would never get the segments.
+            if is_renewed && self.takes_appends(partition) {
+                self.flush_queue.push(partition);
+                return Ok(());
+            }
         }
+    }
+
+    /// Returns false if a flush must write all batches, because the log is about to be truncated, moved or closed.
+    fn takes_appends(&self, partition: &Partition) -> bool {
+        self.lifecycle.is_open() && !partition.leaving.get() && partition.with(|log| log.is_held()) == Some(false)
     }
 
     /// Writes a piece of a write up to `limit`. With `sync` it may be durable afterwards.

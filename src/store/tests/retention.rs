@@ -617,3 +617,33 @@ fn deleted_files_go_without_their_delay_for_a_while_after_the_disk_was_full() {
         }
     });
 }
+
+#[test]
+fn segments_roll_no_faster_than_they_are_sealed_and_retention_gets_its_turn() {
+    in_world(92, async |_, node| {
+        let config = LogConfig { segment_bytes: 100, retention_bytes: 0, deletes: true, ..small_config() };
+        let store = filled(node, &Fatals::default(), 0, config).await;
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let unsealed = || partition.with(|log| log.segments.iter().filter(|segment| !segment.is_sealed()).count());
+        node.disk_faults(|f| f.slow(DiskOp::Sync, "topic0-0", Duration::from_millis(20)));
+        let is_done = std::cell::Cell::new(false);
+        let producing = async {
+            for number in 0..2000 {
+                store.append(id(0), batch_of(&[number], 8), LOCAL).await.expect("acked");
+                assert!(unsealed() < Some(40), "{:?} segments wait", unsealed());
+                node.runtime().sleep(Duration::from_millis(20)).await;
+                if is_done.get() {
+                    return;
+                }
+            }
+            panic!("the deletion has not got the segments");
+        };
+        let deleting = async {
+            node.runtime().sleep(Duration::from_secs(3)).await;
+            store.log(id(0)).delete_local_records(Offset(5)).await.expect("deleted");
+            is_done.set(true);
+        };
+        futures_util::future::join(producing, deleting).await;
+        assert!(!files(node, ".log").contains(&0));
+    });
+}
