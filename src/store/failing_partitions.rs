@@ -29,7 +29,12 @@ impl FailingPartitions {
 
     /// Notes a failure after which the work is tried again.
     pub(crate) fn failed(&self, partition: &Partition, cause: impl Display) {
-        self.with_job(partition, |job| job.waits_for(cause, "check the disk and its free space"));
+        self.waits(partition, cause, "check the disk and its free space");
+    }
+
+    /// Notes that the work pauses, and is tried again.
+    pub(crate) fn waits(&self, partition: &Partition, cause: impl Display, next_step: &str) {
+        self.with_job(partition, |job| job.waits_for(cause, next_step));
     }
 
     /// Notes a failure after which the work is not tried again.

@@ -699,10 +699,8 @@ impl<R: Runtime> Follower<R> {
         };
         if let Err(error) = aligned {
             let cause = format_args!("the log cannot be reconciled with the leader's log: {error}");
-            // The stuck job tells of later attempts, so that they do not flood the log.
-            let is_first = !self.setbacks.has_failed(id);
             self.failed(id, cause, next_step_here(error.code));
-            if is_first && error.code != ErrorCode::NotLeaderOrFollower {
+            if error.code != ErrorCode::NotLeaderOrFollower && self.setbacks.must_log(id) {
                 tracing::warn!(
                     partition = %self.shard.image().partition_name(id),
                     "failed to reconcile the log with the leader's log; will retry: {error}"

@@ -21,6 +21,7 @@ const _: () = assert!(OVER_AFTER.as_secs() + COMPARED_EVERY.as_secs() < coreline
 struct Failure {
     job: Job,
     at: Duration,
+    is_logged: bool,
 }
 
 struct Lag {
@@ -57,13 +58,15 @@ impl Setbacks {
         now: Duration,
     ) {
         let mut failures = self.failures.borrow_mut();
-        let failure = failures.entry(id).or_insert_with(|| Failure { job: self.track(name()), at: now });
+        let failure =
+            failures.entry(id).or_insert_with(|| Failure { job: self.track(name()), at: now, is_logged: false });
         failure.at = now;
         failure.job.waits_for(cause, next_step);
     }
 
-    pub(super) fn has_failed(&self, id: PartitionId) -> bool {
-        self.failures.borrow().contains_key(&id)
+    /// Returns true once for each series of failures. The stuck job tells of later attempts, so that they do not flood the log.
+    pub(super) fn must_log(&self, id: PartitionId) -> bool {
+        self.failures.borrow_mut().get_mut(&id).is_some_and(|failure| !std::mem::replace(&mut failure.is_logged, true))
     }
 
     /// Notes that a partition has stored records of its leader.
@@ -184,5 +187,15 @@ mod tests {
             _ => setbacks.caught_up(PartitionId::default()),
         };
         assert_eq!(stuck_after(bursts), [""; 0]);
+    }
+
+    #[test]
+    fn a_failure_that_was_not_logged_hides_no_later_one() {
+        let setbacks = Setbacks::new(Jobs::default());
+        fail(&setbacks, 0);
+        fail(&setbacks, 1);
+        assert!(setbacks.must_log(PartitionId::default()));
+        fail(&setbacks, 2);
+        assert!(!setbacks.must_log(PartitionId::default()));
     }
 }

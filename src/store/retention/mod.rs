@@ -246,7 +246,17 @@ impl<R: Runtime> Retention<R> {
                 Plan::Keep { .. } => return Ok(()),
                 // The partition is leaving: the shard that it moves to continues.
                 _ if partition.leaving.get() => return Ok(()),
-                _ if is_in_doubt() => return Ok(()),
+                _ if is_in_doubt() => {
+                    let cause = "this leader has lost contact with the controller and with a follower";
+                    self.failing.waits(
+                        partition,
+                        cause,
+                        "check the network between the nodes, and the free disk space",
+                    );
+                    // The job ends with a pass.
+                    self.hurry();
+                    return Ok(());
+                }
                 // The age of this segment is in its time index, which is being rebuilt.
                 Plan::Read { base } if is_rebuilding(partition, base) => return Ok(()),
                 Plan::Read { base } if has_no_times(partition, base) => {
@@ -271,7 +281,10 @@ impl<R: Runtime> Retention<R> {
                             continue;
                         }
                     }
-                    tracing::info!(partition = %partition.dir_name(), start, segments, "advancing the log start offset due to retention");
+                    // Segments before the log start stay until they are sealed, and are planned again.
+                    if partition.with(|log| log.start() < start) == Some(true) {
+                        tracing::info!(partition = %partition.dir_name(), start, segments, "advancing the log start offset due to retention");
+                    }
                     return self.begin_at(partition, start).await;
                 }
             }

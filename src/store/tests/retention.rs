@@ -647,3 +647,20 @@ fn segments_roll_no_faster_than_they_are_sealed_and_retention_gets_its_turn() {
         assert!(!files(node, ".log").contains(&0));
     });
 }
+
+#[test]
+fn retention_that_pauses_for_a_leader_in_doubt_is_a_stuck_job() {
+    in_world(93, async |_, node| {
+        let config = LogConfig { retention_bytes: 200 << 10, ..small_config() };
+        let store = filled(node, &Fatals::default(), 11, config).await;
+        let is_in_doubt = std::rc::Rc::new(std::cell::Cell::new(true));
+        let asked = is_in_doubt.clone();
+        store.pause_retention_in_doubt(std::rc::Rc::new(move |_| asked.get()));
+        store.retention.retain_all().await;
+        node.runtime().sleep(coreline_jobs::PATIENCE).await;
+        assert_eq!((start(&store), store.options.jobs.stuck().len()), (0, 1));
+        is_in_doubt.set(false);
+        node.runtime().sleep(Duration::from_secs(10)).await;
+        assert_eq!((start(&store), store.options.jobs.stuck().len()), (6, 0));
+    });
+}
