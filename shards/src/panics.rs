@@ -9,7 +9,7 @@ use std::panic::PanicHookInfo;
 /// shards, the process would serve some partitions and hang for others.
 pub fn install_panic_hook() {
     std::panic::set_hook(Box::new(|info| {
-        standard_error::finish(|| report(info));
+        standard_error::finish_at_once(|| report(info));
         std::process::abort();
     }));
 }

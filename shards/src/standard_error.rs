@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
+use std::os::fd::RawFd;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ const QUEUED_BYTES_MAX: usize = 512 << 10;
 const LAST_PIPE_BYTES: libc::c_int = 1 << 20;
 /// How long a process that exits waits for its last messages.
 const EXIT_WAIT: Duration = Duration::from_secs(3);
+/// How long a process that has failed waits for them while standard error accepts nothing. Its other cores serve meanwhile.
+const BLOCKED_WAIT: Duration = Duration::from_millis(100);
 
 struct Queue {
     has_thread: bool,
@@ -75,18 +78,48 @@ pub fn flush(limit: Duration) {
     drop(CHANGED.wait_timeout_while(queue(), limit, |queue| queue.bytes > 0));
 }
 
-/// Writes the waiting messages of a process that is about to exit, and those of `last_words`. A full pipe is enlarged for them.
-pub fn finish(last_words: impl FnOnce()) {
+/// Writes the waiting messages of a process that is about to exit. A full pipe is enlarged for them.
+pub fn finish() {
+    if begin_exit(|| ()) {
+        flush(EXIT_WAIT);
+    }
+}
+
+/// As [`finish`], for a process that has failed and must stop serving. It also writes the messages of `last_words`, and does not wait for
+/// a reader that has stopped.
+pub fn finish_at_once(last_words: impl FnOnce()) {
+    if begin_exit(last_words) {
+        for _ in 0..EXIT_WAIT.as_millis() / BLOCKED_WAIT.as_millis() {
+            flush(BLOCKED_WAIT);
+            if queue().bytes == 0 || is_blocked(libc::STDERR_FILENO) {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns true if messages wait.
+fn begin_exit(last_words: impl FnOnce()) -> bool {
     queue().is_exiting = true;
     last_words();
-    if queue().bytes > 0 {
+    let has_messages = queue().bytes > 0;
+    if has_messages {
         // SAFETY: the call takes no pointer. It fails without effect if the descriptor is no pipe.
         #[allow(unsafe_code)]
         unsafe {
             libc::fcntl(libc::STDERR_FILENO, libc::F_SETPIPE_SZ, LAST_PIPE_BYTES);
         }
-        flush(EXIT_WAIT);
     }
+    has_messages
+}
+
+/// Returns true if a write to a descriptor would wait.
+fn is_blocked(fd: RawFd) -> bool {
+    let mut asked = libc::pollfd { fd, events: libc::POLLOUT, revents: 0 };
+    // SAFETY: the pointer is valid for 1 element during the call.
+    #[allow(unsafe_code)]
+    let ready = unsafe { libc::poll(&raw mut asked, 1, 0) };
+    ready == 0
 }
 
 fn write_queued() {
@@ -105,5 +138,21 @@ fn write_queued() {
             reported += count;
             tracing::warn!(count, "dropped log messages, because standard error did not accept them in time");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::fd::AsRawFd;
+    use std::os::unix::net::UnixStream;
+
+    #[test]
+    fn a_socket_whose_reader_has_stopped_is_blocked() {
+        let (mut socket, _reader) = UnixStream::pair().expect("a pair of sockets");
+        assert!(!is_blocked(socket.as_raw_fd()));
+        socket.set_nonblocking(true).expect("a socket");
+        while socket.write(&[0; 4096]).is_ok() {}
+        assert!(is_blocked(socket.as_raw_fd()));
     }
 }

@@ -132,7 +132,7 @@ pub(crate) fn run(args: &StartArgs) -> ExitCode {
         Ok(()) => prepare_and_serve(args),
         Err(cause) => fail(ExitReason::Host, &format!("failed to start the thread that writes the log: {cause}")),
     };
-    standard_error::finish(|| ());
+    standard_error::finish();
     code
 }
 
