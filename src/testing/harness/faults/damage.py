@@ -70,21 +70,26 @@ def damage(data: Path, kind: FileKind, harm: Harm, chance: Random, copies: Seque
         # Recovery depends most on the files that were written last.
         names.sort(key=lambda name: (data / name).stat().st_mtime_ns, reverse=True)
     for name in names:
-        path = data / name
-        if harm is Harm.REMOVED:
-            path.unlink()
-            return name, "is removed"
-        # Many files end with zeros that hold no data.
-        used = len(path.read_bytes().rstrip(b"\0"))
-        if used == 0:
-            continue
-        at = _position(used, chance)
-        if harm is Harm.SHORTENED:
-            os.truncate(path, at)
-            return name, f"is shortened from {used} to {at} bytes"
-        _flip_bit(path, at, chance.randrange(8))
-        return name, f"has a flipped bit in byte {at} of {used}"
+        if what := harm_file(data / name, harm, chance):
+            return name, what
     return None
+
+
+def harm_file(path: Path, harm: Harm, chance: Random) -> str | None:
+    """Removes, shortens or corrupts a file. Returns what was done, or None if the file has no data."""
+    if harm is Harm.REMOVED:
+        path.unlink()
+        return "is removed"
+    # Many files end with zeros that hold no data.
+    used = len(path.read_bytes().rstrip(b"\0"))
+    if used == 0:
+        return None
+    at = _position(used, chance)
+    if harm is Harm.SHORTENED:
+        os.truncate(path, at)
+        return f"is shortened from {used} to {at} bytes"
+    _flip_bit(path, at, chance.randrange(8))
+    return f"has a flipped bit in byte {at} of {used}"
 
 
 def _position(length: int, chance: Random) -> int:
