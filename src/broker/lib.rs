@@ -13,6 +13,7 @@
 //! | `lease` | whether this broker can be sure that it still leads a partition |
 //! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
 //! | `producer_id_throttle` | delays new producer IDs while the node remembers too many |
+//! | `first_copies` | the replicas that have not been in sync since they were empty |
 //! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
 //! | `net` | listener, connections, frames, request memory, the timeline of a request |
 //! | `cores` | messages between cores, requests to a partition's core, moves of connections and partitions |
@@ -50,6 +51,7 @@
 //! | certificates, keys, tokens, wrong passwords, limits on log lines | mutexes | `broker/security` |
 //! | addresses of other nodes | a mutex | `broker/peers/name_lookups.rs` |
 //! | audit events | a lock-free queue, tried mutexes | `audit/queue.rs` |
+//! | the replicas that are copied from nothing | mutexes | `broker/first_copies.rs` |
 //! | the disk of each replica | mutexes | `broker/disks` |
 //! | compaction memory, waiting deletions, startup checkpoints | mutexes | `store/shared` |
 //!
@@ -65,6 +67,7 @@ pub mod diagnostics;
 pub mod disks;
 pub mod fatal;
 mod features;
+mod first_copies;
 mod handlers;
 pub mod http_link;
 mod lease;

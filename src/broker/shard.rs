@@ -5,6 +5,7 @@ use super::cores::core_brokers::CoreBrokers;
 use super::cores::messages::{BrokerMesh, FeatureMessage, Reply, Request};
 use super::cores::partition_gate::PartitionGate;
 use super::disks::Stores;
+use super::first_copies::FirstCopies;
 use super::lease::Lease;
 use super::long_work::LongWork;
 use super::metrics::{Latencies, Meters};
@@ -84,6 +85,8 @@ pub struct Shard<R: Runtime> {
     pub(crate) move_pace: MovePace,
     /// The slots for fetch sessions that all shards share.
     pub(crate) session_slots: SessionSlots,
+    /// The replicas of the node that are being copied from nothing.
+    pub(crate) first_copies: FirstCopies,
     /// The timeline of the request whose handler is being polled.
     pub current_request: CurrentRequest,
     /// Holds back requests for a partition that moves to another shard.

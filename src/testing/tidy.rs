@@ -98,6 +98,7 @@ const BROKER_EDGES: Edges = &[
     ("producer_id_throttle", &[]),
     ("write_refusals", &[]),
     ("disks", &["fatal"]),
+    ("first_copies", &[]),
     (
         "shard",
         &[
@@ -106,6 +107,7 @@ const BROKER_EDGES: Edges = &[
             "cores/messages",
             "cores/partition_gate",
             "disks",
+            "first_copies",
             "lease",
             "long_work",
             "metrics",
@@ -194,6 +196,7 @@ const BROKER_EDGES: Edges = &[
             "cores",
             "disks",
             "fatal",
+            "first_copies",
             "handlers",
             "http_link",
             "lease",

@@ -160,15 +160,21 @@ impl<R: Runtime> OwnBroker<R> {
             // Read here, and not later: another process may register with the same node id.
             self.node.adopt_registration();
             self.publisher.published(self.node.image().index).await;
-            if is_older_copy(served, self.node.epoch()) {
-                let why = "this data directory predates the last startup of the broker, and may lack records";
-                self.let_others_lead(Risk::OlderCopy, why).await;
+            let left = async {
+                if is_older_copy(served, self.node.epoch()) {
+                    let why = "this data directory predates the last startup of the broker, and may lack records";
+                    self.let_others_lead(Risk::OlderCopy, why).await?;
+                }
+                let dirs = self.log_dirs.borrow().clone();
+                for dir in &dirs {
+                    self.leave_salvaged(dir).await?;
+                }
+                self.leave_unsynced().await
+            };
+            if left.await.is_err() {
+                // The registration is not noted, so the next startup reports its losses again.
+                return Ok(());
             }
-            let dirs = self.log_dirs.borrow().clone();
-            for dir in &dirs {
-                self.leave_salvaged(dir).await;
-            }
-            self.leave_unsynced().await;
         }
         if let Err(error) = self.note_registration().await {
             let message = format!("failed to write the broker epoch: {error}");

@@ -8,7 +8,6 @@ mod catching_up;
 mod keeping_up;
 
 use super::common::{FetchSettings, LeaderCore, is_in_sync_again, spawn};
-use super::first_copies::FirstCopies;
 use super::full_disk_leaves_isr::WithoutRoom;
 use super::guarded_truncation::TruncationGuard;
 use super::removed_tombstones::CheckedLogs;
@@ -162,7 +161,6 @@ pub(super) struct Follower<R: Runtime> {
     settings: FetchSettings,
     throttles: Rc<RefCell<Throttles>>,
     without_room: Rc<WithoutRoom<R>>,
-    first_copies: Rc<FirstCopies>,
     /// Where the leader of each partition is, and in which epoch.
     followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
     /// The partitions that no connection fetches, because a task aligns their log or finds its end. There is at most one task in a
@@ -187,7 +185,6 @@ impl<R: Runtime> Follower<R> {
         shard: &Rc<Shard<R>>,
         throttles: &Rc<RefCell<Throttles>>,
         without_room: &Rc<WithoutRoom<R>>,
-        first_copies: &Rc<FirstCopies>,
         truncations: Rc<TruncationGuard>,
         silence_max: Duration,
     ) -> Rc<Self> {
@@ -196,7 +193,6 @@ impl<R: Runtime> Follower<R> {
             settings: FetchSettings::of(shard),
             throttles: Rc::clone(throttles),
             without_room: Rc::clone(without_room),
-            first_copies: Rc::clone(first_copies),
             followed: RefCell::default(),
             joining: RefCell::default(),
             fetchers: RefCell::default(),
@@ -308,10 +304,8 @@ impl<R: Runtime> Follower<R> {
                 // A move has hidden the log meanwhile, so it cannot tell whether it lacks producers.
                 Ok(_) if store.log(id).local_end_offsets().is_none() => self.shard.runtime.sleep(AGAIN).await,
                 Ok((end, last_epoch)) => {
+                    self.shard.first_copies.follows_from(&self.shard.runtime, &self.shard.image(), id, end).await;
                     let Some(leader) = self.leader_in(id, leader_epoch) else { break };
-                    if let Some(partition) = self.shard.image().partition(id) {
-                        self.first_copies.follows_from(id, end, (self.shard.node_id(), partition));
-                    }
                     let lacks_producers = last_epoch.0 < 0 && store.log(id).lacks_producers();
                     let last_epoch = if lacks_producers { LeaderEpoch(LACKS_PRODUCERS) } else { last_epoch };
                     self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);

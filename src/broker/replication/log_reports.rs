@@ -2,7 +2,6 @@
 //! in partitions that have no leader, and of which this broker is a replica outside the ISR. No other log is loaded for this.
 
 use super::common::{CHANGES_MAX, own_partitions};
-use super::first_copies::FirstCopies;
 use crate::Shard;
 use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::log_comparison::{LogReport, NEVER_IN_SYNC, ReportedLog};
@@ -39,12 +38,11 @@ fn awaited_in(partition: &PartitionImage, me: BrokerId) -> Option<LeaderEpoch> {
 /// Reports the logs of a shard.
 pub(super) struct LogReporter<R: Runtime> {
     shard: Rc<Shard<R>>,
-    first_copies: Rc<FirstCopies>,
 }
 
 impl<R: Runtime> LogReporter<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>, first_copies: &Rc<FirstCopies>) -> Self {
-        Self { shard: Rc::clone(shard), first_copies: Rc::clone(first_copies) }
+    pub(super) fn new(shard: &Rc<Shard<R>>) -> Self {
+        Self { shard: Rc::clone(shard) }
     }
 
     /// Reports logs until the node stops.
@@ -52,6 +50,7 @@ impl<R: Runtime> LogReporter<R> {
         if self.shard.config.quorum.is_alone() {
             return;
         }
+        self.shard.first_copies.reconcile(&self.shard.runtime, &self.shard.image()).await;
         let (mut candidacies, mut seen) = (Candidacies::default(), Arc::<ClusterImage>::default());
         loop {
             let image = self.shard.image();
@@ -110,6 +109,7 @@ impl<R: Runtime> LogReporter<R> {
         let awaited = |id: &PartitionId| Some((*id, awaited_in(image.partition(*id)?, broker)?));
         let awaited: Vec<(PartitionId, LeaderEpoch)> = partitions.iter().filter_map(awaited).collect();
         let Some(epoch) = image.last_epoch_of(broker).filter(|_| !awaited.is_empty()) else { return };
+        self.shard.first_copies.reconcile(&self.shard.runtime, &image).await;
         // The logs load together.
         awaited.iter().for_each(|(id, _)| store.log(*id).start_load());
         let mut reports = Vec::with_capacity(awaited.len());
@@ -118,7 +118,8 @@ impl<R: Runtime> LogReporter<R> {
             // The store logs why a partition cannot be loaded.
             let found = store.log(partition).extent().await.ok();
             let log = found.map(|(end, high_watermark)| {
-                let high_watermark = if self.first_copies.has(partition) { NEVER_IN_SYNC } else { high_watermark };
+                let high_watermark =
+                    if self.shard.first_copies.has(partition) { NEVER_IN_SYNC } else { high_watermark };
                 ReportedLog { end, high_watermark, is_uninterrupted }
             });
             if log.is_none() {

@@ -14,7 +14,6 @@
 //! | `sessions` | `Sessions` | the connections of followers |
 //! | `full_disk_leaves_isr` | `WithoutRoom` | leaves the in-sync replicas while the disk has no room |
 //! | `epoch_renewals` | `EpochRenewals` | new leader epochs, after a full disk has rejected batches that followers may have |
-//! | `first_copies` | `FirstCopies` | the replicas that have not been in sync since they were empty |
 //! | `guarded_truncation`, `log_reports` | `TruncationGuard`, `LogReporter` | keep a leader that has lost records from deleting those of other replicas |
 //! | `removed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
 //! | `stuck_followers` | `Setbacks` | reports followers that do not advance, as jobs |
@@ -28,7 +27,6 @@
 mod common;
 mod corrupt_replica_repair;
 mod epoch_renewals;
-mod first_copies;
 mod following;
 mod full_disk_leaves_isr;
 mod guarded_truncation;
@@ -59,7 +57,6 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_store::{CommitHook, DoubtHook, HandOverHook, Offer, OfferHook};
 use corrupt_replica_repair::Repairs;
 use epoch_renewals::EpochRenewals;
-use first_copies::FirstCopies;
 use following::Follower;
 use full_disk_leaves_isr::WithoutRoom;
 use guarded_truncation::TruncationGuard;
@@ -84,7 +81,6 @@ pub(crate) struct Replication<R: Runtime> {
     leader: Rc<Leader<R>>,
     server: Rc<Server<R>>,
     follower: Rc<Follower<R>>,
-    first_copies: Rc<FirstCopies>,
     /// The replicated partitions that this shard neither leads nor follows: they have no leader, or that one is fenced.
     leaderless: RefCell<BTreeSet<PartitionId>>,
     /// The metadata that was applied last.
@@ -108,18 +104,16 @@ impl<R: Runtime> Replication<R> {
         let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
         let (throttles, sessions, isr_due) = (Rc::default(), Rc::default(), Rc::default());
-        let (truncations, first_copies) = (Rc::<TruncationGuard>::default(), Rc::default());
+        let truncations = Rc::<TruncationGuard>::default();
         let without_room = WithoutRoom::new(shard, &isr_due);
         let leader = Leader::new(shard, &sessions, &without_room, &isr_due, thresholds, fetch_wait);
         let silence_max = fetch_wait + thresholds.silent();
-        let follower =
-            Follower::new(shard, &throttles, &without_room, &first_copies, Rc::clone(&truncations), silence_max);
+        let follower = Follower::new(shard, &throttles, &without_room, Rc::clone(&truncations), silence_max);
         let this = Rc::new(Self {
             shard: Rc::clone(shard),
             server: Server::new(shard, &sessions, &leader, &throttles),
             leader: Rc::clone(&leader),
             follower: Rc::clone(&follower),
-            first_copies,
             throttles,
             renewals: Rc::default(),
             leaderless: RefCell::default(),
@@ -160,7 +154,7 @@ impl<R: Runtime> Replication<R> {
         }
         spawn(shard, "reassignments", Reassignments::new(shard, &leader).watch_reassignments());
         spawn(shard, "setbacks of followers", follower.expire_setbacks());
-        spawn(shard, "log reports", LogReporter::new(shard, &this.first_copies).report_logs());
+        spawn(shard, "log reports", LogReporter::new(shard).report_logs());
         spawn(shard, "refused truncations", truncations.report_refusals(Rc::clone(shard)));
         spawn(shard, "new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
         this
@@ -336,7 +330,7 @@ impl<R: Runtime> Replication<R> {
         let leader = image.leader_of(partition).filter(|_| is_replicated);
         let me = self.shard.node_id();
         if partition.is_candidate(me) {
-            self.first_copies.forget(id);
+            self.shard.first_copies.forget(&self.shard.runtime, self.shard.image(), id);
         }
         if is_replicated && partition.leader == me {
             self.follower.stop_following(id);
@@ -369,7 +363,9 @@ impl<R: Runtime> Replication<R> {
             self.leader.stop_leading(id);
             self.follower.stop_following(id);
             self.leaderless.borrow_mut().remove(&id);
-            self.first_copies.forget(id);
+            if !after.and_then(|topic| topic.partition(id.index.0)).is_some_and(|it| it.is_on(self.shard.node_id())) {
+                self.shard.first_copies.forget(&self.shard.runtime, self.shard.image(), id);
+            }
         }
         if after.is_none() {
             self.shard.meters.forget_topic(before.id);

@@ -4,6 +4,7 @@ use crate::cores::connection_spreading::LoadBoard;
 use crate::cores::connection_steering::SteeringRules;
 use crate::disks::Disks;
 use crate::fatal::{ExitReason, FatalHandler};
+use crate::first_copies::FirstCopies;
 use crate::http_link::HttpLinkToCores;
 use crate::metrics::ProcessUsage;
 use crate::net::ConnectionSlots;
@@ -89,6 +90,7 @@ pub struct Node {
     pub(super) objective: Option<NodeObjective>,
     pub(super) move_pace: MovePace,
     pub(super) session_slots: SessionSlots,
+    pub(super) first_copies: FirstCopies,
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
     /// shard 0 has returned, others may still write.
     pub lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
@@ -127,6 +129,7 @@ impl Node {
             disk: SharedDisk::new(config.latency_objective),
             objective: config.latency_objective.map(NodeObjective::new),
             move_pace: MovePace::default(),
+            first_copies: FirstCopies::new(Arc::clone(&config)),
             session_slots: SessionSlots::shared(config.fetch_session_slots),
             lock: Arc::default(),
             disks: Arc::default(),

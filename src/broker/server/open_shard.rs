@@ -171,6 +171,7 @@ pub(super) async fn open<R: Runtime>(
         meters: Rc::<Meters>::default(),
         objective: node.objective.clone().map(ShardObjective::new),
         move_pace: node.move_pace.clone(),
+        first_copies: node.first_copies.clone(),
         session_slots: node.session_slots.clone(),
         current_request,
         gate: PartitionGate::default(),

@@ -15,8 +15,8 @@ use crate::log::data_dir::{bases_of, names, read_if_there, sync_dir, write_synce
 use coreline_formats::ids::{Offset, TopicId};
 use coreline_formats::log::compaction::CleanerCheckpoint;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
-use coreline_formats::log::segment::GAPS_FILE;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::{batch, log_start, partition_metadata, txn_index};
 use std::collections::BTreeSet;

@@ -27,7 +27,7 @@ use coreline_cluster::controller::salvage::{Salvage as Metadata, followers};
 use coreline_formats::ids::{BrokerId, Offset, PartitionId};
 use coreline_formats::log::batch;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
-use coreline_formats::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage};
+use coreline_formats::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage, encode_log_ends};
 use coreline_formats::log::journal::{FrameHeader, Lap, decode_frame};
 use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
@@ -216,7 +216,7 @@ fn journal(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
         return Ok(report(data_dir.join(SET_ASIDE)));
     }
     if !ends.is_empty() {
-        write_file(&dir.with_file_name(LEFT_FILE), &serde_json::to_vec(&ends)?)?;
+        write_file(&dir.with_file_name(LEFT_FILE), encode_log_ends(&ends).as_bytes())?;
     }
     sync_dir(dir.parent().unwrap_or(data_dir))?;
     // The random half keeps clients from writing records that look like frames of this lap.
@@ -457,7 +457,7 @@ mod tests {
     /// Returns the offsets at which the logs of both partitions end, as the broker tells others at its next start.
     fn noted_ends(node: &tempfile::TempDir) -> Option<Vec<i64>> {
         let file = fs::read(node.path().join("journal").join(LEFT_FILE)).ok()?;
-        let ends: LogEnds = serde_json::from_slice(&file).expect("ends of logs");
+        let ends = coreline_formats::log::journal::salvage::decode_log_ends(&file).expect("ends of logs");
         assert!(ends.iter().map(|(id, end)| (*id, end.epoch)).eq([0, 1].map(|n| (partition(n), LeaderEpoch(3)))));
         Some(ends.iter().map(|(_, end)| end.offset.0).collect())
     }

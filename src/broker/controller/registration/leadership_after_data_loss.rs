@@ -2,25 +2,21 @@
 //! before it serves clients.
 
 use super::{OwnBroker, RETRY, is_passing};
-use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage, TopicImage};
+use coreline_cluster::controller::{ClusterImage, Command, Outcome, PartitionImage, TopicImage};
 use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
+use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds, decode_log_ends};
 use coreline_formats::log::log_config::Durability;
 use coreline_io::{IoErrorKind, Runtime};
 use coreline_store::{may_lack_unsynced, note_start_of_machine};
 use std::path::Path;
 use std::time::Duration;
 
-/// The released target of these log messages.
-const LOGGER: &str = "coreline_broker::controller::registration";
 /// How long a broker that may lack records waits for others that may serve soon. Each does, or its session ends. But one
 /// that ends at every start begins another session each time.
 const OTHERS_WITHIN: Duration = Duration::from_secs(60);
-/// How often the marker of a salvaged journal is read while that fails.
-const MARKER_READS: usize = 3;
 
 /// Why a broker may lack records that it has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,123 +29,99 @@ pub(super) enum Risk {
     SalvagedJournal,
 }
 
+/// Another process has this node id, or somebody has removed the broker. Its first heartbeat is refused, and ends this process.
+#[derive(Debug)]
+pub(super) struct Replaced;
+
 impl<R: Runtime> OwnBroker<R> {
     /// Leaves the replicas that may lead partitions of topics with `durability=written`, if this machine has lost its
     /// power: the broker may lack records that it has acknowledged. It is fenced until its first heartbeat, so nobody
     /// has elected it since. Where no other replica can lead, it stays.
-    pub(super) async fn leave_unsynced(&self) {
+    pub(super) async fn leave_unsynced(&self) -> Result<(), Replaced> {
         let (dirs, mut may_lack) = (self.log_dirs.borrow().clone(), false);
         for dir in &dirs {
             may_lack |= may_lack_unsynced(&self.node.runtime, dir).await.unwrap_or_else(|error| {
-                tracing::warn!(target: LOGGER, "failed to determine whether the machine lost power; assuming that it did: {error}");
+                tracing::warn!("failed to determine whether the machine lost power; assuming that it did: {error}");
                 true
             });
         }
-        let why =
-            "this machine lost power, and its replicas of topics with coreline.durability=written may lack records";
-        if may_lack && !self.let_others_lead(Risk::PowerLoss, why).await {
-            return;
+        if may_lack {
+            let why =
+                "this machine lost power, and its replicas of topics with coreline.durability=written may lack records";
+            self.let_others_lead(Risk::PowerLoss, why).await?;
         }
         for dir in &dirs {
             if let Err(error) = note_start_of_machine(&self.node.runtime, dir).await {
-                tracing::warn!(target: LOGGER, "failed to record the boot ID; the next startup will assume a power loss: {error}");
+                tracing::warn!("failed to record the boot ID; the next startup will assume a power loss: {error}");
             }
         }
+        Ok(())
     }
 
-    /// Returns `None` if there is none. An error that persists counts as that, too: a dead disk must not keep the others from serving.
-    async fn read_salvage_marker(&self, path: &Path) -> Option<Vec<u8>> {
-        for _ in 0..MARKER_READS {
-            match self.node.runtime.read_file(path).await {
-                Ok(file) => return Some(file),
-                Err(error) if error.kind == IoErrorKind::NotFound => break,
-                Err(error) => {
-                    tracing::warn!(target: LOGGER, "failed to determine whether a journal was salvaged: {error}")
-                }
+    /// Returns `None` if there is no marker. One that cannot be read, or is corrupt, has no ends of logs: this broker then waits for
+    /// all others.
+    async fn read_salvage_marker(&self, path: &Path) -> Option<LogEnds> {
+        match self.node.runtime.read_file(path).await {
+            Ok(file) => Some(decode_log_ends(&file).unwrap_or_default()),
+            Err(error) if error.kind == IoErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::warn!("failed to determine whether a journal was salvaged; assuming that it was: {error}");
+                Some(LogEnds::default())
             }
-            self.node.runtime.sleep(RETRY).await;
         }
-        None
     }
 
     /// The same after a journal was salvaged, for all partitions that other brokers have, too. Waits until one of them can
     /// lead each partition: if this broker did, the others would remove what it lacks. If the others wait, too, the one
     /// whose log reaches furthest has no more to wait for, because they leave the partition to it.
-    pub(super) async fn leave_salvaged(&self, log_dir: &Path) {
+    pub(super) async fn leave_salvaged(&self, log_dir: &Path) -> Result<(), Replaced> {
         let mark = log_dir.join("journal").join(LEFT_FILE);
         let mut warned = false;
-        while let Some(file) = self.read_salvage_marker(&mark).await {
-            // Without the ends of its logs, as an earlier version has left it, this broker waits for all others.
-            let log_ends: LogEnds = serde_json::from_slice(&file).unwrap_or_default();
-            match self.lose_records(Risk::SalvagedJournal, &log_ends).await {
-                Ok((left, 0)) => {
-                    if left == 0 && warned {
-                        tracing::warn!(target: LOGGER,
-                            "failed to recover the records missing from the salvaged journal: no other broker has \
-                             them, so they are lost"
-                        );
-                    }
-                    if let Err(error) = self.node.runtime.remove_file(&mark).await {
-                        return tracing::warn!(target: LOGGER,
-                            "failed to remove the salvage marker; the next startup will wait for other brokers again: \
-                             {error}"
-                        );
-                    }
-                }
-                Ok((_, kept)) => {
-                    if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(target: LOGGER,
-                            partitions = kept,
-                            "the journal was salvaged; waiting for other brokers that may have the missing records. \
-                             If they will not return, remove {}",
-                            mark.display()
-                        );
-                    }
-                    self.node.runtime.sleep(RETRY).await;
-                }
-                Err(error) => {
-                    return tracing::warn!(target: LOGGER,
-                        "failed to report lost records to the controller; this broker may lead partitions although it \
-                         lacks records: {error}"
+        while let Some(log_ends) = self.read_salvage_marker(&mark).await {
+            let (left, kept) = self.lose_records(Risk::SalvagedJournal, &log_ends).await?;
+            if kept == 0 {
+                if left == 0 && warned {
+                    tracing::warn!(
+                        "failed to recover the records missing from the salvaged journal: no other broker has them, so \
+                         they are lost"
                     );
                 }
+                if let Err(error) = self.node.runtime.remove_file(&mark).await {
+                    tracing::warn!(
+                        "failed to remove the salvage marker; the next startup will wait for other brokers again: {error}"
+                    );
+                }
+                break;
             }
+            if !std::mem::replace(&mut warned, true) {
+                tracing::warn!(
+                    partitions = kept,
+                    "the journal was salvaged; waiting for other brokers that may have the missing records. If they \
+                     will not return, remove {}",
+                    mark.display()
+                );
+            }
+            self.node.runtime.sleep(RETRY).await;
         }
+        Ok(())
     }
 
     /// Leaves the replicas that may lead partitions although they may lack records, except where no other replica can
-    /// lead. Returns false if the active controller does not understand that.
-    pub(super) async fn let_others_lead(&self, risk: Risk, why: &str) -> bool {
-        match self.lose_records(risk, &[]).await {
-            Ok((0, 0)) => true,
-            Ok((left, kept)) => {
-                tracing::warn!(target: LOGGER,
-                    left,
-                    kept,
-                    "{why}: other replicas take over leadership of these partitions where possible"
-                );
-                true
-            }
-            Err(error) => {
-                // The active controller may have an older version.
-                tracing::warn!(target: LOGGER,
-                    "failed to report lost records to the controller; this broker may lead partitions although it \
-                     lacks records: {error}"
-                );
-                false
-            }
+    /// lead.
+    pub(super) async fn let_others_lead(&self, risk: Risk, why: &str) -> Result<(), Replaced> {
+        let (left, kept) = self.lose_records(risk, &[]).await?;
+        if left + kept > 0 {
+            tracing::warn!(left, kept, "{why}: other replicas take over leadership of these partitions where possible");
         }
+        Ok(())
     }
 
     /// Tells the active controller which partitions may lack records here, and how far the logs reach if the journal was
     /// salvaged. Returns how many of them this broker leaves to others, and how many it keeps, because no other replica
-    /// can lead.
-    async fn lose_records(
-        &self,
-        risk: Risk,
-        log_ends: &[(PartitionId, LogEnd)],
-    ) -> Result<(usize, usize), CommandError> {
+    /// can lead. The broker stays fenced until the controller has recorded that.
+    async fn lose_records(&self, risk: Risk, log_ends: &[(PartitionId, LogEnd)]) -> Result<(usize, usize), Replaced> {
         let (mut left, until) = (0, self.node.now() + OTHERS_WITHIN);
+        let mut told = None;
         loop {
             let partitions = partitions_at_risk(&self.node.config, &self.node.image(), risk);
             let Some(epoch) = self.node.epoch().filter(|_| !partitions.is_empty()) else { return Ok((left, 0)) };
@@ -159,9 +131,7 @@ impl<R: Runtime> OwnBroker<R> {
                     if let Some(Err(error)) = results.first()
                         && error.code == ErrorCode::StaleBrokerEpoch
                     {
-                        // Another process has this node id, or somebody has removed the broker: the next heartbeat is
-                        // refused, too, and ends this process.
-                        return Err(error.clone());
+                        return Err(Replaced);
                     }
                     let refused: Vec<ErrorCode> = results.iter().filter_map(|r| Some(r.as_ref().err()?.code)).collect();
                     left += results.len() - refused.len();
@@ -171,8 +141,13 @@ impl<R: Runtime> OwnBroker<R> {
                     self.node.runtime.sleep(RETRY).await;
                 }
                 Ok(other) => unreachable!("expected the outcome of partitions, got {other:?}"),
-                Err(error) if is_passing(error.code) => self.node.runtime.sleep(RETRY).await,
-                Err(error) => return Err(error),
+                Err(error) if error.code == ErrorCode::StaleBrokerEpoch => return Err(Replaced),
+                Err(error) => {
+                    if !is_passing(error.code) && told.replace(error.code) != Some(error.code) {
+                        tracing::warn!("failed to report lost records to the controller; will retry: {error}");
+                    }
+                    self.node.runtime.sleep(RETRY).await;
+                }
             }
         }
     }

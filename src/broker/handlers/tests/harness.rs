@@ -354,6 +354,7 @@ impl Node {
                     runtime: runtime.clone(),
                     id: ctx.shard,
                     shards: ctx.shards,
+                    first_copies: crate::first_copies::FirstCopies::new(config.clone()),
                     session_slots: coreline_formats::protocol::fetch_session::SessionSlots::shared(
                         config.fetch_session_slots,
                     ),

@@ -10,15 +10,18 @@
 //! compaction, so that later records stay readable.
 
 use super::{BLOCK, Entry, FrameBuilder, FrameHeader, Lap, decode_frame, unknown_kind};
+use crate::ids::PartitionIndex;
 use crate::ids::{LeaderEpoch, Offset, PartitionId};
 use crate::log::batch::{self, HEADER_LEN, RecordBatchHeader};
+use crate::log::checked_lines::{checked, has_checksum, with_checksum};
+use crate::log::partition_metadata::{decode_id, encode_id};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A file beside the journals. It says that records are missing which other brokers may have: at its next start, the
-/// broker waits until these can lead. Contains the [`LogEnds`] of the partitions that others have, too, as JSON; nothing
-/// if an earlier version has written it.
+/// broker waits until these can lead. Contains the [`LogEnds`] of the partitions that others have, too, as lines of text with
+/// a checksum. If a broker cannot read them, it waits for all others.
 pub const LEFT_FILE: &str = "left-to-others";
 
 /// How far the log of a partition reaches. Salvaged logs have lost only their ends. So of the replicas that had all
@@ -40,6 +43,25 @@ impl LogEnd {
 
 /// The ends of logs, by partition.
 pub type LogEnds = Vec<(PartitionId, LogEnd)>;
+
+/// Returns a line `TOPIC-ID PARTITION EPOCH OFFSET` for each log, and their checksum.
+pub fn encode_log_ends(ends: &LogEnds) -> String {
+    let line = |(id, end): &(PartitionId, LogEnd)| {
+        format!("{} {} {} {}\n", encode_id(id.topic), id.index, end.epoch, end.offset)
+    };
+    with_checksum(ends.iter().map(line).collect())
+}
+
+/// Parses that text; `None` if it is corrupt, or has no checksum.
+pub fn decode_log_ends(file: &[u8]) -> Option<LogEnds> {
+    let text = std::str::from_utf8(file).ok().filter(|text| has_checksum(text))?;
+    let entry = |line: &str| {
+        let [topic, index, epoch, offset] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let id = PartitionId { topic: decode_id(topic)?, index: PartitionIndex(index.parse().ok()?) };
+        Some((id, LogEnd { epoch: LeaderEpoch(epoch.parse().ok()?), offset: Offset(offset.parse().ok()?) }))
+    };
+    checked(text)?.into_iter().map(entry).collect()
+}
 
 /// Limit on the partitions named in a message.
 const NAMED_MAX: usize = 8;
@@ -376,6 +398,17 @@ mod tests {
         ];
         let new = [vec![batch(2, 5, 1), start(first, Some(4))], vec![batch(1, 40, 1)]];
         (file(first, &old), file(first.next(2), &new))
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn log_ends_come_back_unless_they_are_corrupt(topic: u128, index: i32, epoch: i32, offset: i64) {
+            let id = PartitionId { topic: crate::ids::TopicId(uuid::Uuid::from_u128(topic)), index: PartitionIndex(index) };
+            let ends = vec![(id, LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(offset) })];
+            let text = encode_log_ends(&ends);
+            assert_eq!(decode_log_ends(text.as_bytes()), Some(ends));
+            assert!(crate::log::checked_lines::corruptions(&text).all(|text| decode_log_ends(text.as_bytes()).is_none()));
+        }
     }
 
     #[test]

@@ -57,6 +57,16 @@ fn it_is_not_elected_automatically() {
 }
 
 #[test]
+fn a_restart_does_not_make_it_look_complete() {
+    after_a_new_disk(false, async |cluster, [_, _, last]| {
+        cluster.kill(&[last]);
+        cluster.start(&[last]);
+        cluster.hosts.pass(ms(120_000)).await;
+        assert_eq!(cluster.partition("the partition", |_| true).await.leader, None);
+    });
+}
+
+#[test]
 fn an_operator_can_elect_it() {
     after_a_new_disk(false, async |cluster, [_, _, last]| {
         let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);

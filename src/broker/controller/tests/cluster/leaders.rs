@@ -7,7 +7,7 @@ use coreline_cluster::controller::commands::{Election, IsrChange};
 use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::{Member, PartitionImage, Registration};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
-use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
+use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds, encode_log_ends};
 
 /// Waits until all brokers serve, and creates a topic whose partitions have these replicas. Returns the machine that
 /// leads the quorum.
@@ -278,7 +278,7 @@ fn a_broker_with_a_salvaged_journal_waits_until_another_one_can_lead() {
     let leader = with_salvaged_journal(&cluster);
     let is_active = |id: i32| cluster.image(leader).is_some_and(|image| image.is_active(BrokerId(id)));
     // A marker that cannot be read is not absent.
-    cluster.machines[3].node.disk_faults(|faults| faults.fail_next(DiskOp::Read, LEFT_FILE));
+    cluster.machines[3].node.disk_faults(|faults| faults.fail_every(DiskOp::Read, LEFT_FILE));
     cluster.restart(3);
     cluster.world.run_for(Duration::from_secs(30));
     assert_eq!(leaders(&cluster, leader, "t"), [None]);
@@ -297,7 +297,7 @@ fn of_brokers_with_salvaged_journals_the_one_that_has_most_leads() {
         for (at, end) in [3, 4].into_iter().zip(ends) {
             let end = LogEnd { epoch: LeaderEpoch(1), offset: Offset(end) };
             let log_ends: LogEnds = vec![(id_of(&cluster, "t"), end)];
-            let file = serde_json::to_vec(&log_ends).expect("numbers");
+            let file = encode_log_ends(&log_ends).into_bytes();
             cluster.machines[at].node.put_file(format!("{}/journal/{LEFT_FILE}", SimNode::DATA_DIR), &file);
         }
         cluster.restart(3);
