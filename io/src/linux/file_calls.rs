@@ -2,12 +2,15 @@
 
 use crate::disk::{DirContents, DirEntry, PickFiles};
 use crate::error::{IoError, IoErrorKind, IoResult};
+use std::collections::BTreeMap;
 use std::ffi::{CString, OsString};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 /// Writes a temporary file beside `path`, makes it durable, and renames it to `path`.
@@ -65,16 +68,33 @@ pub(super) fn write_new_files(files: &[(PathBuf, Vec<u8>)]) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns a directory on the file system of `path` that stays open for the life of the process.
+///
+/// `syncfs` reports the errors since its descriptor was opened or last used. A new descriptor would miss one that another program has
+/// been told of in the meantime.
+fn error_witness(path: &Path, device: u64) -> io::Result<Arc<fs::File>> {
+    static OPEN: Mutex<BTreeMap<u64, Arc<fs::File>>> = Mutex::new(BTreeMap::new());
+    let open = || OPEN.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = open().get(&device) {
+        return Ok(Arc::clone(known));
+    }
+    // Not under the lock: one hung disk must not stop the others.
+    let directory = Arc::new(fs::File::open(parent_of(path))?);
+    Ok(Arc::clone(open().entry(device).or_insert(directory)))
+}
+
 /// Calls `syncfs`, then `fdatasync` on `path`. If data was only overwritten, XFS flushes the device's cache only for
 /// `fdatasync`, and only for that of a file, not of a directory.
 pub(super) fn sync_file_system(path: &Path) -> io::Result<()> {
     let file = fs::File::open(path)?;
-    if file.metadata()?.is_dir() {
+    let metadata = file.metadata()?;
+    if metadata.is_dir() {
         return Err(io::Error::from_raw_os_error(libc::EISDIR));
     }
+    let witness = error_witness(path, metadata.dev())?;
     // SAFETY: the descriptor belongs to a live file.
     #[allow(unsafe_code)]
-    let synced = unsafe { libc::syncfs(file.as_raw_fd()) };
+    let synced = unsafe { libc::syncfs(witness.as_raw_fd()) };
     if synced != 0 {
         return Err(io::Error::last_os_error());
     }

@@ -356,11 +356,16 @@ impl<R: Runtime> Attempt<'_, R> {
             // The old directory may be the only copy now. Startup removes it if the destination returns.
             return Ok(());
         }
-        if let Ok(Err(error)) = self.on(self.from, self.source.remove_departed(departed)).await {
-            tracing::warn!(
-                "failed to remove the old directory of the replica {}; the next startup makes it a stray directory: {error}",
-                self.name
-            );
+        // Under its own name, the old directory could become the replica again once the new disk is gone.
+        while let Ok(Err(error)) = self.on(self.from, self.source.remove_departed(departed)).await {
+            if shard.is_closed.get() {
+                break;
+            } else if error.is_full() {
+                shard.progress().waits_for(Obstacle::Space);
+                rt.sleep(PAUSE).await;
+            } else {
+                shard.fail(self.from, &format!("failed to remove the old directory of {}: {error}", self.name));
+            }
         }
         Ok(())
     }
