@@ -41,6 +41,13 @@ pub struct DirContents {
     pub files: BTreeMap<String, Bytes>,
 }
 
+impl DirContents {
+    /// Returns true if the directory has an entry with this name.
+    pub fn has(&self, name: &str) -> bool {
+        self.entries.iter().any(|entry| entry.name == name)
+    }
+}
+
 /// Chooses which entries of a directory to read; returns their indexes.
 pub type PickFiles = fn(&[DirEntry]) -> Vec<usize>;
 

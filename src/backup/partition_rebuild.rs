@@ -14,10 +14,11 @@ use coreline_coordinators::groups::records::{GroupMetadataValue, OffsetCommitVal
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::log_start;
 use coreline_formats::log::producer_state::ProducerStates;
-use coreline_formats::log::segment::{FileKind, GAPS_FILE, file_name};
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::synthetic_batches::{SPAN_MAX, end_markers, fillers};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 

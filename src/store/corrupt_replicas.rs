@@ -6,7 +6,8 @@ use crate::partition::Partition;
 use crate::types::Role;
 use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notified, Notify};
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_jobs::{Jobs, Kind};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -14,6 +15,9 @@ use std::time::Duration;
 
 /// Time from a failed read to the check of its segment. A device that fails for a moment must not cost a whole copy.
 const CHECK_AFTER: Duration = Duration::from_secs(60);
+
+/// How long a partition counts as unreadable after a read has failed. Clients that wait for the records try again sooner.
+const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// A failed read of a log in use.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +32,9 @@ pub(crate) struct FailedRead {
 /// The replicas of a shard that are known or suspected to be corrupt.
 pub(crate) struct Damage<R: Runtime> {
     rt: R,
+    jobs: Jobs,
+    /// The partitions whose readers are stuck, each with the time of its last failed read.
+    unreadable: RefCell<BTreeMap<PartitionId, Monotonic>>,
     /// Partitions whose files are corrupt. True if nothing may load them until the files are set aside, and no leader may
     /// count on those that are in use.
     damaged: RefCell<BTreeMap<PartitionId, bool>>,
@@ -47,6 +54,8 @@ impl<R: Runtime> Damage<R> {
     pub(crate) fn new(common: &Common<R>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
+            jobs: common.options.jobs.clone(),
+            unreadable: RefCell::default(),
             damaged: RefCell::default(),
             found: Notify::default(),
             failed_reads: RefCell::default(),
@@ -129,6 +138,28 @@ impl<R: Runtime> Damage<R> {
         if by_follower && let Some(read) = self.failed_reads.borrow_mut().get_mut(&id) {
             read.stuck_since = read.stuck_since.or(Some(at));
         }
+    }
+
+    /// Reports a stuck job for as long as readers get an error. Nothing else would tell the operator of a sole replica.
+    pub(crate) fn reader_is_stuck(self: &Rc<Self>, partition: &Partition, cause: &str) {
+        let id = partition.id;
+        if self.unreadable.borrow_mut().insert(id, self.rt.now()).is_some() {
+            return;
+        }
+        let job = self.jobs.track(Kind::Repair, partition.dir_name());
+        job.blocked(
+            format_args!("records cannot be read: {cause}"),
+            "check the disk; a replica with enough others is replaced, and otherwise restore the file from a backup",
+        );
+        let this = Rc::clone(self);
+        drop(self.rt.spawn(TaskGroup::Background, "report failed reads", async move {
+            let age = || this.rt.now().since(this.unreadable.borrow()[&id]);
+            while let Some(rest) = REPORTED_FOR.checked_sub(age()).filter(|rest| !rest.is_zero()) {
+                this.rt.sleep(rest).await;
+            }
+            this.unreadable.borrow_mut().remove(&id);
+            drop(job);
+        }));
     }
 
     /// Removes and returns a failed read that is a minute old and `is_wanted`.

@@ -2,6 +2,9 @@
 //!
 //! If a full disk refuses either step even after the reserve is freed, the deletion is retried. A replica that is
 //! assigned to the node again meanwhile, on any core, waits until the deletion is complete.
+//!
+//! The directory of a replica that has moved away may be kept, because it may have the only copy of some records. Then the journal
+//! keeps its newest records until the disk has space for them.
 
 use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::HighWatermarks;
@@ -22,9 +25,11 @@ use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::refused_partitions::RefusedRecords;
+use crate::shared::late_deletions::LoadHold;
 use crate::types::{Role, StoreError, StoreOptions};
 use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Kind;
 use std::rc::Rc;
 
 /// Deletes the partitions of a shard.
@@ -91,9 +96,24 @@ impl<R: Runtime> Deletion<R> {
     }
 
     pub(crate) async fn delete(self: &Rc<Self>, id: PartitionId) -> Result<(), StoreError> {
-        self.flush_if_kept(id).await;
+        // One that moves to another shard or disk is flushed by that move.
+        let is_saved = match self.partitions.get_active(id).filter(|found| found.keeps_directory.get()) {
+            Some(kept) => self.save_records(&kept).await.is_ok(),
+            None => true,
+        };
         let Some(partition) = self.take_out(id).await else { return Ok(()) };
         self.cleaner_queue.forget(id);
+        // While the deletion of an earlier replica waits, this one has not been loaded.
+        if !is_saved && let Some(hold) = self.options.late_deletions.hold(id) {
+            self.delete_when_saved(partition, hold);
+            return Ok(());
+        }
+        self.remove(partition, None).await
+    }
+
+    /// Deletes a partition that the store no longer lists. `hold` ends once the journal has the deletion.
+    async fn remove(self: &Rc<Self>, partition: Rc<Partition>, hold: Option<LoadHold>) -> Result<(), StoreError> {
+        let id = partition.id;
         // Nobody will flush this partition, so a commit that waits for space in the journal must not wait for its
         // flush.
         self.journal.release_all(id);
@@ -145,12 +165,8 @@ impl<R: Runtime> Deletion<R> {
         self.files.forget_dir(&self.files.dir(&partition));
         if !partition.keeps_directory.get() {
             self.refused.remove(id).await;
-        } else if partition.is_kept_aside()
-            && let Err(error) = self.refused.move_into(&partition).await
-        {
-            // The new replica must not begin with these records.
-            tracing::error!(partition = %partition.dir_name(), %error, "failed to keep the journal records of an earlier replica");
-            self.refused.remove(id).await;
+        } else if partition.is_kept_aside() && self.refused.move_into(&partition).await.is_err() {
+            self.refused.set_aside(id).await;
         }
         let invalidated = match journaled {
             Ok(invalidated) => invalidated,
@@ -159,6 +175,7 @@ impl<R: Runtime> Deletion<R> {
                 return Err(StoreError::Refused(code));
             }
         };
+        drop(hold);
         if self.options.late_deletions.contains(id) {
             // The deletion of an earlier replica removes the directory, once no journal needs it any more.
             return Ok(());
@@ -166,17 +183,33 @@ impl<R: Runtime> Deletion<R> {
         self.directories.remove_dir_of(&partition, &invalidated).await
     }
 
-    /// Writes the records that only the journal has into a directory that stays. One that moves to another shard or disk is
-    /// flushed by that move.
-    async fn flush_if_kept(&self, id: PartitionId) {
-        let has_records = |partition: &Partition| partition.is_ready() || self.contents.holds(id);
-        let kept = self.partitions.get_active(id).filter(|found| found.keeps_directory.get() && has_records(found));
-        // The journal must be released in any case: on a full disk, all other partitions would wait for this one.
-        if let Some(partition) = kept
-            && let Err(error) = self.loader.flush_partition(&partition).await
-        {
-            tracing::error!(partition = %partition.dir_name(), %error, "the directory of a replica that has moved away lacks its newest records");
+    /// Writes the records that only the journal has into the partition's directory, or into a file if it cannot be loaded.
+    async fn save_records(&self, partition: &Rc<Partition>) -> Result<(), StoreError> {
+        if partition.is_ready() || self.contents.holds(partition.id) && self.loader.load(partition).await.is_ok() {
+            return self.loader.flush_partition(partition).await.map_err(StoreError::io("write the newest records"));
         }
+        self.loader.save_refused(partition).await
+    }
+
+    /// Completes the deletion of a replica whose directory stays, once that has all its records.
+    fn delete_when_saved(self: &Rc<Self>, partition: Rc<Partition>, hold: LoadHold) {
+        let gone = self.partitions.unknown_partition(partition.id);
+        partition.with(|log| log.refuse_acks_all(gone.code, &gone.message));
+        let job = self.options.jobs.track(Kind::Move, partition.dir_name());
+        let this = self.clone();
+        drop(self.rt.spawn(TaskGroup::Flush, "flush what is kept", async move {
+            while this.lifecycle.is_running() {
+                let Err(error) = this.save_records(&partition).await else {
+                    // A deletion for which the journal has no space is repeated by itself.
+                    return drop(this.remove(partition, Some(hold)).await);
+                };
+                job.waits_for(
+                    format_args!("the replica has moved away, and its files may be the only copy: {error}"),
+                    "free some space on its disk",
+                );
+                this.rt.sleep(RETRY_AFTER).await;
+            }
+        }));
     }
 
     /// Repeats a deletion for which the journal had no space, and removes the directory only after that. If the

@@ -138,6 +138,7 @@ impl Reserve {
                     Err(error) if error.kind == IoErrorKind::StorageFull => disk.sleep(RETRY_AFTER).await,
                     Err(error) => {
                         tracing::warn!(%error, "failed to reserve disk space for deletions on a full disk");
+                        lifecycle.check_device(&error);
                         break;
                     }
                 }

@@ -183,6 +183,13 @@ impl<R: Runtime> Lifecycle<R> {
         if error.kind == IoErrorKind::NotFound { error } else { self.directory_failed(error) }
     }
 
+    /// Stops the store if the device has failed a change that could otherwise be left out or tried again.
+    pub(crate) fn check_device(&self, error: &IoError) {
+        if error.kind == IoErrorKind::Device {
+            self.die(FatalReason::Directory, error);
+        }
+    }
+
     /// Stops the store after a failed sync: any of the writes that it covered may be lost. Returns the error.
     pub(crate) fn sync_failed(&self, error: IoError) -> IoError {
         self.die(FatalReason::SegmentSync, &error);

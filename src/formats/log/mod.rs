@@ -11,6 +11,7 @@ mod crc_combine;
 pub mod fetched_batches;
 pub mod index;
 pub mod journal;
+pub mod known_gaps;
 pub mod leader_epochs;
 pub mod local_schema_logs;
 pub mod log_config;

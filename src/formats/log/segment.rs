@@ -3,9 +3,6 @@
 use crate::log::batch::{self, RecordBatchHeader};
 use std::ops::ControlFlow;
 
-/// An empty file in a partition's directory. It records that the holes between its segments are no unnoticed loss.
-pub const GAPS_FILE: &str = "gaps-accepted";
-
 /// Kinds of files in a partition's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum FileKind {

@@ -8,6 +8,7 @@
 //! needs no later entries, because every transaction that ends later also begins at or after that offset.
 
 use crate::ids::{Offset, ProducerId};
+use crate::log::checked_lines::{checked, with_checksum};
 use bytes::{Buf, BufMut};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -130,18 +131,21 @@ pub fn encode_notes(notes: &BTreeMap<i64, Option<FileNote>>) -> String {
             None => writeln!(text, "{base}"),
         };
     }
-    text
+    with_checksum(text)
 }
 
-/// Parses that text. Invalid lines are skipped; of a line with invalid numbers only the base offset is used.
-pub fn decode_notes(text: &str) -> BTreeMap<i64, Option<FileNote>> {
-    let line = |line: &str| {
-        let mut numbers = line.split_ascii_whitespace();
-        let base = numbers.next()?.parse().ok()?;
-        let mut number = || numbers.next()?.parse().ok();
-        Some((base, number().zip(number()).map(|(entries, crc)| FileNote { entries, crc })))
+/// Parses that text; `None` if it is corrupt. Earlier releases wrote no checksum, and 0.1.0 only the base offsets.
+pub fn decode_notes(text: &str) -> Option<BTreeMap<i64, Option<FileNote>>> {
+    let line = |line: &&str| match line.split(' ').collect::<Vec<_>>()[..] {
+        [base] => Some((base.parse().ok()?, None)),
+        [base, entries, crc] => {
+            Some((base.parse().ok()?, Some(FileNote { entries: entries.parse().ok()?, crc: crc.parse().ok()? })))
+        }
+        _ => None,
     };
-    text.lines().skip(2).filter_map(line).collect()
+    let lines = checked(text)?;
+    let ["0" | "1", count, notes @ ..] = &lines[..] else { return None };
+    notes.iter().map(line).collect::<Option<_>>().filter(|_| count.parse() == Ok(notes.len()))
 }
 
 /// Random access to the entries of an index.
@@ -286,15 +290,18 @@ mod tests {
         assert!(!note.fits(&encode(&entries[..1])), "short by a whole entry");
         assert!(!note.fits(&encode(&[entries[0], entry(2, 6, 12, 13)])), "a number that could be right");
         let notes = BTreeMap::from([(0, Some(note)), (7, None), (100, Some(FileNote::of(&[])))]);
-        assert_eq!(decode_notes(&encode_notes(&notes)), notes);
-        assert_eq!(decode_notes("0\n2\n5\n9 x 3\n?\n"), BTreeMap::from([(5, None), (9, None)]));
+        assert_eq!(decode_notes(&encode_notes(&notes)).as_ref(), Some(&notes));
+        assert_eq!(decode_notes("0\n2\n5\n9\n"), Some(BTreeMap::from([(5, None), (9, None)])));
+        for text in crate::log::checked_lines::corruptions(&encode_notes(&notes)) {
+            assert!(decode_notes(&text).is_none_or(|found| found == notes), "{text:?}");
+        }
     }
 
     proptest! {
         #[test]
         fn arbitrary_checkpoint_text_does_not_panic(text in "[0-9 \\n-]{0,80}|.{0,80}", bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let notes = decode_notes(&text);
-            prop_assert_eq!(&decode_notes(&encode_notes(&notes)), &notes);
+            let notes = decode_notes(&text).unwrap_or_default();
+            prop_assert_eq!(decode_notes(&encode_notes(&notes)), Some(notes.clone()));
             for note in notes.values().flatten() {
                 prop_assert!(!note.fits(&bytes) || note.entries() * ENTRY_LEN <= bytes.len());
             }

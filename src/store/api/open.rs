@@ -4,7 +4,7 @@ use crate::LogStore;
 use crate::append::Appender;
 use crate::cache::BatchCache;
 use crate::checkpoints::high_watermarks::{HighWatermarks, saved_checkpoints};
-use crate::checkpoints::segment_lists::SegmentLists;
+use crate::checkpoints::segment_lists::{SegmentLists, check_lists};
 use crate::checkpoints::states::StateCheckpoints;
 use crate::checkpoints::states::file::SavedStates;
 use crate::cleaner_queue::CleanerQueue;
@@ -53,6 +53,9 @@ impl<R: Runtime> LogStore<R> {
         options.check();
         let common = Common::new(runtime, options);
         let Common { rt, options, lifecycle, .. } = &common;
+        if options.tidies_directory {
+            check_lists(rt, &options.data_dir).await?;
+        }
         let saved_states = SavedStates::read(rt, &journal_dir(options)).await;
         let has_states = saved_states.is_some();
         let names = async { if has_states { DirectoryNames::read(rt, options).await } else { Arc::default() } };
@@ -107,7 +110,7 @@ impl<R: Runtime> LogStore<R> {
             &flush_queue,
             &segments,
         );
-        let refused = RefusedRecords::new(&common, &journal, &files, &contents, refused_files);
+        let refused = RefusedRecords::new(&common, &files, &contents, refused_files);
         let loader = Loader::new(
             &common,
             &turns,

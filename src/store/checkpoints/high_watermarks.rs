@@ -164,6 +164,7 @@ impl<R: Runtime> HighWatermarks<R> {
         .await;
         let had_failed = self.has_failed.replace(written.is_err());
         if let Err(error) = written {
+            self.lifecycle.check_device(&error);
             self.note_change();
             if !had_failed {
                 tracing::warn!(%error, "failed to write the high watermark checkpoint; the previous one remains in use");

@@ -20,12 +20,12 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
-use crate::types::{StoreError, StoreOptions};
+use crate::types::{FatalReason, StoreError, StoreOptions};
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode};
 use coreline_io::sync::Semaphore;
-use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
+use coreline_io::{IoError, IoErrorKind, IoResult, Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -157,6 +157,12 @@ impl<R: Runtime> SegmentLists<R> {
         let dir = self.dir();
         let read = ListsInFiles::read(&self.rt, &dir);
         let in_files = self.options.startup_reads.get(&self.rt, (&dir, self.options.shard), read).await;
+        if let Some(why) = &in_files.failure {
+            // They were whole at startup.
+            return self
+                .lifecycle
+                .die(FatalReason::Directory, &IoError::new("read", std::io::Error::other(why.clone())));
+        }
         self.has_seen(in_files.generation);
         self.in_files.replace(Some(Unclaimed::new(in_files)));
         for id in self.partitions.ids() {
@@ -177,7 +183,7 @@ impl<R: Runtime> SegmentLists<R> {
 
     /// Returns the list of a partition's segments, if it is loaded and has any.
     pub(crate) fn current_list(&self, partition: &Partition) -> Option<SegmentList> {
-        let rewrite = self.rewrites.borrow().get(&partition.id).copied().unwrap_or(0);
+        let rewrite = self.rewrite_of(partition.id);
         let epoch = partition.spec.borrow().leader_epoch;
         partition.with(|log| log.segment_list(epoch, rewrite))?
     }
@@ -283,6 +289,9 @@ impl<R: Runtime> SegmentLists<R> {
         }
         let written = async {
             self.read_locked().await;
+            if !self.is_read.get() {
+                return Err(StoreError::Stopped);
+            }
             self.generation.set(self.generation.get().saturating_add(1));
             // While partitions are being assigned, any list may be one that this shard's file must keep.
             let in_files = self.in_files.borrow().as_ref().map(Unclaimed::contents);
@@ -318,6 +327,9 @@ impl<R: Runtime> SegmentLists<R> {
                 self.reset.borrow_mut().retain(|id, number| reset.get(id).copied() != Some(*number));
             }
             Err(error) => {
+                if let StoreError::Io { source, .. } = &error {
+                    self.lifecycle.check_device(source);
+                }
                 // Only the first time: while a replica waits for it, the write is tried again every second.
                 if !self.has_failed.replace(true) {
                     tracing::warn!(%error, "failed to write the segment list; the previous one remains in use");
@@ -328,11 +340,12 @@ impl<R: Runtime> SegmentLists<R> {
     }
 
     /// Reads the files of all shards, unless that has been done.
-    pub(crate) async fn read_once(&self) {
+    pub(crate) async fn read_once(&self) -> Result<(), StoreError> {
         if !self.is_read.get() {
             let _turn = self.turn.acquire(1).await;
             self.read_locked().await;
         }
+        self.is_read.get().then_some(()).ok_or(StoreError::Stopped)
     }
 
     /// Returns the saved list of a partition that is not loaded.
@@ -341,10 +354,42 @@ impl<R: Runtime> SegmentLists<R> {
         self.lists.borrow().get(&id).cloned()
     }
 
+    /// Returns the rewrite number of a partition that is loaded or loading.
+    pub(crate) fn rewrite_of(&self, id: PartitionId) -> u64 {
+        self.rewrites.borrow().get(&id).copied().unwrap_or(0)
+    }
+
     /// Records the rewrite number that a partition's directory has.
     pub(crate) fn set_rewrite(&self, id: PartitionId, number: u64) {
         self.rewrites.borrow_mut().insert(id, number);
     }
+}
+
+/// Refuses a data directory with a corrupt list at startup. Its loads could not tell whether segments are missing.
+pub(crate) async fn check_lists<R: Runtime>(rt: &R, data_dir: &Path) -> Result<(), StoreError> {
+    read_files(rt, &data_dir.join(DIRECTORY), async |_, _| {}).await
+}
+
+/// Calls `found` with the shard and the contents of each file, once it has passed its checksum.
+async fn read_files<R: Runtime>(rt: &R, dir: &Path, mut found: impl AsyncFnMut(u16, &[u8])) -> Result<(), StoreError> {
+    let entries = match rt.list_dir(dir).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => Vec::new(),
+        entries => entries.map_err(StoreError::io("list the segment lists"))?,
+    };
+    for entry in entries {
+        // Ignores an unfinished file that a crash left behind.
+        let Some(shard) = entry.name.strip_prefix("shard-").and_then(|n| n.parse().ok()) else { continue };
+        let path = dir.join(&entry.name);
+        let file = rt.read_file(&path).await.map_err(StoreError::io("read a segment list"))?;
+        if decode(&file).is_none() {
+            return Err(StoreError::Corrupt(format!(
+                "{} is corrupt, so lost segments could go unnoticed. It has no records: check the disk, and remove the file",
+                path.display()
+            )));
+        }
+        found(shard, &file).await;
+    }
+    Ok(())
 }
 
 /// The lists in the files of all shards.
@@ -356,33 +401,21 @@ struct ListsInFiles {
     ties: BTreeMap<(PartitionId, u16), (i64, SegmentList)>,
     /// The highest generation of all lists.
     generation: i64,
+    /// Why a file could not be read.
+    failure: Option<String>,
 }
 
 impl ListsInFiles {
-    /// Ignores files that it cannot read: their partitions are accepted as they are.
     async fn read<R: Runtime>(rt: &R, dir: &Path) -> Self {
-        let entries = rt.list_dir(dir).await.unwrap_or_else(|error| {
-            if error.kind != IoErrorKind::NotFound {
-                tracing::warn!(%error, "failed to list the segment lists; partitions will not be checked for missing segments");
-            }
-            Vec::new()
-        });
         let mut found = Self::default();
-        for entry in entries {
-            // Ignores an unfinished file that a crash left behind.
-            let Some(shard) = entry.name.strip_prefix("shard-").and_then(|n| n.parse().ok()) else { continue };
-            let path = dir.join(&entry.name);
-            let file = rt.read_file(&path).await;
-            let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
-                let why = file.err().map_or_else(|| "checksum mismatch".to_owned(), |error| error.to_string());
-                tracing::warn!(path = %path.display(), why, "failed to read a segment list; its partitions will not be checked for missing segments");
-                continue;
-            };
-            for (generation, id, list) in lists {
+        let add = async |shard: u16, file: &[u8]| {
+            for (generation, id, list) in decode(file).into_iter().flatten() {
                 found.add(id, shard, generation, list);
                 rt.yield_if_due().await;
             }
-        }
+        };
+        let read = read_files(rt, dir, add).await;
+        found.failure = read.err().map(|error| error.to_string());
         found
     }
 

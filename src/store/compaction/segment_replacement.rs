@@ -70,6 +70,8 @@ impl<R: Runtime> Compactor<R> {
         // begins one.
         partition.with(|log| log.swap_segments(SegmentsLock::Swapping));
         let guard = self.files.invalidate(partition).await.map_err(|e| self.clean_failed(&e))?;
+        let bases = partition.with(|log| log.segments.iter().map(|segment| segment.base).collect()).unwrap_or_default();
+        guard.record_gaps(bases, built.swap.replaced.clone()).await.map_err(|e| self.clean_failed(&e))?;
         let listed = match guard.write_atomic(&list, built.swap.encode().as_bytes()).await {
             Ok(()) if job.may_remove() => Ok(()),
             // The settings have changed during these writes. No segment has been touched yet.

@@ -13,11 +13,13 @@
 //! Renaming a whole [directory](super::directories) also takes the proof [`Invalidated`].
 
 use crate::checkpoints::states::Invalidated;
-use crate::file_names::{DELETED_FILE_SUFFIX, REWRITTEN_FILE};
+use crate::file_names::{DELETED_FILE_SUFFIX, METADATA_FILE, REWRITTEN_FILE};
 use crate::files::{PartitionFiles, PartitionPath};
 use crate::partition::{Partition, Piece, Segment};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
 use coreline_formats::log::log_config::Durability;
+use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_io::{IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::path::{Path, PathBuf};
@@ -205,6 +207,7 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
             Err(_) => {
                 if let Err(error) = self.remove(path).await {
                     tracing::warn!(%error, "failed to remove a file of a deleted segment");
+                    self.files.lifecycle.check_device(&error);
                 }
             }
         }
@@ -219,6 +222,22 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
         written.map_err(|error| self.files.lifecycle.partition_file_failed(error))?;
         self.files.lists.set_rewrite(self.partition.id, number);
         Ok(())
+    }
+
+    /// Records that the log may have holes between the segments `bases`, also once the segments `joined` have become one.
+    pub(crate) async fn record_gaps(&self, bases: Vec<i64>, joined: Vec<i64>) -> IoResult<()> {
+        let gaps = KnownGaps { rewrite: self.files.lists.rewrite_of(self.partition.id), bases, joined };
+        let written = self.write_atomic(&self.dir().join(GAPS_FILE), gaps.encode().as_bytes()).await;
+        written.map_err(|error| self.files.lifecycle.partition_file_failed(error))
+    }
+
+    /// Returns the names and contents of the files with which the partition's directory begins.
+    pub(crate) fn first_files(&self) -> impl Iterator<Item = (PartitionPath, String)> {
+        let topic_id = (self.dir().join(METADATA_FILE), partition_metadata::encode(self.partition.id.topic));
+        // Without it, a load would take any hole for one that an earlier release has compacted.
+        let is_compacted = self.partition.spec.borrow().config.compacted;
+        let no_gaps = is_compacted.then(|| (self.dir().join(GAPS_FILE), KnownGaps::default().encode()));
+        [topic_id].into_iter().chain(no_gaps)
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) mod swap;
 use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::StateCheckpoints;
 use crate::common::Common;
-use crate::file_names::{DELETED_FILE_SUFFIX, LOG_START_FILE};
+use crate::file_names::{DELETED_FILE_SUFFIX, LOG_START_FILE, REWRITTEN_FILE};
 use crate::files::index_cache::IndexCache;
 use crate::files::open_files::FileCache;
 use crate::files::shared_io::SharedIo;
@@ -31,6 +31,7 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::types::{StoreError, StoreOptions};
 use bytes::Bytes;
+use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
 use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, Runtime};
@@ -203,6 +204,35 @@ impl<R: Runtime> PartitionFiles<R> {
             Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::io("read the log's start")(error)),
         }
+    }
+
+    /// Returns the rewrite number of a directory, or 0 if it has none. A corrupt file counts as a number that nothing refers to.
+    pub(crate) async fn rewrite_number(&self, dir: &PartitionPath, contents: &DirContents) -> Result<u64, StoreError> {
+        if !contents.has(REWRITTEN_FILE) {
+            return Ok(0);
+        }
+        let text =
+            self.small_file(dir, REWRITTEN_FILE, contents).await.map_err(StoreError::io("read the rewrite number"))?;
+        Ok(u64::from_str_radix(String::from_utf8_lossy(&text).trim(), 16).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the recorded holes of a log; `None` if their file is missing or empty.
+    pub(crate) async fn known_gaps(
+        &self,
+        dir: &PartitionPath,
+        contents: &DirContents,
+    ) -> Result<Option<KnownGaps>, StoreError> {
+        if !contents.entries.iter().any(|file| file.name == GAPS_FILE && file.len > 0) {
+            return Ok(None);
+        }
+        let text = self.small_file(dir, GAPS_FILE, contents).await.map_err(StoreError::io("read the known gaps"))?;
+        KnownGaps::decode(&String::from_utf8_lossy(&text)).map(Some).ok_or_else(|| {
+            StoreError::Corrupt(format!(
+                "{} is corrupt, so lost segments could go unnoticed. To accept the segments as they are, stop the broker \
+                 and make the file empty",
+                dir.join(GAPS_FILE).display()
+            ))
+        })
     }
 
     /// Returns the modification time of a segment's file, or `None` if the file does not exist.

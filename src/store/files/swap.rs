@@ -7,7 +7,7 @@ use crate::files::guard::WriteGuard;
 use crate::types::StoreError;
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::{DirEntry, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirContents, DirEntry, IoError, IoErrorKind, IoResult, Runtime};
 
 impl<R: Runtime> PartitionFiles<R> {
     pub(crate) async fn rename_cleaned(&self, guard: &WriteGuard<'_, R, Invalidated>, swap: &Swap) -> IoResult<()> {
@@ -45,10 +45,11 @@ impl<R: Runtime> PartitionFiles<R> {
     pub(crate) async fn settle_compaction(
         &self,
         guard: &WriteGuard<'_, R, Invalidated>,
-        entries: &[DirEntry],
+        contents: &DirContents,
     ) -> Result<Option<Vec<DirEntry>>, StoreError> {
         let dir = &guard.dir();
-        let begun = entries.iter().any(|e| e.name == Swap::FILE);
+        let entries = &contents.entries;
+        let begun = contents.has(Swap::FILE);
         let is_cleaned = |e: &&DirEntry| e.name.ends_with(Swap::SUFFIX);
         if !begun && !entries.iter().any(|e| is_cleaned(&e)) {
             return Ok(None);
@@ -59,6 +60,19 @@ impl<R: Runtime> PartitionFiles<R> {
             let swap = std::str::from_utf8(&text).ok().and_then(Swap::decode).ok_or_else(|| {
                 StoreError::Corrupt(format!("{}: expected a version, a count and base offsets", list.display()))
             })?;
+            let rewrite = self.rewrite_number(dir, contents).await?;
+            // An earlier release has changed the number without recording its swap.
+            if let Some(known) =
+                self.known_gaps(dir, contents).await?.filter(|known| known.rewrite == rewrite && rewrite != 0)
+                && known.joined != swap.replaced
+            {
+                return Err(StoreError::Corrupt(format!(
+                    "{} is corrupt: expected the base offsets {:?}, got {:?}. Stop the broker, and correct them",
+                    list.display(),
+                    known.joined,
+                    swap.replaced
+                )));
+            }
             tracing::info!(dir = %dir.display(), segment = swap.target(), "completing an interrupted swap of a compacted segment");
             self.rename_cleaned(guard, &swap).await.map_err(StoreError::io("finish a swap"))?;
             self.remove_replaced(guard, &swap).await.map_err(|e| self.settle_failed(e))?;

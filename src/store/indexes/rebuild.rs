@@ -151,6 +151,7 @@ impl<R: Runtime> Indexes<R> {
                 .side_files(partition)
                 .write_atomic(&path, bytes)
                 .await
+                .inspect_err(|error| self.lifecycle.check_device(error))
                 .map_err(StoreError::io("write a rebuilt index"))?;
             self.files.forget(&path);
         }

@@ -221,6 +221,7 @@ impl<R: Runtime> Indexes<R> {
             let path = self.files.segment_path(partition, *base, FileKind::TxnIndex);
             let bytes = txn_index::encode(&entries);
             let written = self.files.side_files(partition).write_atomic(&path, &bytes).await;
+            let written = written.inspect_err(|error| self.lifecycle.check_device(error));
             written.map_err(StoreError::io("write a rebuilt transaction index"))?;
             made.push((*base, FileNote::of(&bytes)));
         }

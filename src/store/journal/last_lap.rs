@@ -9,6 +9,7 @@
 //! The next process removes the clean mark, and may be killed before it writes to this journal. Without the note, all
 //! frames in the files would count again then, also those of partitions that another shard has had since.
 
+use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_formats::log::journal::{Entry, FrameBuilder, Lap, decode_frame};
 use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
@@ -49,13 +50,13 @@ fn path(dir: &Path) -> PathBuf {
     directory(data_dir).join(dir.file_name().expect("a journal's directory has a name"))
 }
 
-/// Returns the note about the journal in `dir`. `None` if there is no readable one.
-pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<NewestLap>> {
+/// Returns the note about the journal in `dir`, if there is one.
+pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<NewestLap>, StoreError> {
     let path = path(dir);
     let bytes = match rt.read_file(&path).await {
         Ok(bytes) => bytes,
         Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+        Err(error) => return Err(StoreError::io("read which lap of the journal was begun last")(error)),
     };
     let said = decode_frame(&bytes.into()).and_then(|(header, entries)| match entries[..] {
         [Entry::LiveFrom { lap: live_from, .. }] => {
@@ -63,11 +64,12 @@ pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<Newe
         }
         _ => None,
     });
-    if said.is_none() {
-        // No records are lost with the note.
-        tracing::warn!(path = %path.display(), "the file is corrupt; cannot check for missing journal files at this startup");
-    }
-    Ok(said)
+    said.map(Some).ok_or_else(|| {
+        StoreError::Corrupt(format!(
+            "{} is corrupt, so lost journal files could go unnoticed. It has no records: check the disk, and remove the file",
+            path.display()
+        ))
+    })
 }
 
 /// Records that a lap begins. The note is durable when this returns. If there is no disk space to create it, the
@@ -91,8 +93,8 @@ pub(crate) async fn forget_needed<R: Runtime>(rt: &R, data_dir: &Path) -> IoResu
         entries => entries?,
     };
     for entry in entries {
-        let begun = read(rt, &data_dir.join("journal").join(&entry.name)).await?;
-        if begun.is_some_and(|begun| !begun.is_over()) {
+        let begun = read(rt, &data_dir.join("journal").join(&entry.name)).await;
+        if begun.is_ok_and(|begun| begun.is_some_and(|begun| !begun.is_over())) {
             rt.remove_file(&notes.join(&entry.name)).await?;
         }
     }

@@ -87,6 +87,9 @@ impl Log {
             self.segments.iter().filter(|s| s.is_on_disk() && s.base < self.synced_end).map(|s| s.base).collect();
         // The name of the newest file may not be durable.
         let newest = if self.files.has_new_names() { bases.pop() } else { None };
-        Some(SegmentList { epoch: Some(epoch), end: newest.unwrap_or(self.synced_end), rewrite, bases })
+        let end = newest.unwrap_or(self.synced_end);
+        let has_deleted = bases.first().is_some_and(|first| *first < self.log_start) && self.files.has_start();
+        let start = if has_deleted { self.log_start.min(end) } else { 0 };
+        Some(SegmentList { epoch: Some(epoch), start, end, rewrite, bases })
     }
 }

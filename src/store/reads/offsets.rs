@@ -1,10 +1,11 @@
 //! Answers ListOffsets, OffsetForLeaderEpoch and DescribeProducers.
 
 use crate::DiskWaits;
+use crate::file_names::EPOCHS_FILE;
 use crate::partition::{Log, Partition, Segment};
 use crate::reads::Reader;
 use crate::reads::read::{check_epoch, epoch_of, with_ends};
-use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest};
+use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, Role};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -358,12 +359,54 @@ impl<R: Runtime> Reader<R> {
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<EpochEnd, ReadError> {
         let partition = self.loader.loaded(id).await?;
-        self.partitions.with_log(&partition, |log, ours| {
+        let look_up = |log: &mut Log, ours| {
             check_epoch(current_leader_epoch, ours, log)?;
             let end = log.epochs().end_offset_for(epoch, ours, Offset(log.end()));
             let (leader_epoch, end_offset) = end.unwrap_or((LeaderEpoch(-1), Offset(-1)));
-            Ok(EpochEnd { leader_epoch, end_offset })
-        })?
+            // The start of the present epoch has not come from a file, so a failover reads nothing.
+            let is_from_file = (log.start()..log.end()).contains(&end_offset.0) && epoch_of(log, end_offset) != ours;
+            Ok::<_, ReadError>((EpochEnd { leader_epoch, end_offset }, is_from_file.then(|| log.segments.version())))
+        };
+        let (end, version) = self.partitions.with_log(&partition, look_up)??;
+        if version.is_none()
+            || Box::pin(self.is_end_of_epoch(id, epoch, end.end_offset)).await
+            || version != partition.with(|log| log.segments.version())
+        {
+            return Ok(end);
+        }
+        if partition.spec.borrow().role != Role::Alone {
+            self.damage.found_damage(id);
+        }
+        let message = format!(
+            "{} is corrupt: it ends epoch {epoch} at offset {}, and the batches there do not. Stop the broker and remove the \
+             file, which is then rebuilt",
+            self.files.dir(&partition).join(EPOCHS_FILE).display(),
+            end.end_offset
+        );
+        if self.should_log_failure(id) {
+            tracing::error!("{message}");
+        }
+        Err(ReadError::new(ErrorCode::KafkaStorageError, message))
+    }
+
+    /// Returns false if a batch next to `end` shows that `epoch` does not end there. Kafka's file of leader epochs has no checksum, and
+    /// followers and consumers go back to the offset that it gives.
+    async fn is_end_of_epoch(self: &Rc<Self>, id: PartitionId, epoch: LeaderEpoch, end: Offset) -> bool {
+        for offset in [Offset(end.0 - 1), end] {
+            let isolation = Isolation::Replica;
+            let request =
+                ReadRequest { offset, max_bytes: 1, at_least_one: true, isolation, current_leader_epoch: None };
+            // The offset may be before the log start. Corrupt batches are reported by the read.
+            let Ok((read, _)) = self.read_next(id, &request, &DiskWaits::default()).await else { continue };
+            let head: Vec<u8> = read.records.iter().flatten().copied().take(batch::HEADER_LEN).collect();
+            if let Ok(header) = batch::parse_header(&head)
+                && header.partition_leader_epoch.0 >= 0
+                && (header.last_offset() < end) != (header.partition_leader_epoch <= epoch)
+            {
+                return false;
+            }
+        }
+        true
     }
 
     pub(crate) async fn producers(self: &Rc<Self>, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {

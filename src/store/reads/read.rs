@@ -292,6 +292,7 @@ impl<R: Runtime> Reader<R> {
                                 // once.
                                 self.pieces.borrow_mut().forget_segment(generation, segment);
                             }
+                            self.damage.reader_is_stuck(&partition, &error.message);
                             self.damage.read_has_failed(&partition, segment, request.isolation == Isolation::Replica);
                             return Err(error);
                         }
@@ -539,7 +540,8 @@ impl<R: Runtime> Reader<R> {
         }
     }
 
-    /// Returns the position at which a scan for `offset` begins, from the offset index.
+    /// Returns the position at which a scan for `offset` begins, from the offset index. The batch there ends before `offset`:
+    /// nothing before it would show that its base offset is corrupt and too low, and the scan would skip its records.
     pub(super) async fn lookup(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -547,6 +549,7 @@ impl<R: Runtime> Reader<R> {
         offset: i64,
     ) -> Result<u64, ReadError> {
         let base = cold.segment;
+        let offset = offset - 1;
         if let Some((valid, pending)) = &cold.growing {
             if OffsetEntry::get(pending, base, 0).is_some_and(|e| e.offset <= offset) {
                 return Ok(u64::from(OffsetEntry::lookup(pending, base, offset)));

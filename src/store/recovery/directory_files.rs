@@ -9,6 +9,7 @@ use crate::recovery::Loader;
 use crate::types::StoreError;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::producer_state::ProducerStates;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
@@ -30,6 +31,10 @@ pub(super) struct Listing {
     /// Segments with a transaction index according to `transaction-index-checkpoint`, and what it says about the index
     /// file.
     pub(super) txn_indexes: BTreeMap<i64, Option<FileNote>>,
+    /// That file is corrupt, so all transaction indexes are rebuilt.
+    pub(super) distrusts_txn_indexes: bool,
+    /// That file is corrupt, or has no checksum yet.
+    pub(super) rewrites_txn_notes: bool,
     /// Sealed segments whose indexes are rebuilt after the load.
     pub(super) rebuild_later: BTreeSet<i64>,
     /// True if `partition.metadata` names the topic. A crash can leave the file empty.
@@ -54,7 +59,7 @@ impl<R: Runtime> Loader<R> {
         partition: &Partition,
         contents: &DirContents,
     ) -> Result<Option<TopicId>, StoreError> {
-        if !contents.entries.iter().any(|e| e.name == METADATA_FILE) {
+        if !contents.has(METADATA_FILE) {
             return Ok(None);
         }
         let text = self.files.small_file(&self.files.dir(partition), METADATA_FILE, contents).await;
@@ -163,7 +168,7 @@ pub(super) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
         });
         of_kind.max().map(|(_, at)| at)
     };
-    let named = [METADATA_FILE, EPOCHS_FILE, LOG_START_FILE, TXN_INDEXES_FILE, REWRITTEN_FILE];
+    let named = [METADATA_FILE, EPOCHS_FILE, LOG_START_FILE, TXN_INDEXES_FILE, REWRITTEN_FILE, GAPS_FILE];
     let named = entries.iter().enumerate().filter(|(_, e)| named.contains(&e.name.as_str())).map(|(at, _)| at);
     let files = FileKind::ALL.into_iter().filter_map(newest).chain(named);
     files.filter(|at| entries[*at].len <= SMALL_FILE_BYTES).collect()

@@ -1,7 +1,7 @@
 //! Finds segments that were lost before any [list](crate::checkpoints::segment_lists) had them.
 //!
-//! A segment ends where the next one begins. Only compaction leaves a hole between two, and an import or a restore, which then
-//! record it in [`GAPS_FILE`]. Every other deliberate gap is filled with empty batches.
+//! A segment ends where the next one begins. Only compaction leaves a hole between two, and an import or a restore. They record
+//! it as [`KnownGaps`]. Every other deliberate gap is filled with empty batches.
 //!
 //! ```text
 //! listed  0 100        found  0 100 300    the batches of segment 100 end at offset 200: segment 200 is lost
@@ -13,7 +13,8 @@ use crate::partition::{Log, Partition};
 use crate::recovery::Loader;
 use crate::types::StoreError;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
-use coreline_formats::log::segment::{FileKind, GAPS_FILE, file_name};
+use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps, are_neighbours};
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{DirContents, Runtime};
 use std::rc::Rc;
 
@@ -26,24 +27,37 @@ impl<R: Runtime> Loader<R> {
         contents: &DirContents,
         start: i64,
     ) -> Result<(), StoreError> {
-        let may_have_holes = partition.spec.borrow().config.compacted
-            || contents.entries.iter().any(|file| file.name == CHECKPOINT_FILE || file.name == GAPS_FILE);
         // A later load follows a truncation, and a failover waits for it.
-        if may_have_holes || partition.was_loaded.get() || partition.is_kept_aside() {
+        if partition.was_loaded.get() || partition.is_kept_aside() {
             return Ok(());
         }
-        let listed = self.lists.saved(partition.id).map(|list| list.bases).unwrap_or_default();
+        let dir = self.files.dir(partition);
+        let known = self.files.known_gaps(&dir, contents).await?;
+        let listed = self.lists.saved(partition.id).unwrap_or_default();
+        let rewrite = self.lists.rewrite_of(partition.id);
+        let is_accepted = known.is_none() && contents.has(GAPS_FILE);
+        // Earlier releases have recorded the holes of compaction only in the lists.
+        let is_recorded = known.as_ref().is_some_and(|known| known.rewrite == rewrite)
+            || listed.rewrite == rewrite && !listed.bases.is_empty();
+        let is_compacted = partition.spec.borrow().config.compacted || contents.has(CHECKPOINT_FILE);
+        if is_accepted || is_compacted && !is_recorded && log.segments.len() > 1 {
+            let bases = log.segments.iter().map(|segment| segment.base).collect();
+            // On a full disk, the next load records them.
+            drop(self.files.side_files(partition).record_gaps(bases, Vec::new()).await);
+            return Ok(());
+        }
+        let known = known.unwrap_or_else(KnownGaps::default);
         for (segment, next) in log.segments.iter().zip(log.segments.iter().skip(1)) {
-            let are_listed = listed.binary_search(&segment.base).is_ok_and(|at| listed.get(at + 1) == Some(&next.base));
-            if are_listed || next.base <= start {
+            let is_known =
+                are_neighbours(&listed.bases, segment.base, next.base) || known.explains(segment.base, next.base);
+            if is_known || next.base <= start {
                 continue;
             }
             let end = self.end_of_segment(partition, contents, segment.base, segment.size).await;
             if let Some(end) = end.filter(|end| *end < next.base) {
-                let dir = self.files.dir(partition);
                 return Err(StoreError::Corrupt(format!(
                     "{}: there are no segments with the offsets {end} to {}. Restore them from a backup; or, to accept \
-                     the loss, stop the broker and create the empty file {}",
+                     the loss, stop the broker and make {} an empty file",
                     dir.display(),
                     next.base - 1,
                     dir.join(GAPS_FILE).display()

@@ -25,7 +25,8 @@ use std::ops::Range;
 pub(crate) struct Recovered {
     /// First offset, last offset and bytes of each batch, in order. A batch of a follower also takes the offsets before
     /// it that compaction has removed on the leader. Between the others there may be gaps: segments have the missing
-    /// records. Each batch has a buffer of its own: a slice would keep a large piece of the journal in memory.
+    /// records. Each batch has a buffer of its own: a slice would keep a large piece of the journal in memory. Of those that
+    /// were [read again](super::left_out_batches), it may hold only the header.
     pub(crate) batches: Vec<(i64, i64, Bytes)>,
     /// The offsets of the earlier batches that the journal has, too. Empty if there are none.
     pub(crate) left_out: Range<i64>,
@@ -85,23 +86,40 @@ pub(super) struct Added {
     pub(super) bytes: usize,
 }
 
+/// What stays in memory of the batches that are read.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Keep {
+    /// The whole batches from this offset on. Earlier ones are left out.
+    From(i64),
+    Headers,
+}
+
+/// Returns true if `bytes` are the header of a batch without its records.
+pub(super) fn is_header_only(bytes: &[u8]) -> bool {
+    batch::parse_header(bytes).is_ok_and(|header| header.size_in_bytes() > bytes.len())
+}
+
 impl Recovered {
-    /// Adds batches at the end, and drops earlier batches with the same or later offsets. Leaves out those below `flushed`.
-    pub(super) fn add(&mut self, base_offset: i64, bytes: &[u8], flushed: i64) -> Result<Added, batch::BatchError> {
+    /// Adds batches at the end, and drops earlier batches with the same or later offsets.
+    pub(super) fn add(&mut self, base_offset: i64, bytes: &[u8], keep: Keep) -> Result<Added, batch::BatchError> {
         self.cut(base_offset);
         let mut added = Added { end: base_offset, bytes: 0 };
         for found in batch::batches(bytes) {
             let (header, range) = found?;
             let last = header.last_offset().0;
-            if last < flushed && self.batches.is_empty() {
+            if matches!(keep, Keep::From(flushed) if last < flushed) && self.batches.is_empty() {
                 self.extend_left_out(added.end..last + 1);
             } else {
                 if self.batches.is_empty() {
                     // Of very many partitions, most have one batch. A vector would begin with space for four.
                     self.batches.reserve_exact(1);
                 }
-                added.bytes += range.len();
-                self.batches.push((added.end, last, Bytes::copy_from_slice(&bytes[range])));
+                let kept = match keep {
+                    Keep::From(_) => &bytes[range],
+                    Keep::Headers => &bytes[range][..batch::HEADER_LEN],
+                };
+                added.bytes += kept.len();
+                self.batches.push((added.end, last, Bytes::copy_from_slice(kept)));
             }
             added.end = last + 1;
         }
@@ -250,6 +268,17 @@ impl JournalContents {
 
     pub(crate) fn put(&self, id: PartitionId, recovered: Recovered) {
         self.recovered.borrow_mut().insert(id, recovered);
+    }
+
+    /// Puts `batch`, whose last offset is `last`, in the place of its header, if the partition's part has that.
+    pub(super) fn fill(&self, id: PartitionId, last: i64, batch: &[u8]) {
+        if let Some(part) = self.recovered.borrow_mut().get_mut(&id)
+            && let Ok(at) = part.batches.binary_search_by_key(&last, |known| known.1)
+            && part.batches[at].2.len() < batch.len()
+            && batch.starts_with(&part.batches[at].2)
+        {
+            part.batches[at].2 = Bytes::copy_from_slice(batch);
+        }
     }
 
     /// Gives the partition an empty part, unless it has one.

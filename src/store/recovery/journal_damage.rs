@@ -38,7 +38,7 @@ pub(super) async fn check_directories<R: Runtime>(rt: &R, options: &StoreOptions
     let there = if noted.is_empty() { BTreeSet::new() } else { shards_in(rt, &root).await? };
     for name in noted.difference(&there) {
         let dir = root.join(name);
-        if begun(rt, &dir).await?.is_some_and(|begun| !begun.is_over()) {
+        if last_lap::read(rt, &dir).await?.is_some_and(|begun| !begun.is_over()) {
             let what = format!(
                 "{}: missing after an unclean shutdown: it held the most recently acknowledged records, which were not yet flushed to segments",
                 dir.display()
@@ -59,10 +59,6 @@ async fn shards_in<R: Runtime>(rt: &R, dir: &Path) -> Result<BTreeSet<String>, S
     Ok(entries.into_iter().map(|entry| entry.name).filter(is_shard).collect())
 }
 
-async fn begun<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<last_lap::NewestLap>, StoreError> {
-    last_lap::read(rt, dir).await.map_err(StoreError::io("read which lap of the journal was begun last"))
-}
-
 /// Checks that all needed laps exist, each with a valid first frame. `found` must be sorted by lap. Returns the first
 /// needed lap according to the note, if there is one. The file of an older lap may be partly overwritten. After a clean
 /// shutdown none is needed, until another one is begun.
@@ -74,7 +70,7 @@ async fn begun<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<last_lap::Newest
 /// [ 8 ]     [ 7 ]        6 is missing
 /// ```
 pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile]) -> Result<Lap, StoreError> {
-    let Some(begun) = begun(rt, dir).await? else { return Ok(Lap::default()) };
+    let Some(begun) = last_lap::read(rt, dir).await? else { return Ok(Lap::default()) };
     if begun.is_over() {
         // An older version, which writes no note, may have begun other laps since.
         if found.last().and_then(|file| file.lap) != Some(begun.live_from) {

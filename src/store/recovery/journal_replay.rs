@@ -15,7 +15,7 @@
 use crate::frame_reader::{FrameReader, write_again};
 use crate::journal::ring::{LapState, Live, Ring, file_name, make_dir, parse_file_name};
 use crate::recovery::clean_shutdown::take_clean_mark;
-use crate::recovery::journal_contents::{JournalContents, Recovered, ReplayedEntries, ReplayedLap, Unsettled};
+use crate::recovery::journal_contents::{JournalContents, Keep, Recovered, ReplayedEntries, ReplayedLap, Unsettled};
 use crate::types::{StoreError, StoreOptions};
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::PartitionId;
@@ -197,7 +197,7 @@ fn apply(
     match entry {
         Entry::Batches { partition, base_offset, bytes } => {
             let flushed = (proofs.state_end)(partition).unwrap_or(0);
-            let added = partitions.get_or_default(partition).add(base_offset.0, &bytes, flushed);
+            let added = partitions.get_or_default(partition).add(base_offset.0, &bytes, Keep::From(flushed));
             let added = added.map_err(|e| StoreError::Corrupt(format!("journal, {partition}: {e}")))?;
             found.batch_bytes += added.bytes;
             if added.end > base_offset.0 {

@@ -221,6 +221,10 @@ impl<R: Runtime> Loader<R> {
         if self.options.late_deletions.contains(partition.id) {
             return Err(StoreError::io("wait until the replica that was here before is deleted")(storage_full()));
         }
+        self.refused
+            .finish_setting_aside(partition.id)
+            .await
+            .map_err(StoreError::io("keep the records of an earlier replica"))?;
         if self.partitions.is_arriving(partition.id) {
             // The partition may have been on this shard before. Files that are still open from then may have been
             // replaced.
@@ -235,19 +239,16 @@ impl<R: Runtime> Loader<R> {
             // Until the partition can be loaded, these records must not keep the journal's files in use.
             if is_kept {
                 self.contents.take(partition.id);
-            } else {
-                self.read_left_out_if_possible(partition).await;
-                self.refused.save(partition).await;
+            } else if let Err(error) = self.save_refused(partition).await {
+                tracing::warn!(
+                    partition = %partition.dir_name(),
+                    %error,
+                    "failed to move this partition's records from the journal to a file; other partitions may have to \
+                     wait for journal space"
+                );
             }
         }
         loaded
-    }
-
-    /// For the file of a refused partition. A journal that cannot be read again must not keep its other records from moving there.
-    async fn read_left_out_if_possible(&self, partition: &Partition) {
-        if let Err(error) = self.read_left_out(partition.id).await {
-            tracing::warn!(partition = %partition.dir_name(), %error, "failed to read the journal's copy of flushed records");
-        }
     }
 
     /// Returns the log according to the partition's state, or else its directory.
@@ -281,6 +282,7 @@ impl<R: Runtime> Loader<R> {
         if lacks_id && self.repair_topic_id(partition).await {
             on_disk.log.files.names_synced();
         }
+        self.read_records(partition.id, on_disk.log.end()).await?;
         let recovered = self.contents.take(partition.id);
         let loaded = self.add_journal_part(partition, on_disk, recovered.as_ref()).await;
         if let (Err(_), Some(recovered)) = (&loaded, recovered) {
@@ -316,6 +318,7 @@ impl<R: Runtime> Loader<R> {
         let OnDisk { mut log, start, producers_to, contents, .. } = on_disk;
         let start_file = contents.files.get(LOG_START_FILE);
         let lacks_checksum = start_file.is_some_and(|file| !has_checksum(&String::from_utf8_lossy(file)));
+        let is_lost = start > 0 && !contents.entries.is_empty() && !contents.has(LOG_START_FILE);
         drop(contents);
         let new_start = start.max(journaled_start);
         tracing::debug!(
@@ -341,7 +344,7 @@ impl<R: Runtime> Loader<R> {
             log = self.start_over(partition, &log, new_start, producers_to).await?;
         }
         // A log start offset that came from the file need not be written to it again, unless an earlier release wrote it.
-        log.load_start(new_start, journaled_start <= start && !lacks_checksum);
+        log.load_start(new_start, journaled_start <= start && !lacks_checksum && !is_lost);
         log.assert_invariants();
         self.lists.is_loaded(partition.id);
         partition.was_loaded.set(true);
@@ -420,6 +423,9 @@ impl<R: Runtime> Loader<R> {
         guard: &WriteGuard<'_, R, Invalidated>,
         partition: &Rc<Partition>,
     ) -> Result<OnDisk, StoreError> {
+        if !partition.is_kept_aside() {
+            self.lists.read_once().await?;
+        }
         let dir = self.files.dir(partition);
         let mut contents = match self.files.read_dir_together(dir.clone(), small_files).await? {
             Ok(contents) => contents,
@@ -431,16 +437,25 @@ impl<R: Runtime> Loader<R> {
             self.directories.set_aside(partition, other, guard.proof()).await?;
             return self.without_directory(partition).await;
         }
-        if let Some(entries) = self.files.settle_compaction(guard, &contents.entries).await? {
+        if let Some(entries) = self.files.settle_compaction(guard, &contents).await? {
             contents = DirContents { entries, ..DirContents::default() };
         }
         let mut listing = list(&contents.entries);
         listing.has_topic_id = topic.is_some();
-        let start = if listing.log_start { self.files.read_log_start(&dir, &contents).await?.unwrap_or(0) } else { 0 };
-        if contents.entries.iter().any(|e| e.name == TXN_INDEXES_FILE) {
+        let start = match listing.log_start {
+            true => self.files.read_log_start(&dir, &contents).await?.unwrap_or(0),
+            // The file may be lost, and deleted records must not reappear.
+            false => self.lists.saved(partition.id).filter(|_| !partition.is_kept_aside()).map_or(0, |list| list.start),
+        };
+        if contents.has(TXN_INDEXES_FILE) {
             let text = self.files.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
             let text = text.map_err(StoreError::io("read which transaction indexes there are"))?;
-            listing.txn_indexes = decode_notes(&String::from_utf8_lossy(&text));
+            let text = String::from_utf8_lossy(&text);
+            let notes = decode_notes(&text);
+            listing.rewrites_txn_notes = notes.is_none() || !has_checksum(&text);
+            // Without the notes, any segment may have lost its index, or entries of it.
+            listing.distrusts_txn_indexes = notes.is_none();
+            listing.txn_indexes = notes.unwrap_or_default();
         }
         let journaled_start = self.contents.with(partition.id, |r| r.log_start).flatten().unwrap_or(0);
         let bases: Vec<i64> = listing.logs.keys().copied().collect();

@@ -55,6 +55,8 @@ struct LogEndScan {
     has_batches: bool,
     /// The last offset of a batch whose epoch the checkpoint file lacks, and which may not be the first of that epoch.
     unknown_epoch_at: Option<i64>,
+    /// The last offset of a batch whose epoch is lower than the one that the checkpoint file gives it.
+    lower_epoch_at: Option<i64>,
     producers: ProducerStates,
     /// The transactions that were aborted in the last segment.
     aborted: Vec<AbortedTxn>,
@@ -93,6 +95,10 @@ impl LogEndScan {
         let is_first = !std::mem::replace(&mut self.has_batches, true);
         if is_unknown && (is_first || base < self.from) {
             self.unknown_epoch_at = Some(last);
+        }
+        let epoch = header.partition_leader_epoch;
+        if epoch.0 >= 0 && self.epochs.epoch_of(header.base_offset) > Some(epoch) {
+            self.lower_epoch_at = Some(last);
         }
         if base >= self.from {
             self.epochs.note(header.partition_leader_epoch, header.base_offset);
@@ -133,8 +139,9 @@ impl<R: Runtime> Loader<R> {
         let (first, last) = (segments[0].base, segments[segments.len() - 1].base);
         let epochs = if listing.epochs { self.read_epochs(&dir, contents).await? } else { None };
         let has_txn_file = listing.indexes.contains(&(last, FileKind::TxnIndex));
-        let has_txn_index = has_txn_file || listing.txn_indexes.contains_key(&last);
+        let has_txn_index = has_txn_file || listing.txn_indexes.contains_key(&last) || listing.distrusts_txn_indexes;
         let aborted = match has_txn_file {
+            _ if listing.distrusts_txn_indexes => None,
             true => self.indexes.read_txn_index(partition, last, note_of(listing, last)).await?,
             // The index is missing, but a note says that there was one.
             false if has_txn_index => None,
@@ -167,6 +174,7 @@ impl<R: Runtime> Loader<R> {
             epochs: epochs.unwrap_or_default(),
             has_batches: false,
             unknown_epoch_at: None,
+            lower_epoch_at: None,
             producers,
             aborted: aborted.unwrap_or_default(),
         };
@@ -179,8 +187,9 @@ impl<R: Runtime> Loader<R> {
         let scanned = self.scan_end(partition, &mut segments, &known, &mut found).await?;
         // The file is written before the first batch of an epoch, so this one is an older copy. With its holes, a leader would tell
         // followers that their logs diverge.
-        if has_epochs && found.unknown_epoch_at.is_some_and(|offset| offset >= log_start) {
-            tracing::warn!(partition = %partition.dir_name(), "leader-epoch-checkpoint is outdated; rebuilding it from the batches");
+        // It has no checksum, so it may also be corrupt.
+        if has_epochs && found.unknown_epoch_at.max(found.lower_epoch_at).is_some_and(|offset| offset >= log_start) {
+            tracing::warn!(partition = %partition.dir_name(), "leader-epoch-checkpoint is outdated or corrupt; rebuilding it from the batches");
             listing.epochs = false;
             return Box::pin(self.load_end(partition, listing, contents, log_start)).await;
         }

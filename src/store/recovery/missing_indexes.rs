@@ -22,6 +22,7 @@ impl<R: Runtime> Loader<R> {
         for (at, base) in bases.iter().copied().enumerate() {
             let next = bases.get(at + 1).copied().unwrap_or(i64::MAX);
             let mut txn_missing = match listing.indexes.contains(&(base, FileKind::TxnIndex)) {
+                _ if listing.distrusts_txn_indexes => true,
                 true => {
                     let note = listing.txn_indexes.get(&base).copied().flatten();
                     let sound = self.indexes.sound_txn_index(partition, base, next, note).await;
@@ -55,6 +56,9 @@ impl<R: Runtime> Loader<R> {
             listing.txn_indexes.extend(made.into_iter().map(|(base, note)| (base, Some(note))));
             let noted = self.indexes.write_txn_notes(partition, &listing.txn_indexes).await;
             noted.map_err(StoreError::io("note which transaction indexes there are"))?;
+        } else if listing.rewrites_txn_notes {
+            // A full disk must not prevent the load. The next one adds the checksum then.
+            drop(self.indexes.write_txn_notes(partition, &listing.txn_indexes).await);
         }
         Ok(())
     }

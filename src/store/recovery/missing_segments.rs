@@ -1,6 +1,5 @@
 //! Compares the segments that a load finds with the [list](crate::checkpoints::segment_lists) of the partition.
 
-use crate::file_names::REWRITTEN_FILE;
 use crate::partition::Partition;
 use crate::recovery::Loader;
 use crate::types::StoreError;
@@ -22,20 +21,14 @@ impl<R: Runtime> Loader<R> {
         if partition.is_kept_aside() {
             return Ok(None);
         }
-        self.lists.read_once().await;
         let dir = self.files.dir(partition);
         let rewrite = match contents {
-            Some(contents) if contents.entries.iter().any(|e| e.name == REWRITTEN_FILE) => {
-                let text = self.files.small_file(&dir, REWRITTEN_FILE, contents).await;
-                let text = text.map_err(StoreError::io("read the rewrite number"))?;
-                // A corrupt file counts as a number that no list has.
-                let number = std::str::from_utf8(&text).ok().and_then(|t| u64::from_str_radix(t.trim(), 16).ok());
-                let number = number.unwrap_or(u64::MAX);
-                self.lists.set_rewrite(partition.id, number);
-                number
-            }
-            _ => 0,
+            Some(contents) => self.files.rewrite_number(&dir, contents).await?,
+            None => 0,
         };
+        if rewrite != 0 {
+            self.lists.set_rewrite(partition.id, rewrite);
+        }
         let Some(list) = self.lists.saved(partition.id) else { return Ok(None) };
         let lost = |what: String| {
             StoreError::Corrupt(format!(

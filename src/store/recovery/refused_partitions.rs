@@ -8,23 +8,24 @@
 //!
 //! The file also has the journal's last note of a flush, which may be the only proof that the segments lack records.
 //!
+//! It begins and ends with a `LiveFrom` entry, which earlier releases lack and ignore, so that a truncation shows.
+//!
 //! After a crash, the journal may still have some of what is in the file. That must not replace a corrupt file, which
 //! gets another name instead. The partition is refused until somebody removes the corrupt file.
 
 use crate::common::Common;
 use crate::files::PartitionFiles;
 use crate::frame_reader::FrameReader;
-use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::recovery::journal_contents::{JournalContents, Recovered};
+use crate::recovery::journal_contents::{JournalContents, Keep, Recovered};
 use crate::types::{StoreError, StoreOptions};
 use bytes::Bytes;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_formats::log::journal::{Entry, FileBuilder, Lap};
-use coreline_formats::log::{batch, partition_metadata};
+use coreline_formats::log::journal::{Entry, FrameBuilder, Lap};
+use coreline_formats::log::partition_metadata;
 use coreline_formats::protocol::topic_name::STRAY_SUFFIX;
-use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_io::{File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -38,22 +39,56 @@ const SET_ASIDE: &str = "journal-part";
 /// The ending of a file that is corrupt itself.
 const DAMAGED: &str = ".damaged";
 
+/// The first and the last entry.
+const BORDER: Entry = Entry::LiveFrom { lap: LAP, frames_before: None };
+/// A frame ends once it has this size. It is in memory until then.
+const FRAME_BYTES: usize = 1 << 20;
+
+/// The file of a partition while it is written, under another name.
+pub(super) struct NewFile<R: Runtime> {
+    id: PartitionId,
+    file: R::File,
+    frame: FrameBuilder,
+    frames: u64,
+    len: u64,
+}
+
+impl<R: Runtime> NewFile<R> {
+    /// Adds a batch that takes the offsets from `base_offset` on.
+    pub(super) async fn push(&mut self, base_offset: Offset, bytes: Bytes) -> Result<(), StoreError> {
+        self.frame.push(&Entry::Batches { partition: self.id, base_offset, bytes });
+        if self.frame.bytes() >= FRAME_BYTES { self.end_frame().await.map_err(unwritable()) } else { Ok(()) }
+    }
+
+    async fn end_frame(&mut self) -> IoResult<()> {
+        let frame = std::mem::take(&mut self.frame).finish(LAP, self.frames).bytes;
+        let at = self.len;
+        self.frames += 1;
+        self.len += frame.len() as u64;
+        self.file.write_at(at, &[frame]).await
+    }
+}
+
+fn unwritable() -> impl FnOnce(IoError) -> StoreError {
+    StoreError::io("write the partition's part of the journal")
+}
+
 /// The files with the journal records of partitions that cannot be loaded.
 pub(crate) struct RefusedRecords<R: Runtime> {
     rt: R,
     options: Rc<StoreOptions>,
     lifecycle: Rc<Lifecycle<R>>,
-    journal: Rc<Journal<R>>,
     files: Rc<PartitionFiles<R>>,
     contents: Rc<JournalContents>,
     /// The names of the files, of all shards.
     names: RefCell<BTreeSet<String>>,
+    /// Partitions whose files are of an earlier replica, and could not be renamed yet.
+    earlier: RefCell<BTreeSet<PartitionId>>,
 }
 
 impl<R: Runtime> RefusedRecords<R> {
     pub(crate) fn new(
         common: &Common<R>,
-        journal: &Rc<Journal<R>>,
         files: &Rc<PartitionFiles<R>>,
         contents: &Rc<JournalContents>,
         names: BTreeSet<String>,
@@ -62,10 +97,10 @@ impl<R: Runtime> RefusedRecords<R> {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),
             lifecycle: Rc::clone(&common.lifecycle),
-            journal: Rc::clone(journal),
             files: Rc::clone(files),
             contents: Rc::clone(contents),
             names: RefCell::new(names),
+            earlier: RefCell::default(),
         })
     }
 
@@ -77,34 +112,48 @@ impl<R: Runtime> RefusedRecords<R> {
         self.dir().join(file_name(id))
     }
 
-    /// Moves the journal's part of a partition that cannot be loaded to a separate file. If that fails, the part stays
-    /// in the journal.
-    pub(super) async fn save(&self, partition: &Partition) {
-        let id = partition.id;
-        let flushed = self.contents.flushed_to(id);
-        let Some(bytes) = self.contents.with(id, |recovered| encode(id, recovered, flushed)) else { return };
-        let written: IoResult<()> = async {
+    fn unfinished_path(&self, id: PartitionId) -> PathBuf {
+        self.dir().join(format!("{}.tmp", file_name(id)))
+    }
+
+    /// Begins a new file for a partition. It counts once it is [kept](Self::keep).
+    pub(super) async fn create(&self, id: PartitionId, log_start: Option<i64>) -> Result<NewFile<R>, StoreError> {
+        let created = async {
             self.rt.create_dir_all(&self.dir()).await?;
             self.rt.sync_dir(&self.options.data_dir.join("journal")).await?;
-            // Not later: if the write fails, the file may be there nevertheless.
+            let options = OpenOptions { create: true, truncate: true, ..OpenOptions::default() };
+            self.rt.open(&self.unfinished_path(id), options).await
+        };
+        let file = created.await.inspect_err(|error| self.lifecycle.check_device(error)).map_err(unwritable())?;
+        let flushed =
+            self.contents.flushed_to(id).map(|to| Entry::Flushed { partition: id, to: Offset(to), mark: None });
+        let start = log_start.map(|start| Entry::LogStart { partition: id, start: Offset(start) });
+        let mut frame = FrameBuilder::default();
+        [BORDER].into_iter().chain(flushed).chain(start).for_each(|entry| frame.push(&entry));
+        Ok(NewFile { id, file, frame, frames: 0, len: 0 })
+    }
+
+    /// Makes a file durable, in the place of the partition's earlier one.
+    pub(super) async fn keep(&self, mut new: NewFile<R>) -> Result<(), StoreError> {
+        let id = new.id;
+        let kept = async {
+            new.frame.push(&BORDER);
+            new.end_frame().await?;
+            new.file.sync_data().await?;
+            // Not later: if the rename fails, the file may be there nevertheless.
             self.names.borrow_mut().insert(file_name(id));
-            self.rt.write_file_atomic(&self.path(id), &bytes).await
-        }
-        .await;
-        match written {
-            Ok(()) => {
-                self.contents.take(id);
-                self.journal.release_all(id);
-            }
-            Err(error) => {
-                tracing::warn!(
-                    partition = %partition.dir_name(),
-                    %error,
-                    "failed to move this partition's records from the journal to a file; other partitions may have to \
-                     wait for journal space"
-                )
-            }
-        }
+            self.rt.rename(&self.unfinished_path(id), &self.path(id)).await?;
+            self.rt.sync_dir(&self.dir()).await
+        };
+        let Err(error) = kept.await else { return Ok(()) };
+        self.lifecycle.check_device(&error);
+        self.discard(new).await;
+        Err(unwritable()(error))
+    }
+
+    /// Frees the space of a file that could not be completed. One that stays is overwritten by the next attempt.
+    pub(super) async fn discard(&self, new: NewFile<R>) {
+        drop(self.rt.remove_file(&self.unfinished_path(new.id)).await);
     }
 
     /// Returns the names of the partition's files.
@@ -122,10 +171,15 @@ impl<R: Runtime> RefusedRecords<R> {
         !self.names_of(id).is_empty()
     }
 
-    /// Adds the contents of the partition's file to its part of the journal, for the load that follows. Returns true if
+    /// Returns true if the partition has a file that is not known to be corrupt.
+    pub(super) fn has_readable_file(&self, id: PartitionId) -> bool {
+        self.names.borrow().contains(&file_name(id))
+    }
+
+    /// Adds the headers of the batches in the partition's file to its part of the journal, for the load that follows. Returns true if
     /// the journal had nothing besides. A corrupt file only gets its new name: see [`Self::check`].
     pub(super) async fn restore(&self, id: PartitionId) -> Result<bool, StoreError> {
-        if self.names_of(id).iter().all(|name| name.ends_with(DAMAGED)) {
+        if !self.has_readable_file(id) {
             return Ok(false);
         }
         let found = match self.read(id).await {
@@ -157,30 +211,44 @@ impl<R: Runtime> RefusedRecords<R> {
         Ok(is_all)
     }
 
-    /// Reads the partition's file. Returns `None` if it is corrupt.
+    /// Reads the partition's file, and keeps only the headers of its batches. Returns `None` if it is corrupt.
     async fn read(&self, id: PartitionId) -> Result<Option<Recovered>, StoreError> {
+        let mut found = Recovered::default();
+        let add = async |entry: Entry| {
+            match entry {
+                Entry::LogStart { start, .. } => found.log_start = found.log_start.max(Some(start.0)),
+                Entry::Flushed { to, .. } => self.contents.was_flushed(id, to.0),
+                Entry::Batches { base_offset, bytes, .. } => {
+                    found.add(base_offset.0, &bytes, Keep::Headers).map_err(|e| StoreError::Corrupt(e.to_string()))?;
+                }
+                _ => {}
+            }
+            Ok(())
+        };
+        let is_whole = self.read_entries(id, add).await?;
+        Ok(is_whole.then_some(found))
+    }
+
+    /// Calls `found` with each entry of the partition's file. Returns false if the file is corrupt or truncated.
+    pub(super) async fn read_entries(
+        &self,
+        id: PartitionId,
+        mut found: impl AsyncFnMut(Entry) -> Result<(), StoreError>,
+    ) -> Result<bool, StoreError> {
         let unreadable = || StoreError::io("read the partition's part of the journal");
         let file = self.rt.open(&self.path(id), OpenOptions::default()).await.map_err(unreadable())?;
-        let (mut reader, mut found) = (FrameReader::<R>::new(&file), Recovered::default());
-        let (mut sequence, mut end) = (0, 0);
+        let mut reader = FrameReader::<R>::new(&file);
+        let (mut sequence, mut end, mut borders) = (0, 0, 0);
         while let Some((_, entries)) = reader.next(Some((LAP, sequence))).await? {
             sequence += 1;
             // Not after the loop: the reader may be behind a corrupt frame then.
             end = reader.position();
             for entry in entries {
-                match entry {
-                    Entry::LogStart { start, .. } => found.log_start = found.log_start.max(Some(start.0)),
-                    Entry::Flushed { to, .. } => self.contents.was_flushed(id, to.0),
-                    Entry::Batches { base_offset, bytes, .. } => {
-                        let header = batch::parse_header(&bytes).map_err(|e| StoreError::Corrupt(e.to_string()))?;
-                        found.batches.push((base_offset.0, header.last_offset().0, Bytes::copy_from_slice(&bytes)));
-                    }
-                    _ => {}
-                }
+                borders += usize::from(matches!(entry, Entry::LiveFrom { .. }));
+                found(entry).await?;
             }
         }
-        let is_whole = end >= file.size().await.map_err(unreadable())?;
-        Ok(is_whole.then_some(found))
+        Ok(sequence > 0 && borders != 1 && end >= file.size().await.map_err(unreadable())?)
     }
 
     async fn rename_damaged(&self, id: PartitionId) -> IoResult<()> {
@@ -225,13 +293,24 @@ impl<R: Runtime> RefusedRecords<R> {
         Ok(())
     }
 
-    /// Renames the files of an earlier replica, whose records may have no other copy. Removes them if that fails: the new
-    /// replica must not begin with these records.
+    /// Renames the files of an earlier replica, whose records may have no other copy. The new replica must not begin with them, so
+    /// on a full disk it cannot be loaded until that has succeeded.
     pub(crate) async fn set_aside(&self, id: PartitionId) {
+        if self.contains(id) {
+            self.earlier.borrow_mut().insert(id);
+            // The load reports the error.
+            drop(self.finish_setting_aside(id).await);
+        }
+    }
+
+    /// Completes [`Self::set_aside`], if that is due. After any error but a full disk, the store has stopped.
+    pub(super) async fn finish_setting_aside(&self, id: PartitionId) -> IoResult<()> {
+        if !self.earlier.borrow().contains(&id) {
+            return Ok(());
+        }
         for name in self.names_of(id) {
-            let path = self.dir().join(&name);
             let target = self.dir().join(format!("{name}.{:016x}{STRAY_SUFFIX}", self.rt.next_u64()));
-            match self.rt.rename(&path, &target).await {
+            match self.rt.rename(&self.dir().join(&name), &target).await {
                 Ok(()) => tracing::warn!(
                     partition = %id,
                     "the journal records of an earlier replica were moved to {}. Remove that file if the partition \
@@ -239,22 +318,26 @@ impl<R: Runtime> RefusedRecords<R> {
                     target.display()
                 ),
                 Err(error) if error.kind == IoErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::error!(partition = %id, %error, "failed to keep the journal records of an earlier replica");
-                }
+                Err(error) => return Err(self.lifecycle.directory_failed(error)),
             }
+            self.rt.sync_dir(&self.dir()).await.map_err(|error| self.lifecycle.sync_failed(error))?;
+            self.names.borrow_mut().remove(&name);
         }
-        // This also forgets the old names, and syncs the directory.
-        self.remove(id).await;
+        self.earlier.borrow_mut().remove(&id);
+        Ok(())
     }
 
     /// Removes the partition's files. Their records are in segments, or do not count any more.
     pub(crate) async fn remove(&self, id: PartitionId) {
+        if self.earlier.borrow().contains(&id) {
+            return self.set_aside(id).await;
+        }
         for name in self.names_of(id) {
             self.names.borrow_mut().remove(&name);
             match self.rt.remove_file(&self.dir().join(name)).await {
                 Err(error) if error.kind != IoErrorKind::NotFound => {
                     tracing::warn!(%error, "failed to remove a file with old records of a partition");
+                    self.lifecycle.check_device(&error);
                 }
                 _ => {}
             }
@@ -276,18 +359,4 @@ pub(crate) async fn list_refused<R: Runtime>(rt: &R, journal: &Path) -> Result<B
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(StoreError::io("list what refused partitions have")(error)),
     }
-}
-
-/// Encodes the journal's part of a partition as frames, with the offset up to which it was `flushed`.
-fn encode(id: PartitionId, recovered: &Recovered, flushed: Option<i64>) -> Vec<u8> {
-    let flushed = flushed.map(|to| Entry::Flushed { partition: id, to: Offset(to), mark: None });
-    let start = recovered.log_start.map(|start| Entry::LogStart { partition: id, start: Offset(start) });
-    let batches = recovered.batches.iter().map(|(base, _, bytes)| Entry::Batches {
-        partition: id,
-        base_offset: Offset(*base),
-        bytes: bytes.clone(),
-    });
-    let mut file = FileBuilder::new(LAP, 0);
-    flushed.into_iter().chain(start).chain(batches).for_each(|entry| file.push(&entry));
-    file.finish().0
 }

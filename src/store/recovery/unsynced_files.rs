@@ -48,7 +48,7 @@ impl<R: Runtime> Loader<R> {
         let parts = parts.unwrap_or_default();
         // If all records were deleted, this file may be the only one left, and the journal will free its copy of the
         // log start.
-        let start_is_named = contents.entries.iter().any(|e| e.name == LOG_START_FILE);
+        let start_is_named = contents.has(LOG_START_FILE);
         if parts.is_empty() && !start_is_named {
             return Ok(());
         }

@@ -10,7 +10,7 @@
 //! Batches are copied, because direct I/O writes whole blocks from aligned memory. The last block is rewritten as it
 //! fills up. Its existing bytes do not change, so a torn write cannot corrupt them.
 
-use crate::file_names::{EPOCHS_FILE, LOG_START_FILE, METADATA_FILE};
+use crate::file_names::{EPOCHS_FILE, LOG_START_FILE};
 use crate::files::guard::{Flush, WriteGuard};
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::storage_full;
@@ -18,7 +18,6 @@ use crate::partition::{Flushed, Partition, Piece};
 use crate::segments::SegmentWriter;
 use bytes::Bytes;
 use coreline_formats::log::log_start;
-use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, Runtime, WriteSyncError};
 use std::rc::Rc;
@@ -288,9 +287,9 @@ impl<R: Runtime> SegmentWriter<R> {
     }
 
     /// Called before the first write after a load. Ends the process if the newest segment is missing: a load that used
-    /// the partition's state has not read the files, and the next one would come here again. So the state is
-    /// invalidated before, and the segments are listed. The next load looks for them then, and only this partition is
-    /// refused.
+    /// the partition's state has not read the files, and the next one would come here again. So all states are
+    /// removed before, since other partitions may have lost files too, and the segments are listed. The next loads look for
+    /// them then, and only such partitions are refused.
     pub(super) async fn find_files(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
         if partition.with(|log| log.files.take_unseen()) != Some(true) {
             return Ok(());
@@ -299,7 +298,7 @@ impl<R: Runtime> SegmentWriter<R> {
         let Some(base) = newest.flatten() else { return Ok(()) };
         match self.files.open_segment(partition, base).await {
             Err(error) if error.kind == IoErrorKind::NotFound => {
-                let _ = self.files.invalidate(partition).await;
+                let _ = self.states.remove_all().await;
                 // In a box: otherwise the future of each write would have space for it.
                 Box::pin(self.lists.write()).await;
                 Err(self.lifecycle.write_failed(error))
@@ -318,8 +317,10 @@ impl<R: Runtime> SegmentWriter<R> {
         let guard = self.files.side_files(partition);
         let made = async {
             guard.create_dir().await?;
-            let text = partition_metadata::encode(partition.id.topic);
-            guard.write_atomic(&guard.dir().join(METADATA_FILE), text.as_bytes()).await
+            for (path, text) in guard.first_files() {
+                guard.write_atomic(&path, text.as_bytes()).await?;
+            }
+            Ok(())
         };
         made.await.map_err(|e| self.lifecycle.directory_failed(e))?;
         partition.with(|log| log.files.names_synced());

@@ -11,13 +11,12 @@
 //!
 //! On a full disk each partition is flushed separately, so that one that needs more space does not block the others.
 
-use crate::file_names::{EPOCHS_FILE, METADATA_FILE, NEXT_EPOCHS_FILE};
+use crate::file_names::{EPOCHS_FILE, NEXT_EPOCHS_FILE};
 use crate::files::guard::StagedFiles;
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::StoreState;
 use crate::partition::Partition;
 use crate::segments::SegmentWriter;
-use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::FileKind;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
 use futures_util::{StreamExt, stream};
@@ -97,11 +96,7 @@ impl<R: Runtime> SegmentWriter<R> {
             };
             let (guard, dir) = (self.files.side_files(partition), self.files.dir(partition));
             if is_new {
-                guard.stage(
-                    &mut files,
-                    dir.join(METADATA_FILE),
-                    partition_metadata::encode(partition.id.topic).into_bytes(),
-                );
+                guard.first_files().for_each(|(path, text)| guard.stage(&mut files, path, text.into_bytes()));
             } else {
                 // Otherwise, a directory that is lost would be created again, without the topic's id.
                 self.find_files(partition).await?;

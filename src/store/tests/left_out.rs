@@ -81,3 +81,37 @@ fn the_journal_still_mends_files_that_lack_flushed_batches() {
         recovers(&world, &node);
     }
 }
+
+#[test]
+fn a_refused_partition_moves_its_records_to_a_file_without_holding_them() {
+    let (world, node) = crashed();
+    remove_states(&node);
+    let directory = Path::new(SimNode::DATA_DIR).join("topic0-0");
+    let log_start = directory.join("log-start-offset-checkpoint");
+    node.put_file(&log_start, b"corrupt");
+    for _ in 0..2 {
+        world.block_on(async {
+            let store = open_with_long_journal(&node).await;
+            assign(&store);
+            let most = std::cell::Cell::new(0);
+            let watch = async {
+                loop {
+                    most.set(most.get().max(store.contents.batch_bytes()));
+                    coreline_io::Clock::sleep(&node.runtime(), std::time::Duration::from_micros(10)).await;
+                }
+            };
+            let load = async { store.log(id(0)).load_local_offsets().await.expect_err("refused") };
+            futures_util::future::select(std::pin::pin!(load), std::pin::pin!(watch)).await;
+            assert!(most.get() <= 4 * UNFLUSHED_BYTES, "{} bytes of batches were in memory", most.get());
+            store.shutdown().await.expect("closes");
+        });
+        restart(&node);
+    }
+    // The file has all records, so it mends even a lost directory.
+    assert!(node.remove_path(&directory) && node.remove_path(Path::new(SimNode::DATA_DIR).join("segment-lists")));
+    world.block_on(async {
+        let store = open_with_long_journal(&node).await;
+        assign(&store);
+        assert_eq!(read_all(&store, id(0), 0, 100_000).await.len() as u64, BATCHES);
+    });
+}

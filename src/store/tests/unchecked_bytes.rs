@@ -6,8 +6,8 @@ use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::log_start;
-use coreline_formats::log::segment::GAPS_FILE;
 use coreline_io::Clock;
 use coreline_io::sim::{SimNode, SimWorld};
 use std::path::PathBuf;
@@ -135,6 +135,84 @@ fn a_corrupt_log_start_deletes_nothing() {
     }
     node.put_file(&file, right.as_bytes());
     assert_eq!(consume(&world, &node, 10, 30_000).0, RECORDS - 10);
+}
+
+#[test]
+fn deleted_records_stay_deleted_without_the_file_of_the_log_start() {
+    let (world, node) = filled(10);
+    let file = path("log-start-offset-checkpoint");
+    assert!(node.remove_path(&file));
+    assert_eq!(consume(&world, &node, 9, 30_000).1.map(|error| error.code), Some(ErrorCode::OffsetOutOfRange));
+    assert_eq!(node.file_contents(&file), Some(log_start::encode("topic0", 0, 10).into_bytes()));
+}
+
+#[test]
+fn a_read_that_begins_at_a_batch_with_a_lowered_offset_skips_no_record() {
+    let (world, node) = filled(0);
+    let file = segments(&node).remove(1);
+    let right = node.file_contents(&file).expect("a segment");
+    let batches = batch::batches(&right).map(|found| found.expect("whole"));
+    for (header, range) in batches.skip(1).filter(|(header, _)| header.base_offset.0 % 2 == 1) {
+        let mut wrong = right.clone();
+        wrong[range.start + 7] ^= 1;
+        node.put_file(&file, &wrong);
+        let (count, error) = consume(&world, &node, header.base_offset.0, 30_000);
+        assert_eq!((count, error.map(|error| error.code)), (0, Some(ErrorCode::KafkaStorageError)));
+    }
+}
+
+#[test]
+fn a_corrupt_file_that_reveals_losses_refuses_the_start_until_it_is_removed() {
+    for name in ["segment-lists/shard-0000", "journal-laps/shard-0000"] {
+        let (world, node) = filled(0);
+        let file = PathBuf::from(SimNode::DATA_DIR).join(name);
+        let mut bytes = node.file_contents(&file).expect("a file");
+        bytes[20] ^= 1;
+        node.put_file(&file, &bytes);
+        let opened = world.block_on(LogStore::open(node.runtime(), small_options(0, &Fatals::default())));
+        assert!(matches!(&opened, Err(StoreError::Corrupt(why)) if why.contains(name)), "{opened:?}");
+        restart(&node);
+        assert!(node.remove_path(&file));
+        assert_eq!(consume(&world, &node, 0, 30_000).0, RECORDS);
+    }
+}
+
+#[test]
+fn a_corrupt_file_of_leader_epochs_sends_nobody_to_a_wrong_offset() {
+    let (world, node) = world(1);
+    for epoch in 0..3 {
+        world.block_on(async {
+            let store = open(&node, &Fatals::default(), 1, epoch).await;
+            for number in 0..20 {
+                store.append(id(0), batch_of(&[number], 4_000), LOCAL).await.expect("acked");
+            }
+            store.shutdown().await.expect("closes");
+        });
+        restart(&node);
+    }
+    let file = path("leader-epoch-checkpoint");
+    assert_eq!(node.file_contents(&file).expect("epochs"), b"0\n3\n0 0\n1 20\n2 40\n");
+    for (entries, is_right) in [
+        ("1 20\n2 40", true),
+        ("1 21\n2 40", false),
+        ("1 10\n2 40", false),
+        ("1 20\n2 41", false),
+        ("1 20\n3 40", false),
+    ] {
+        node.put_file(&file, format!("0\n3\n0 0\n{entries}\n").as_bytes());
+        world.block_on(async {
+            let store = open(&node, &Fatals::default(), 1, 9).await;
+            for epoch in 0..3 {
+                match store.log(id(0)).local_epoch_end(LeaderEpoch(epoch), None).await {
+                    Ok(end) => assert_eq!(end.end_offset, Offset(20 * i64::from(epoch + 1)), "{entries:?}"),
+                    Err(error) => {
+                        assert!(!is_right && error.message.contains("leader-epoch-checkpoint is corrupt"), "{error}")
+                    }
+                }
+            }
+        });
+        restart(&node);
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! Some losses leave no proof on the disk: those of records that no checkpoint covers yet, of leader epochs, and of everything
 //! but the metadata at once. The replica cannot notice these, so the controller and the followers must.
 //!
-//! A server may refuse to start with a corrupt journal or corrupt metadata. An operator then discards that part of its disk.
+//! A server may refuse to start with a corrupt journal, segment list or metadata. An operator then discards that part of its disk.
 
 use crate::auditor::LATEST;
 use crate::broker::Hosts;
@@ -110,6 +110,16 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
             files.extend(later_directory(at, &cluster_id, &rng));
         }
         world.fault(&format!("{} refuses to start, and an operator discards the corrupt part", server_name(at)));
+        hosts.all[at].replace_directory(files);
+        hosts.all[at].start_after(Duration::ZERO);
+    }
+    let list = what.split(':').next().filter(|name| name.starts_with("segment-lists/"));
+    if let Some(list) = list
+        && refuses_to_start(hosts, at, vec![ExitReason::Damaged]).await
+    {
+        let mut files = hosts.all[at].copy_directory();
+        files.retain(|(name, _)| name != list);
+        world.fault(&format!("{} refuses to start, and an operator removes {list}", server_name(at)));
         hosts.all[at].replace_directory(files);
         hosts.all[at].start_after(Duration::ZERO);
     }

@@ -17,7 +17,7 @@
 //!
 //! A replica can also be recreated within a leader epoch, as after the loss of its disk. So among lists of one epoch, the one
 //! that was written last counts: it has the highest *generation*. That is the second base offset of the same entry, or 0 if
-//! there is none. Older versions ignore it.
+//! there is none. The third is the log start offset, if that is after the first segment's base offset. Older versions ignore both.
 
 use crate::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use crate::log::crc_combine;
@@ -38,6 +38,8 @@ const UNKNOWN_EPOCH: LeaderEpoch = LeaderEpoch(-1);
 pub struct SegmentList {
     /// The partition's leader epoch when the list was written; `None` if an older version has written it.
     pub epoch: Option<LeaderEpoch>,
+    /// The log start offset, if records in the segments are deleted; otherwise 0.
+    pub start: i64,
     /// The offset after the last record in the segments.
     pub end: i64,
     /// The directory's rewrite number; 0 if it had none.
@@ -113,6 +115,7 @@ impl Encoder {
     /// Adds the list of a partition. Only a list with a leader epoch can have a generation.
     pub fn push(&mut self, generation: i64, id: PartitionId, list: &SegmentList) {
         match list.epoch.map(|epoch| i64::from(epoch.0)) {
+            Some(epoch) if list.start > 0 => self.put(id, EPOCH, &[epoch, generation, list.start]),
             Some(epoch) if generation == 0 => self.put(id, EPOCH, &[epoch]),
             Some(epoch) => self.put(id, EPOCH, &[epoch, generation]),
             None => {}
@@ -172,14 +175,14 @@ pub fn decode(mut file: &[u8]) -> Option<impl Iterator<Item = (i64, PartitionId,
         if (end, rewrite) == EPOCH {
             let epoch = bases.next().and_then(|epoch| i32::try_from(epoch).ok()).map_or(UNKNOWN_EPOCH, LeaderEpoch);
             let generation = bases.next().unwrap_or(0);
-            epoch_before = Some((id, epoch, generation));
+            epoch_before = Some((id, epoch, generation, bases.next().unwrap_or(0)));
             return Some((generation, id, SegmentList { epoch: Some(epoch), ..SegmentList::default() }));
         }
-        let (epoch, generation) = match epoch_before.take() {
-            Some((of, epoch, generation)) if of == id => (Some(epoch), generation),
-            _ => (None, 0),
+        let (epoch, generation, start) = match epoch_before.take() {
+            Some((of, epoch, generation, start)) if of == id => (Some(epoch), generation, start),
+            _ => (None, 0, 0),
         };
-        Some((generation, id, SegmentList { epoch, end, rewrite, bases: bases.collect() }))
+        Some((generation, id, SegmentList { epoch, start, end, rewrite, bases: bases.collect() }))
     };
     Some((0..count).map_while(entry))
 }
@@ -190,7 +193,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn list(bases: &[i64], end: i64) -> SegmentList {
-        SegmentList { epoch: None, end, rewrite: 7, bases: bases.to_vec() }
+        SegmentList { epoch: None, start: 0, end, rewrite: 7, bases: bases.to_vec() }
     }
 
     #[test]
@@ -264,7 +267,7 @@ mod tests {
         ) {
             let lists: Vec<_> = lists.into_iter().map(|(topic, epoch, end, rewrite, bases)| {
                 let id = PartitionId { topic: TopicId(Uuid::from_u128(topic)), index: PartitionIndex(3) };
-                (id, SegmentList { epoch: epoch.map(LeaderEpoch), end, rewrite, bases })
+                (id, SegmentList { epoch: epoch.map(LeaderEpoch), start: epoch.map_or(0, |_| end.max(0) / 2), end, rewrite, bases })
             }).collect();
             let mut file = encode(lists.iter().map(|(id, list)| (*id, list)));
             let found = decode(&file).expect("whole").map(|(_, id, list)| (id, list)).filter(|(_, list)| list.end > 0);

@@ -151,6 +151,7 @@ impl<R: Runtime> Directories<R> {
                 }
                 if let Err(error) = this.rt.remove_dir_all(&dir).await {
                     tracing::warn!(%error, "failed to remove the directory of a deleted partition; will retry at the next startup");
+                    this.lifecycle.check_device(&error);
                 }
             }
         }));

@@ -20,8 +20,8 @@ use crate::partition::Partition;
 use crate::types::StoreError;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::log::compaction::Swap;
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::partition_metadata;
-use coreline_formats::log::segment::GAPS_FILE;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
@@ -145,7 +145,10 @@ impl<R: Runtime> Directories<R> {
         match renamed {
             Ok(()) => {}
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StoreError::io("rename a partition's directory")(error)),
+            Err(error) => {
+                self.lifecycle.check_device(&error);
+                return Err(StoreError::io("rename a partition's directory")(error));
+            }
         }
         // Since the check above, another shard may have set the directory aside and created one for a newer topic:
         // rename that one back.

@@ -431,6 +431,115 @@ fn segments_that_a_compaction_joined_are_not_missed() {
     world.block_on(async { open().await.log(id(0)).load_local_offsets().await.expect_err("a segment is lost") });
 }
 
+/// No list has the segments, as after a crash soon after they were written.
+#[test]
+fn a_compacted_log_tells_its_own_holes_from_a_lost_segment() {
+    let (world, node) = world(65);
+    let open = async || {
+        let store = open(&node, &Fatals::default(), 0, 0).await;
+        store.assign(spec(0, 0, ten_batches_a_segment()));
+        store
+    };
+    let load = || {
+        node.remove_path(PathBuf::from(SimNode::DATA_DIR).join(LISTS));
+        let loaded = world.block_on(async { open().await.log(id(0)).load_local_offsets().await });
+        restart(&node);
+        loaded.map(drop).map_err(|error| error.message)
+    };
+    world.block_on(async {
+        let store = open().await;
+        for later in 0..80 {
+            store.append(id(0), of_one_key(later), LOCAL).await.expect("acked");
+            if later == 40 {
+                until(&node, || store.stats().compactions > 0).await;
+                store.pause_compaction(Some(id(0)));
+            }
+        }
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    let segments = files(&node, ".log");
+    let (lost, bytes) = &segments[segments.len() - 2];
+    node.remove_path(lost);
+    assert!(load().is_err_and(|why| why.contains("there are no segments with the offsets")));
+    node.put_file(lost, bytes);
+    let (gaps, mut text) = files(&node, "gaps-accepted").remove(0);
+    text[3] ^= 1;
+    node.put_file(&gaps, &text);
+    assert!(load().is_err_and(|why| why.contains("gaps-accepted is corrupt")));
+    text[3] ^= 1;
+    node.put_file(&gaps, &text);
+    assert_eq!(load(), Ok(()));
+    // An earlier release has compacted the log.
+    node.remove_path(&gaps);
+    assert_eq!(load(), Ok(()));
+    assert!(node.file_contents(&gaps).is_some(), "its holes are recorded");
+}
+
+#[test]
+fn a_truncated_file_of_a_refused_partition_is_not_taken_for_whole() {
+    let (world, node) = filled_beyond_segments(71);
+    let (segment, bytes) = files(&node, ".log").remove(1);
+    node.remove_path(&segment);
+    refused(&world, &node, "a segment is lost");
+    node.put_file(&segment, &bytes);
+    let mut paths = node.files().into_iter().map(|(path, _)| path);
+    node.put_file(paths.find(|path| path.to_string_lossy().contains("refused/")).expect("the journal's part"), b"");
+    assert!(refused(&world, &node, "the newest records are gone").contains("it held the newest records"));
+}
+
+#[test]
+fn the_records_of_an_earlier_replica_outlast_a_full_disk() {
+    let (world, node) = filled_beyond_segments(71);
+    let (segment, bytes) = files(&node, ".log").remove(1);
+    node.remove_path(&segment);
+    refused(&world, &node, "a segment is lost");
+    node.put_file(&segment, &bytes);
+    let kept =
+        || node.files().into_iter().map(|(path, _)| path.display().to_string()).find(|it| it.contains("refused/"));
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 0, 0).await;
+        node.disk_faults(|faults| faults.no_room_for_metadata("refused"));
+        store.begins_anew(id(0)).await;
+        store.assign(spec(0, 1, small_config()));
+        store.log(id(0)).load_local_offsets().await.expect_err("it would begin with those records");
+        assert!(kept().is_some_and(|name| name.ends_with("-0")));
+        node.disk_faults(|faults| faults.clear());
+        assert_eq!(store.log(id(0)).load_local_offsets().await.expect("loads").log_end, Offset(RECORDS as i64));
+        assert!(kept().is_some_and(|name| name.ends_with("-stray")));
+    });
+}
+
+#[test]
+fn a_directory_that_is_kept_gets_its_newest_records_once_there_is_space() {
+    let (world, node) = filled(71);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 2, 0).await;
+        node.disk_faults(|faults| faults.no_room(DiskOp::Write, ".log"));
+        store.append(id(0), batch_of(&[RECORDS], 100), LOCAL).await.expect("acked");
+        store.keep_directory(id(0));
+        store.delete(id(0)).await.expect("it does not wait");
+        assert!(store.late_deletions().contains(id(0)), "nobody may load or remove the directory");
+        node.disk_faults(|faults| faults.clear());
+        until(&node, || !store.late_deletions().contains(id(0))).await;
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    served(&world, &node, 0, RECORDS as i64 + 1);
+}
+
+#[test]
+fn a_device_that_fails_to_write_the_lists_is_not_used_any_further() {
+    let (world, node) = filled(71);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = LogStore::open(node.runtime(), small_options(0, &fatals)).await.expect("opens");
+        node.disk_faults(|faults| faults.fail_every(DiskOp::Write, LISTS));
+        store.lists.write().await;
+    });
+    assert_eq!(fatals.take(), [FatalReason::Directory]);
+}
+
 /// A load after a crash uses the partition's state, and does not read that its segments were rewritten. To see it fail, let
 /// `keep_rewrite` do nothing.
 #[test]

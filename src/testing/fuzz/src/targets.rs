@@ -252,8 +252,8 @@ fn indexes(data: &[u8]) {
 
 /// Decodes transaction indexes and markers, and searches the indexes.
 fn transaction_index(data: &[u8]) {
-    let notes = txn_index::decode_notes(&String::from_utf8_lossy(data));
-    assert_eq!(txn_index::decode_notes(&txn_index::encode_notes(&notes)), notes);
+    let notes = txn_index::decode_notes(&String::from_utf8_lossy(data)).unwrap_or_default();
+    assert_eq!(txn_index::decode_notes(&txn_index::encode_notes(&notes)).as_ref(), Some(&notes));
     let Some((head, index)) = data.split_first_chunk::<8>() else { return };
     assert!(
         notes.values().flatten().all(|note| !note.fits(index) || note.entries() * txn_index::ENTRY_LEN <= index.len())
@@ -312,6 +312,10 @@ fn checkpoints(data: &[u8]) {
         epochs.truncate_from_end(Offset(40));
         assert_eq!(LeaderEpochs::decode(&epochs.encode()), Some(epochs));
     }
+    if let Some(gaps) = coreline_formats::log::known_gaps::KnownGaps::decode(text) {
+        let _ = gaps.explains(0, 100);
+    }
+    drop(coreline_formats::log::journal::salvage::decode_log_ends(data));
     if let Some(id) = partition_metadata::decode(text) {
         assert_eq!(partition_metadata::decode(&partition_metadata::encode(id)), Some(id));
     }
