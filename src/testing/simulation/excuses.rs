@@ -5,12 +5,12 @@
 //! | a core answers with older metadata than another one has told | [`CORES_CATCH_UP`] after the fault |
 //! | compaction gives a partition up, as in Kafka | the process that has met the fault ends |
 //! | a replica is set aside as corrupt | the same. Its directory stays |
-//! | a compacted replica is set aside as outdated | the end, if it was removed or replaced once, or its leader epoch changed during its first copy, or its server has lost files or got old ones back |
+//! | a compacted replica is set aside as outdated | it is in sync again after it was removed or replaced, its first copy was interrupted, or its server has lost files or got old ones back |
 
 use crate::topics::ServerNumber;
 use coreline_io::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const CORES_CATCH_UP: Duration = Duration::from_secs(2);
@@ -25,8 +25,26 @@ pub(crate) struct Excuses {
     sick_disks: BTreeMap<ServerNumber, bool>,
     /// The directories that earlier processes had a reason to set aside.
     set_aside: BTreeSet<(ServerNumber, String)>,
-    /// Where an old directory may return. The name of the partition is empty for all.
-    outdated: BTreeSet<(ServerNumber, String)>,
+    /// Whether a replica may have missed tombstones. An empty name stands for the partitions of a server that are not listed.
+    outdated: BTreeMap<(ServerNumber, String), bool>,
+    /// The outdated and the corrupt directories from before their replicas were last in sync, with an excuse for the former.
+    settled: BTreeSet<(ServerNumber, String)>,
+}
+
+/// Returns the beginning of a path up to a directory that was set aside as outdated.
+pub(crate) fn outdated_directory(path: &str) -> Option<&str> {
+    path.split_once("-outdated/").map(|(directory, _)| directory)
+}
+
+/// Returns the name of the partition of a directory that was set aside.
+fn partition_of(directory: &str) -> &str {
+    Path::new(directory).file_stem().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// Returns the directories of a partition that `find` recognises.
+fn directories(files: &[(PathBuf, u64)], partition: &str, find: fn(&str) -> Option<&str>) -> BTreeSet<String> {
+    let found = files.iter().filter_map(|(path, _)| find(path.to_str()?));
+    found.filter(|directory| partition_of(directory) == partition).map(str::to_owned).collect()
 }
 
 /// Returns the beginning of a path up to a directory that was set aside as corrupt.
@@ -56,12 +74,28 @@ impl Excuses {
 
     /// An empty name stands for all partitions.
     pub(crate) fn directory_may_return(&mut self, server: ServerNumber, partition: &str) {
-        self.outdated.insert((server, partition.to_owned()));
+        if partition.is_empty() {
+            self.outdated.retain(|(at, _), _| *at != server);
+        }
+        self.outdated.insert((server, partition.to_owned()), true);
     }
 
-    pub(crate) fn may_be_outdated(&self, server: ServerNumber, directory: &str) -> bool {
-        let is_named = |partition: &str| partition.is_empty() || directory.contains(&format!("/{partition}."));
-        self.outdated.iter().any(|(at, partition)| *at == server && is_named(partition))
+    /// Ends the excuse of a replica that has joined the ISR. `files` are those of its machine.
+    pub(crate) fn is_in_sync(&mut self, server: ServerNumber, partition: &str, files: &[(PathBuf, u64)]) {
+        let mut settled = directories(files, partition, outdated_directory);
+        settled.retain(|directory| self.may_be_outdated(server, directory, files));
+        settled.extend(directories(files, partition, damaged_directory));
+        self.settled.extend(settled.into_iter().map(|directory| (server, directory)));
+        self.outdated.insert((server, partition.to_owned()), false);
+    }
+
+    pub(crate) fn may_be_outdated(&self, server: ServerNumber, directory: &str, files: &[(PathBuf, u64)]) -> bool {
+        let partition = partition_of(directory);
+        let is_settled = |directory: &str| self.settled.contains(&(server, directory.to_owned()));
+        let excuse_of = |name: &str| self.outdated.get(&(server, name.to_owned())).copied();
+        // The replacement of a corrupt replica is a first copy, too.
+        let is_replaced = directories(files, partition, damaged_directory).iter().any(|damaged| !is_settled(damaged));
+        is_settled(directory) || is_replaced || excuse_of(partition).or_else(|| excuse_of("")) == Some(true)
     }
 
     pub(crate) fn disk_is_sick(&mut self, server: ServerNumber) {
@@ -113,4 +147,13 @@ fn an_excuse_ends_with_the_last_process_that_has_met_its_fault() {
     excuses.process_starts(1, files);
     assert_eq!(excused(&excuses), [true, false, false, false]);
     assert!(!excuses.may_give_up_compaction(1, "t-0 is stuck"));
+}
+
+#[test]
+fn the_excuse_for_an_outdated_replica_ends_when_it_is_in_sync() {
+    let (mut excuses, files) = (Excuses::default(), [(PathBuf::from("/d/t-0.1-outdated/0.log"), 1)]);
+    excuses.directory_may_return(1, "");
+    excuses.is_in_sync(1, "t-0", &files);
+    let excused = ["/d/t-0.1", "/d/t-0.2", "/d/t-1.1"].map(|directory| excuses.may_be_outdated(1, directory, &files));
+    assert_eq!(excused, [true, false, true]);
 }

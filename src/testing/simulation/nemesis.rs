@@ -289,7 +289,7 @@ impl Nemesis {
                     self.hosts.all[at].lose_disk(&self.rng, down);
                     self.emptied = Some(at);
                     // If the leader changes during the new copy, its successor may have removed more tombstones.
-                    self.world.excuses.borrow_mut().directory_may_return(at, "");
+                    self.world.replicas_may_be_outdated(at);
                 }
             }
             Fault::Grow => self.hosts.grow(&self.rng).await,

@@ -17,8 +17,8 @@ struct State {
     history: Vec<(PartitionImage, bool)>,
     /// See [`NewestMetadata::take_removed_replicas`].
     removed_replicas: Vec<(String, BrokerId, bool)>,
-    /// See [`NewestMetadata::take_interrupted_copies`].
-    interrupted_copies: Vec<(String, BrokerId)>,
+    /// See [`NewestMetadata::take_copies`].
+    copies: Vec<(String, BrokerId, bool)>,
 }
 
 /// Behind a lock only because a server wants a hook that it could call from other threads.
@@ -51,6 +51,14 @@ impl NewestMetadata {
                     state.coordinator_elected_at = polled_node().map(|(_, now)| now);
                 }
                 let old = std::mem::replace(&mut state.image, Arc::clone(&image));
+                for (id, _) in image.brokers.iter().filter(|(id, broker)| old.last_epoch_of(**id) != Some(broker.epoch))
+                {
+                    for topic in image.topics() {
+                        let copying = topic.partitions.iter().enumerate();
+                        let copying = copying.filter(|(_, partition)| first_copies(partition).any(|copy| copy == *id));
+                        state.copies.extend(copying.map(|(index, _)| (format!("{}-{index}", topic.name), *id, false)));
+                    }
+                }
                 for (before, after) in image.changed_topics(&old) {
                     let Some((before, after)) = before.zip(after) else { continue };
                     for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
@@ -58,11 +66,12 @@ impl NewestMetadata {
                         let added = old.adding.iter().filter(|id| new.isr.contains(id) && !old.isr.contains(id));
                         let named = |id: &BrokerId| (format!("{}-{index}", after.name), *id, new.is_on(*id));
                         state.removed_replicas.extend(removed.chain(added).map(named));
-                        if new.leader_epoch != old.leader_epoch {
-                            // The end of a reassignment begins an epoch, too.
-                            let copying = first_copies(old).filter(|id| !new.isr.contains(id));
-                            state.interrupted_copies.extend(copying.map(|id| (format!("{}-{index}", after.name), id)));
-                        }
+                        let gone = old.replicas.iter().copied().filter(|id| !new.is_on(*id));
+                        // The end of a reassignment begins an epoch, too.
+                        let interrupted = first_copies(old).filter(|_| new.leader_epoch != old.leader_epoch);
+                        let joined = new.isr.iter().copied().filter(|id| !old.isr.contains(id));
+                        let named = |id: BrokerId| (format!("{}-{index}", after.name), id, new.isr.contains(&id));
+                        state.copies.extend(gone.chain(interrupted).chain(joined).map(named));
                     }
                     if let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
                         && *after.name == *unclean_topic::TOPIC
@@ -92,9 +101,10 @@ impl NewestMetadata {
         std::mem::take(&mut self.state().removed_replicas)
     }
 
-    /// Returns the new replicas whose leader epoch has changed before they were in sync, since the last call.
-    pub(crate) fn take_interrupted_copies(&self) -> Vec<(String, BrokerId)> {
-        std::mem::take(&mut self.state().interrupted_copies)
+    /// Returns, in their order since the last call, the replicas that were removed, or whose first copy has met a restart or a new
+    /// leader epoch; with true, those that have joined the ISR.
+    pub(crate) fn take_copies(&self) -> Vec<(String, BrokerId, bool)> {
+        std::mem::take(&mut self.state().copies)
     }
 
     pub(crate) fn unclean_history(&self) -> Vec<(PartitionImage, bool)> {

@@ -89,9 +89,14 @@ impl Task {
 
     /// Does the task. All servers serve when it begins.
     pub(crate) async fn run(self, world: &World, hosts: &mut Hosts, at: ServerNumber, rng: &SimRng) {
+        self.carry_out(world, hosts, at, rng).await;
         if self.loses_records() || matches!(self, Self::UnmountedDisk | Self::UnlistedDisk | Self::NewDisk) {
-            world.excuses.borrow_mut().directory_may_return(at, "");
+            // Only now: a replica may join the ISR during the task, before it gets old files.
+            world.replicas_may_be_outdated(at);
         }
+    }
+
+    async fn carry_out(self, world: &World, hosts: &mut Hosts, at: ServerNumber, rng: &SimRng) {
         let mut operator = Operator { world, hosts, at, rng };
         match self {
             Self::Absence => {

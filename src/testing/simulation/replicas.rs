@@ -9,7 +9,7 @@ use crate::auditor::{EARLIEST, LATEST};
 use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
 use crate::deleted_keys;
-use crate::excuses::damaged_directory;
+use crate::excuses::{damaged_directory, outdated_directory};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
 use crate::side_topic;
@@ -26,7 +26,7 @@ use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, MetadataRequest, TopicName};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -353,8 +353,7 @@ pub(crate) fn none_is_damaged(world: &World) {
             fail(format!("{} took {} for damaged, but its disk has never failed", server_name(server), path.display()));
         }
         let is_unexplained = |path: &str| {
-            path.split_once("-outdated/")
-                .is_some_and(|(directory, _)| !may_be_outdated(world, server, directory, &files))
+            outdated_directory(path).is_some_and(|directory| !may_be_outdated(world, server, directory, &files))
         };
         if let Some((path, _)) = files.iter().find(|(path, _)| is_unexplained(&path.to_string_lossy())) {
             fail(format!("{} took {} for outdated, but it has missed nothing", server_name(server), path.display()));
@@ -364,16 +363,10 @@ pub(crate) fn none_is_damaged(world: &World) {
 
 /// Returns true for a directory of a compacted topic whose replica may have missed tombstones.
 fn may_be_outdated(world: &World, server: ServerNumber, directory: &str, files: &[(PathBuf, u64)]) -> bool {
-    let partition_of = |directory: &str| Path::new(directory).file_stem().map(ToOwned::to_owned);
-    // The replacement of a corrupt replica is a first copy, too.
-    let was_replaced = files.iter().any(|(path, _)| {
-        damaged_directory(&path.to_string_lossy())
-            .is_some_and(|damaged| partition_of(damaged) == partition_of(directory))
-    });
     let compacted = world.scenario.topics.iter().filter(|plan| plan.intent().cleanup.compacted);
     let mut names = compacted.map(|plan| plan.name.as_str()).chain([deleted_keys::TOPIC]);
     names.any(|name| directory.contains(&format!("/{name}-")))
-        && (was_replaced || world.excuses.borrow().may_be_outdated(server, directory))
+        && world.excuses.borrow().may_be_outdated(server, directory, files)
 }
 
 /// Asks any replica for its first offset, or for its end.

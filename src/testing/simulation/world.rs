@@ -164,17 +164,27 @@ impl World {
     /// Tells the oracle of the replicas that were removed, also by the balancer, which announces nothing.
     pub(crate) fn note_removed_replicas(&self) {
         // The leader may have removed tombstones that the partial copy has yet to receive. It must begin again then.
-        for (partition, broker) in self.metadata.take_interrupted_copies() {
-            self.excuses.borrow_mut().directory_may_return(self.server_with_id(broker.0, None), &partition);
+        let mut files = BTreeMap::new();
+        for (partition, broker, is_in_sync) in self.metadata.take_copies() {
+            let (server, mut excuses) = (self.server_with_id(broker.0, None), self.excuses.borrow_mut());
+            if is_in_sync {
+                let files = files.entry(server).or_insert_with(|| self.servers[server].machine.files());
+                excuses.is_in_sync(server, &partition, files);
+            } else {
+                excuses.directory_may_return(server, &partition);
+            }
         }
         for (partition, broker, is_back) in self.metadata.take_removed_replicas() {
             let server = self.server_with_id(broker.0, None);
-            if !is_back {
-                self.excuses.borrow_mut().directory_may_return(server, &partition);
-            }
             let (mut oracle, teller) = (self.oracle.borrow_mut(), self.teller(server));
             if is_back { oracle.moved_back(&partition, teller) } else { oracle.moving_away(partition, teller) }
         }
+    }
+
+    /// Allows each replica of a server to be outdated, until it joins the ISR again.
+    pub(crate) fn replicas_may_be_outdated(&self, server: ServerNumber) {
+        self.note_removed_replicas();
+        self.excuses.borrow_mut().directory_may_return(server, "");
     }
 
     /// Allows the cores of a server to lag behind each other, until shortly after the result is called.
