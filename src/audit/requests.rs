@@ -5,6 +5,7 @@ use crate::changes::{Changes, listed};
 use crate::event::{Action, Verb};
 use coreline_formats::protocol::close_connections::{CloseConnectionsRequest, CloseConnectionsResponse};
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse};
+use coreline_formats::protocol::discard_unreadable::{DiscardUnreadableRequest, DiscardUnreadableResponse};
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use coreline_formats::protocol::share::redrive::{RedriveRequest, RedriveResponse, Verdict};
 use kafka_protocol::messages::{
@@ -141,6 +142,21 @@ impl Audited for CompactTopicRequest {
         let codes = response.partitions.iter().map(|partition| partition.error_code);
         let action = Action::new(Verb::Update, "topic", "compaction started");
         changes.add_result(action, &topic, overall(response.error_code, codes), "");
+    }
+}
+
+impl Audited for DiscardUnreadableRequest {
+    type Asked = Self;
+
+    fn asked(&self) -> Option<Self> {
+        (!self.validate_only).then(|| self.clone())
+    }
+
+    fn add_changes(asked: Self, response: &DiscardUnreadableResponse, changes: &mut Changes) {
+        let kind = if asked.of_transactions { "transactional id" } else { "group" };
+        let (action, id) =
+            (Action::new(Verb::Delete, kind, "unreadable records discarded"), asked.id.unwrap_or_default());
+        changes.add_result(action, &id, response.error_code, format_args!("{} records", response.records.len()));
     }
 }
 

@@ -26,6 +26,7 @@ mod debug_bundle;
 mod demo;
 #[cfg(feature = "uring")]
 mod dev;
+mod discard;
 mod disk;
 mod disk_locality;
 mod dry_run;

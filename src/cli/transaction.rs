@@ -71,6 +71,8 @@ enum Action {
         #[command(flatten)]
         dry_run: DryRun,
     },
+    /// Discard the state of a transactional id that its coordinator cannot decode.
+    Discard(crate::discard::DiscardArgs),
     /// Find hanging transactions: open transactions that no coordinator will complete. They block read_committed
     /// consumers.
     FindHanging {
@@ -246,6 +248,7 @@ pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
                 json!({ "Topic": topic, "Partition": partition, "ProducerId": open.producer_id, "Aborted": true });
             Ok(aborted(args.common.json, &row, &text))
         }
+        Action::Discard(discard) => crate::discard::run(&args.common, discard, true),
         Action::FindHanging { topic, partition, older_than } => {
             let partitions = match (topic, partition) {
                 (Some(topic), Some(partition)) => vec![(topic.clone(), *partition)],

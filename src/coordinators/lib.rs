@@ -5,3 +5,4 @@ pub mod coordinator;
 pub mod groups;
 pub mod share_state;
 pub mod transactions;
+pub mod unreadable;

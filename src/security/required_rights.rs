@@ -187,6 +187,7 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("DescribeRacks", O::Describe, R::Topic, LeftOut).when("it names partitions"),
     needs("DescribeRoles", O::Describe, R::Cluster, Refused),
     needs("AlterRoles", O::Alter, R::Cluster, Refused),
+    needs("DiscardUnreadable", O::Alter, R::Cluster, Refused),
     needs("DescribeLoad", O::Describe, R::Cluster, Refused),
     needs("DescribeObjective", O::Describe, R::Cluster, Refused),
     needs("DescribeBalance", O::Describe, R::Cluster, Refused),

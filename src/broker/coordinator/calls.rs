@@ -25,6 +25,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
     /// # Errors
     /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS` or `COORDINATOR_NOT_AVAILABLE`: the client tries again.
     /// `INVALID_PRODUCER_EPOCH`: the request has offsets of a producer that is fenced.
+    /// `UNKNOWN_SERVER_ERROR`: the id has a record that cannot be decoded.
     pub(crate) async fn call(self: &Rc<Self>, id: &str, client: &Client, request: K::Request) -> CallResult<K> {
         self.start_call(id, client, request).await?.response().await
     }
@@ -187,6 +188,9 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         // Many responses come from memory alone, which a successor may have outdated.
         let hosted = hosted.filter(|_| !self.shard.is_in_doubt(partition));
         let Some(hosted) = hosted else { return self.reply_error(token, target, ErrorCode::NotCoordinator) };
+        if K::id_of(&request.1).is_some_and(|id| hosted.failed.contains(id)) {
+            return self.reply_error(token, target, ErrorCode::UnknownServerError);
+        }
         if let Some(code) = K::transaction(&request.1).and_then(|transaction| self.refusal(partition, transaction)) {
             return self.reply_error(token, target, code);
         }

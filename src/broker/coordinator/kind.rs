@@ -4,6 +4,7 @@ use crate::cores::messages::{CoordinatorMessage, Event as MeshEvent};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
 use coreline_coordinators::coordinator::{Client, Effects, InTransaction, Now, Token};
+use coreline_coordinators::unreadable::Unreadable;
 use coreline_formats::ids::ProducerId;
 use coreline_formats::protocol::ApiKey;
 use coreline_shards::activity::Work;
@@ -37,7 +38,7 @@ pub(crate) trait Kind: Sized + 'static {
 
     /// The internal topic.
     const TOPIC: &'static str;
-    /// The name in log messages: `group`.
+    /// The name in log messages, and that of the command: `group`.
     const NAME: &'static str;
 
     /// Returns how many bytes a load reads from the log at a time.
@@ -54,10 +55,9 @@ pub(crate) trait Kind: Sized + 'static {
     /// Copies an event, for each of several state machines.
     fn copy(event: &Self::Event) -> Self::Event;
     /// Applies a record of the log, in log order.
-    ///
-    /// # Errors
-    /// The record cannot be decoded.
-    fn replay(machine: &mut Self::Machine, record: Replayed<'_>) -> Result<(), String>;
+    fn replay(machine: &mut Self::Machine, record: Replayed<'_>);
+    /// Returns the records that the load could not decode, and that are not discarded yet.
+    fn unreadable(machine: &Self::Machine) -> &Unreadable;
     /// Completes a load, after the log is read to its end.
     fn loaded(&self, machine: &mut Self::Machine, now: Now, effects: &mut EffectsOf<Self>);
     /// Handles an event.
@@ -69,6 +69,8 @@ pub(crate) trait Kind: Sized + 'static {
     /// Returns the time at which the next tick is due, in monotonic milliseconds.
     fn next_deadline(machine: &Self::Machine) -> Option<i64>;
 
+    /// Returns the group or transactional id whose state a request needs.
+    fn id_of(request: &Self::Request) -> Option<&str>;
     /// Returns the transaction to which the records of a request belong; `None` for requests without such records.
     fn transaction(request: &Self::Request) -> Option<InTransaction>;
     /// Returns the request in an event, for a kind whose requests can wait behind a long step.

@@ -24,6 +24,7 @@ use coreline_formats::log::batch;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::txn_marker;
 use coreline_io::Runtime;
+use coreline_jobs::Kind as JobKind;
 use coreline_security::time_quota::TimeQuota;
 use coreline_store::{Isolation, ReadRequest};
 use futures_util::future::select;
@@ -39,7 +40,8 @@ const LONG_BYTES: usize = 128 << 10;
 impl<R: Runtime, K: Kind> Coordinators<R, K> {
     /// Loads a coordinator, and tries again until that succeeds.
     pub(super) async fn load(self: Rc<Self>, hosted: Rc<Hosted<K>>) {
-        let runtime = &self.shard.runtime;
+        let (runtime, jobs) = (&self.shard.runtime, &self.shard.jobs);
+        let job = jobs.track(JobKind::Coordinator, format!("{} partition {}", K::NAME, hosted.id.index.0));
         while !hosted.is_closed() && !self.stopped.get() {
             let loaded = match self.is_replicated(&hosted).await {
                 Ok(()) => {
@@ -52,6 +54,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 Ok((mut machine, records)) => {
                     let (now, mut effects) = (self.now(), Effects::default());
                     self.kind.loaded(&mut machine, now, &mut effects);
+                    hosted.failed.report::<K>(jobs, hosted.id.index, K::unreadable(&machine));
                     if records > 0 {
                         tracing::info!(index = hosted.id.index.0, records, "{} coordinator loaded", K::NAME);
                     }
@@ -67,6 +70,8 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 // The store lets go of a partition before its coordinator is closed, and keeps it if the move fails.
                 Err(_) if !self.shard.store.log(hosted.id).is_here() => runtime.sleep(RETRY).await,
                 Err(error) => {
+                    let cause = format_args!("it cannot be loaded: {error}");
+                    job.waits_for(cause, "check the disk and the log of this broker, and run `coreline log scrub`");
                     tracing::error!(
                         index = hosted.id.index.0,
                         "failed to load the {} coordinator; will retry: {error}",
@@ -161,7 +166,7 @@ fn replay_batch<K: Kind>(machine: &mut K::Machine, bytes: &[u8], next: &mut Offs
     let from = std::mem::replace(next, header.next_offset());
     if let Some(marker) = txn_marker::read_marker(&header, bytes) {
         let ended = Replayed::Marker { producer_id: header.producer_id, commit: marker.commit };
-        K::replay(machine, ended)?;
+        K::replay(machine, ended);
     }
     if header.is_control() {
         return Ok(0);
@@ -172,10 +177,7 @@ fn replay_batch<K: Kind>(machine: &mut K::Machine, bytes: &[u8], next: &mut Offs
         let Some(key) = record.key.filter(|_| record.offset >= from) else { return };
         count += 1;
         let replayed = Replayed::Record { key, value: record.value, producer_id, written_ms: record.timestamp };
-        if let Err(error) = K::replay(machine, replayed) {
-            // One record that cannot be decoded must not make all other groups of the partition unavailable.
-            tracing::error!(offset = record.offset.0, "skipping an invalid record in {}: {error}", K::TOPIC);
-        }
+        K::replay(machine, replayed);
     })
     .map_err(text)?;
     Ok(count)

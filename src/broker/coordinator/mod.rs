@@ -34,12 +34,14 @@
 //! | `partition_of_id`, `internal_topic` | which partition holds an id; the internal topic |
 //! | `partition_coordinator` | the coordinator of one partition: state machine, waiting requests, batches; no I/O |
 //! | `load` | loads a state machine from the log, once all in-sync replicas have what is in there |
+//! | `failed_ids` | the ids whose records the load could not decode |
 //! | `long_steps`, `backlog` | steps that run on a helper thread, and what waits for them |
 //! | `calls`, `reply_target` | how requests reach a coordinator and replies come back |
 //! | `groups`, `transactions` | the two kinds |
 
 mod backlog;
 mod calls;
+mod failed_ids;
 pub(crate) mod groups;
 pub(crate) mod internal_topic;
 pub(crate) mod kind;

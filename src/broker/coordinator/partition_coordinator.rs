@@ -5,6 +5,7 @@
 //! valid independently, such as the deletions of many offsets, can span several batches.
 
 use super::backlog::{Backlog, Input};
+use super::failed_ids::FailedIds;
 use super::kind::{EffectsOf, Kind};
 use super::reply_target::ReplyTarget;
 use bytes::BytesMut;
@@ -78,6 +79,7 @@ pub(super) struct Hosted<K: Kind> {
     pub(super) has_replicas: Cell<bool>,
     /// Notified when the high watermark has moved during a load, and when the partition has left this shard.
     pub(super) moved: Notify,
+    pub(super) failed: FailedIds,
     state: RefCell<State<K>>,
     /// The number of completed loads.
     loads: Cell<u64>,
@@ -148,6 +150,7 @@ impl<K: Kind> Hosted<K> {
             leader_epoch,
             has_replicas: Cell::new(false),
             moved: Notify::default(),
+            failed: FailedIds::default(),
             state: RefCell::new(State::Loading(Vec::new())),
             loads: Cell::new(0),
             deadline: Cell::new(None),
@@ -294,6 +297,7 @@ impl<K: Kind> Hosted<K> {
     ) -> StepResult<K> {
         let has_tick = active.backlog.as_ref().is_some_and(Backlog::has_tick);
         self.deadline.set(K::next_deadline(&machine).filter(|_| !has_tick));
+        self.failed.follow(K::unreadable(&machine));
         active.machine = Some(machine);
         active.take(wall_ms, effects, self.batch_bytes.get())
     }

@@ -61,6 +61,7 @@ mod describe_topic_partitions;
 mod describe_traffic;
 mod describe_transactions;
 mod describe_user_scram_credentials;
+mod discard_unreadable;
 mod elect_leaders;
 mod end_txn;
 mod expire_delegation_token;
@@ -443,6 +444,10 @@ impl<R: Runtime> Handlers<R> {
                     .audited(audit, call.decode().await?, |asked| compact_topic::handle(shard, context, asked))
                     .await,
             ),
+            ApiKey::DiscardUnreadable => {
+                let handle = |asked| discard_unreadable::handle(&self.groups, &self.transactions, context, asked);
+                call.respond(context.audited(audit, call.decode().await?, handle).await)
+            }
             ApiKey::MovePartition => call.respond(
                 context
                     .audited(audit, call.decode().await?, |asked| move_partition::handle(shard, context, asked))

@@ -47,6 +47,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "group redrive workers --topic jobs:0 --offset 7,10-19",
     "group delete billing",
     "group delete-offsets billing --topic orders",
+    "group discard billing --dry-run",
+    "transaction discard payments-1",
     "transaction list --longer-than 5m",
     "transaction describe payments-1",
     "transaction producers --topic orders --partition 0",

@@ -80,6 +80,8 @@ enum Action {
         #[command(flatten)]
         dry_run: DryRun,
     },
+    /// Discard the records of a group that its coordinator cannot decode. The group keeps its other records.
+    Discard(crate::discard::DiscardArgs),
     /// Delete the offsets of topics to which the group is not subscribed.
     DeleteOffsets {
         /// The id of the group.
@@ -108,6 +110,7 @@ pub(crate) fn run(args: &GroupArgs) -> Result<String, String> {
         Action::Reset(reset) => reset::run(&mut groups, reset, args.common.json),
         Action::Redrive(redrive) => redrive::run(&args.common.access(TIMEOUT)?, redrive, args.common.json),
         Action::Delete { groups: names, dry_run } => delete(&mut groups, names, *dry_run, args.common.json),
+        Action::Discard(discard) => return crate::discard::run(&args.common, discard, false),
         Action::DeleteOffsets { group, topic, dry_run } => {
             delete_offsets(&mut groups, group, topic, *dry_run, args.common.json)
         }

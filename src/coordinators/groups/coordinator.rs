@@ -15,6 +15,7 @@ use super::streams::StreamsGroup;
 use super::timers::{Timer, TimerKind, Timers};
 use super::transactional_offsets::OpenTransactions;
 pub use super::{Client, Effects, Event, Now, Rebalance, Request, Response, Token, Topics};
+use crate::unreadable::Unreadable;
 use coreline_formats::ids::mix;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -193,6 +194,16 @@ impl Group {
         }
     }
 
+    /// Starts the sessions of the members that were replayed.
+    pub(super) fn loaded(&mut self, cx: &mut Context<'_>) {
+        match self {
+            Self::Classic(group) => group.loaded(cx),
+            Self::Consumer(group) => group.loaded(cx),
+            Self::Share(group) => group.loaded(cx),
+            Self::Streams(group) => group.loaded(cx),
+        }
+    }
+
     /// Writes the tombstones that delete the group.
     pub(super) fn tombstones(&self, cx: &mut Context<'_>) {
         match self {
@@ -226,6 +237,9 @@ pub struct Coordinator {
     pub(super) expiration: Expiration,
     /// The groups with offsets of renamed topics that move when a transaction ends.
     pub(super) unmoved: BTreeSet<Arc<str>>,
+    pub(super) unreadable: Unreadable,
+    /// The groups with unreadable records. Invariant: none is in `groups`.
+    pub(super) failed: Groups,
 }
 
 impl Coordinator {
@@ -240,6 +254,8 @@ impl Coordinator {
             ids: MemberIds { state: seed },
             expiration: Expiration::default(),
             unmoved: BTreeSet::new(),
+            unreadable: Unreadable::default(),
+            failed: BTreeMap::new(),
         }
     }
 

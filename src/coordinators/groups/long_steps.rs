@@ -127,6 +127,7 @@ impl Coordinator {
             | Request::FindShareGroup { .. }
             | Request::StreamsGroupDescribe(_)
             | Request::ListGroups { .. } => false,
+            Request::Discard(_) => !self.failed.is_empty(),
         }
     }
 

@@ -11,6 +11,7 @@
 //! | `requests` | passes requests to their groups; creates and lists groups |
 //! | `delete_groups` | which groups may be deleted |
 //! | `replay` | rebuilds groups and offsets from the records |
+//! | `failed_groups` | groups with records that cannot be decoded |
 //! | `long_steps` | which steps may take long |
 //! | `seen_topics` | the topics that the client of a request may describe |
 //! | `classic` | groups whose members elect a leader that assigns the partitions |
@@ -35,6 +36,7 @@ pub(crate) mod consumer;
 pub mod coordinator;
 pub mod copied_offsets;
 mod delete_groups;
+mod failed_groups;
 mod group_metrics;
 mod long_steps;
 mod offset_delete;
@@ -127,6 +129,8 @@ pub enum Request {
         group: Arc<str>,
         request: ProgressRequest,
     },
+    /// Discards the unreadable records of a group.
+    Discard(crate::unreadable::Discard),
 }
 
 /// The response to the [`Request`] of the same name.
@@ -154,6 +158,7 @@ pub enum Response {
     FindShareGroup(Result<share::ShareGroupStatus, CommandError>),
     ShareProgress(Result<ProgressResponse, CommandError>),
     ChangeShareTopics(Result<share::ShareGroupStatus, CommandError>),
+    Discard(Vec<String>),
 }
 
 /// An input of the coordinator.

@@ -3,6 +3,7 @@
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::coordinator::{Coordinator, Group, Slot, remove_group, slot_or_new};
+use super::failed_groups::fault_of;
 use super::records::{GroupMetadataValue, Key, OffsetCommitValue, ReplayError};
 use super::share::ShareGroup;
 use super::share::records::ShareKey;
@@ -13,8 +14,15 @@ use std::sync::Arc;
 
 impl Coordinator {
     /// Applies a record of the partition, which was written at this time in wall-clock milliseconds; call it in log order.
-    /// Records of unknown types are skipped.
+    /// Records of unknown types are skipped. One that cannot be decoded is noted as [unreadable](Self::unreadable).
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>, written_ms: i64) -> Result<(), ReplayError> {
+        // A tombstone has nothing to lose, whatever its key is.
+        let replayed = self.apply_record(key, value, written_ms).or_else(|error| value.map_or(Ok(()), |_| Err(error)));
+        self.unreadable.note(key, fault_of(key, &replayed));
+        replayed
+    }
+
+    fn apply_record(&mut self, key: &[u8], value: Option<&[u8]>, written_ms: i64) -> Result<(), ReplayError> {
         let Some(key) = Key::decode(key)? else { return Ok(()) };
         match &key {
             Key::OffsetCommit { group, topic, partition } => {
@@ -114,15 +122,9 @@ impl Coordinator {
 
     /// Called after the last record of the partition was replayed: starts the sessions of all members.
     pub fn loaded(&mut self, now: Now, topics: &dyn Topics, effects: &mut Effects) {
+        self.set_failed_groups_aside();
         let (mut cx, groups) = self.split(now, topics, effects);
-        for slot in groups.values_mut() {
-            match &mut slot.group {
-                Group::Classic(group) => group.loaded(&mut cx),
-                Group::Consumer(group) => group.loaded(&mut cx),
-                Group::Share(group) => group.loaded(&mut cx),
-                Group::Streams(group) => group.loaded(&mut cx),
-            }
-        }
+        groups.values_mut().for_each(|slot| slot.group.loaded(&mut cx));
         self.follow_renamed_topics(now.wall_ms, topics, effects, None);
         self.schedule_expiration(now);
     }

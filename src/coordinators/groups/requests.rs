@@ -29,6 +29,10 @@ impl Coordinator {
             self.open = open;
             return;
         }
+        if let Request::Discard(request) = &request {
+            let discarded = self.discard(now, topics, effects, request);
+            return effects.answers.push((token, Response::Discard(discarded)));
+        }
         let (mut cx, groups) = self.split(now, topics, effects);
         let cx = &mut cx;
         let response = match request {
@@ -40,7 +44,7 @@ impl Coordinator {
             Request::OffsetCommit(request) => {
                 Response::OffsetCommit(super::offsets::commit(cx, groups, client, &request))
             }
-            Request::TxnOffsetCommit { .. } => unreachable!("handled above"),
+            Request::TxnOffsetCommit { .. } | Request::Discard(_) => unreachable!("handled above"),
             Request::OffsetFetch { group, require_stable } => {
                 Response::OffsetFetch(super::offset_fetch::fetch(topics, groups, client, &group, require_stable))
             }

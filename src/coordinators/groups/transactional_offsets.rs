@@ -163,6 +163,12 @@ impl Coordinator {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), ReplayError> {
+        let replayed = self.add_replayed(producer, key, value);
+        self.unreadable.note_pending(producer, key, super::failed_groups::fault_of(key, &replayed));
+        replayed
+    }
+
+    fn add_replayed(&mut self, producer: ProducerId, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         // Transactions write only committed offsets.
         let Some(Key::OffsetCommit { group, topic, partition }) = Key::decode(key)? else { return Ok(()) };
         let Some(value) = value.map(OffsetCommitValue::decode).transpose()? else { return Ok(()) };
@@ -178,9 +184,11 @@ impl Coordinator {
 
     /// Ends a transaction whose marker is in the log.
     pub fn end_transaction(&mut self, producer: ProducerId, ended: Ended) {
+        self.unreadable.end_transaction(producer, ended.commit);
         let mut groups = self.open.remove(&producer).unwrap_or_default();
         groups.retain(|group| {
-            self.groups.get_mut(group).is_some_and(|slot| slot.offsets.end_transaction(producer, ended))
+            let slot = self.groups.get_mut(group).or_else(|| self.failed.get_mut(group));
+            slot.is_some_and(|slot| slot.offsets.end_transaction(producer, ended))
         });
         if !groups.is_empty() {
             self.open.insert(producer, groups);

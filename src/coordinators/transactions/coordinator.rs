@@ -14,6 +14,7 @@ use super::timeouts::{Deadlines, Due, set_timeout};
 use super::transaction::{EndCheck, State, Transaction};
 use super::{Effects, Event, Now, Producer, Record, Request, Response, Token, TopicPartition};
 use crate::coordinator::ListPart;
+use crate::unreadable::{Fault, Unreadable};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::ProducerId;
 use std::collections::BTreeMap;
@@ -92,31 +93,51 @@ pub struct Coordinator {
     pub(super) deadlines: Deadlines,
     /// Time of the next search for expired transactional ids.
     pub(super) next_sweep_ms: Option<i64>,
+    /// Invariant: none of their ids is in `entries`.
+    unreadable: Unreadable,
 }
 
 impl Coordinator {
     /// A coordinator without transactional ids.
     pub fn new(config: TransactionsConfig, coordinator_epoch: i32) -> Self {
-        Self { config, coordinator_epoch, entries: BTreeMap::new(), deadlines: Deadlines::new(), next_sweep_ms: None }
+        Self {
+            config,
+            coordinator_epoch,
+            entries: BTreeMap::new(),
+            deadlines: Deadlines::new(),
+            next_sweep_ms: None,
+            unreadable: Unreadable::default(),
+        }
     }
 
     /// Applies a record of the partition; call it in log order.
     ///
     /// # Errors
-    /// The record cannot be decoded.
+    /// The record cannot be decoded. It is noted as [unreadable](Self::unreadable).
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
+        // A tombstone has nothing to lose, whatever its key is.
+        let replayed = self.apply_record(key, value).or_else(|error| value.map_or(Ok(()), |_| Err(error)));
+        let fault =
+            |error: &ReplayError| Fault { owner: records::decode_key(key).ok().flatten(), why: error.to_string() };
+        self.unreadable.note(key, replayed.as_ref().err().map(fault));
+        replayed
+    }
+
+    fn apply_record(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         let Some(id) = records::decode_key(key)? else { return Ok(()) };
-        match value {
-            Some(value) => {
-                let mut txn = records::decode(value)?;
-                txn.restore_last_epoch();
-                self.entries.insert(id, Entry { txn, timeout_at: None, waiting: Vec::new() });
-            }
-            None => {
-                self.entries.remove(&id);
-            }
+        // Also if the value is unreadable: the timeout of the earlier state could abort a transaction that it has committed.
+        self.entries.remove(&id);
+        if let Some(value) = value {
+            let mut txn = records::decode(value)?;
+            txn.restore_last_epoch();
+            self.entries.insert(id, Entry { txn, timeout_at: None, waiting: Vec::new() });
         }
         Ok(())
+    }
+
+    /// Returns the records that could not be replayed. The driver must refuse all requests about their ids.
+    pub const fn unreadable(&self) -> &Unreadable {
+        &self.unreadable
     }
 
     /// Called after the last record of the partition was replayed: orders the markers of prepared transactions, and
@@ -208,6 +229,14 @@ impl Coordinator {
                     matches.then(|| Listed { id: Arc::clone(id), producer_id: txn.producer.id, state: txn.state })
                 });
                 Verdict::Answer(Response::List(part))
+            }
+            Request::Discard(request) => {
+                let (described, keys) = self.unreadable.discard(request);
+                for key in keys {
+                    effects.divide();
+                    effects.records.push(Record { key, value: None });
+                }
+                Verdict::Answer(Response::Discard(described))
             }
         };
         match verdict {
@@ -423,7 +452,7 @@ impl Coordinator {
 }
 
 impl Request {
-    /// The transactional id of the request; `None` for ListTransactions.
+    /// The transactional id whose state the request needs.
     pub const fn id(&self) -> Option<&Arc<str>> {
         match self {
             Self::InitProducerId { id, .. }
@@ -431,7 +460,7 @@ impl Request {
             | Self::EndTxn { id, .. }
             | Self::Abort(id)
             | Self::Describe(id) => Some(id),
-            Self::List { .. } => None,
+            Self::List { .. } | Self::Discard(_) => None,
         }
     }
 
@@ -445,6 +474,7 @@ impl Request {
             Self::Abort(_) => Response::Abort(None),
             Self::Describe(_) => Response::Describe(Err(code)),
             Self::List { .. } => Response::List(ListPart { entries: Vec::new(), rest_after: None }),
+            Self::Discard(_) => Response::Discard(Vec::new()),
         }
     }
 }

@@ -107,6 +107,8 @@ pub enum Request {
         /// The id after which to go on; `None` to begin.
         after: Option<Arc<str>>,
     },
+    /// Discards the unreadable record of a transactional id.
+    Discard(crate::unreadable::Discard),
 }
 
 /// The response to the [`Request`] of the same name. Error codes are those of the newest version.
@@ -127,6 +129,7 @@ pub enum Response {
     Abort(Option<ProducerId>),
     Describe(Result<Described, ErrorCode>),
     List(ListPart<Listed>),
+    Discard(Vec<String>),
 }
 
 /// An input of the coordinator.

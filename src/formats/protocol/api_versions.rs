@@ -155,6 +155,8 @@ pub enum ApiKey {
     DescribeRoles = OWN_KEYS_FROM + 32,
     /// Coreline's own API, see [`super::roles`].
     AlterRoles = OWN_KEYS_FROM + 33,
+    /// Coreline's own API, see [`super::discard_unreadable`].
+    DiscardUnreadable = OWN_KEYS_FROM + 34,
     /// Coreline's own API, see [`super::scrub`].
     Scrub = WITHOUT_KEY_FROM,
     /// Coreline's own API, see [`super::usage`].
@@ -291,6 +293,7 @@ impl ApiKey {
             Self::DescribeRacks => "DescribeRacks",
             Self::DescribeRoles => "DescribeRoles",
             Self::AlterRoles => "AlterRoles",
+            Self::DiscardUnreadable => "DiscardUnreadable",
         }
     }
 
@@ -444,6 +447,7 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeRacks, 0, 0, 1, schema::DESCRIBE_RACKS),
     api(ApiKey::DescribeRoles, 0, 0, 1, schema::DESCRIBE_ROLES),
     api(ApiKey::AlterRoles, 0, 0, 1, schema::ALTER_ROLES),
+    api(ApiKey::DiscardUnreadable, 0, 0, 1, schema::DISCARD_UNREADABLE),
     api(ApiKey::Scrub, 1, 1, 2, schema::SCRUB),
     api(ApiKey::DescribeUsage, 1, 1, 2, schema::DESCRIBE_USAGE),
     api(ApiKey::CloseConnections, 1, 1, 2, schema::CLOSE_CONNECTIONS),

@@ -135,6 +135,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::AlterRoles => by_codec::<super::roles::AlterRolesRequest>(request, body),
         ApiKey::DescribeRacks => by_codec::<super::describe_racks::DescribeRacksRequest>(request, body),
         ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
+        ApiKey::DiscardUnreadable => by_codec::<super::discard_unreadable::DiscardUnreadableRequest>(request, body),
         ApiKey::CloseConnections => by_codec::<super::close_connections::CloseConnectionsRequest>(request, body),
         ApiKey::DescribeConnections => {
             by_codec::<super::describe_connections::DescribeConnectionsRequest>(request, body)

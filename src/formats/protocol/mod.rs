@@ -22,6 +22,7 @@ pub mod describe_node;
 pub mod describe_objective;
 pub mod describe_racks;
 pub mod describe_traffic;
+pub mod discard_unreadable;
 pub mod fetch;
 pub mod fetch_session;
 pub mod forward;

@@ -593,6 +593,8 @@ pub(super) const ALTER_ROLES: Schema =
 
 pub(super) const DESCRIBE_CONNECTIONS: Schema = &[text("filter")];
 
+pub(super) const DISCARD_UNREADABLE: Schema = &[int8("of_transactions"), text("id"), int8("validate_only")];
+
 pub(super) const CLOSE_CONNECTIONS: Schema = &[text("principal"), int8("validate_only")];
 
 pub(super) const DESCRIBE_LOAD: Schema = &[int8("with_topics")];

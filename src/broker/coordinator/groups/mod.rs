@@ -20,6 +20,7 @@ use coreline_config::BrokerConfig;
 use coreline_coordinators::coordinator::{InTransaction, Now, Token};
 use coreline_coordinators::groups::config::{GroupConfigs, GroupsConfig};
 use coreline_coordinators::groups::{Coordinator, Ended, Event, Rebalance, Request, Response};
+use coreline_coordinators::unreadable::Unreadable;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_formats::protocol::ApiKey;
@@ -136,8 +137,9 @@ impl Kind for GroupKind {
         event.clone()
     }
 
-    fn replay(machine: &mut Coordinator, record: Replayed<'_>) -> Result<(), String> {
-        let replayed = match record {
+    fn replay(machine: &mut Coordinator, record: Replayed<'_>) {
+        // The state machine keeps the errors: a later record may replace this one.
+        let _ = match record {
             Replayed::Record { key, value, producer_id: None, written_ms } => machine.replay(key, value, written_ms),
             Replayed::Record { key, value, producer_id: Some(producer), .. } => {
                 machine.replay_in_transaction(producer, key, value)
@@ -147,7 +149,10 @@ impl Kind for GroupKind {
                 Ok(())
             }
         };
-        replayed.map_err(|error| error.to_string())
+    }
+
+    fn unreadable(machine: &Coordinator) -> &Unreadable {
+        machine.unreadable()
     }
 
     fn loaded(&self, machine: &mut Coordinator, now: Now, effects: &mut EffectsOf<Self>) {
@@ -173,6 +178,10 @@ impl Kind for GroupKind {
 
     fn next_deadline(machine: &Coordinator) -> Option<i64> {
         machine.next_deadline()
+    }
+
+    fn id_of(request: &Request) -> Option<&str> {
+        request.group()
     }
 
     fn transaction(request: &Request) -> Option<InTransaction> {

@@ -10,6 +10,7 @@ use coreline_coordinators::coordinator::{InTransaction, Now, Token};
 use coreline_coordinators::transactions::{
     Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig,
 };
+use coreline_coordinators::unreadable::Unreadable;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
 use std::cell::{Cell, RefCell};
@@ -94,11 +95,15 @@ impl Kind for TransactionKind {
         event.clone()
     }
 
-    fn replay(machine: &mut Coordinator, record: Replayed<'_>) -> Result<(), String> {
-        match record {
-            Replayed::Record { key, value, .. } => machine.replay(key, value).map_err(|error| error.to_string()),
-            Replayed::Marker { .. } => Ok(()),
+    fn replay(machine: &mut Coordinator, record: Replayed<'_>) {
+        if let Replayed::Record { key, value, .. } = record {
+            // The state machine keeps the error: a later record may replace this one.
+            let _ = machine.replay(key, value);
         }
+    }
+
+    fn unreadable(machine: &Coordinator) -> &Unreadable {
+        machine.unreadable()
     }
 
     fn loaded(&self, machine: &mut Coordinator, now: Now, effects: &mut EffectsOf<Self>) {
@@ -121,6 +126,10 @@ impl Kind for TransactionKind {
 
     fn next_deadline(machine: &Coordinator) -> Option<i64> {
         machine.next_deadline()
+    }
+
+    fn id_of(request: &Request) -> Option<&str> {
+        request.id().map(|id| &**id)
     }
 
     fn transaction(_: &Request) -> Option<InTransaction> {

@@ -152,6 +152,12 @@ impl ShareGroup {
         cx.effects.records.push(super::super::Record { key, value });
     }
 
+    /// Returns the value of the group's own record, for an epoch after all that its other records know.
+    pub(in crate::groups) fn metadata_of_next_epoch(&self) -> Bytes {
+        let epoch = self.metadata.epoch.max(self.assignment_epoch).saturating_add(1);
+        ShareGroupMetadataValue { epoch, metadata_hash: 0 }.encode()
+    }
+
     /// Begins a new epoch.
     pub(super) fn put_next_epoch(&mut self, cx: &mut Context<'_>, metadata_hash: i64) {
         self.metadata = ShareGroupMetadataValue { epoch: self.metadata.epoch.saturating_add(1), metadata_hash };

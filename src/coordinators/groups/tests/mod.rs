@@ -3,6 +3,7 @@
 mod admin;
 mod batches;
 mod classic;
+mod failed_groups;
 mod harness;
 mod long_steps;
 mod membership_bed;

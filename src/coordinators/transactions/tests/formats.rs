@@ -61,3 +61,16 @@ proptest! {
         let _ = decode(&[&[0, version], &bytes[..]].concat());
     }
 }
+
+#[test]
+fn the_state_before_an_unreadable_record_aborts_nothing() {
+    use crate::transactions::{Coordinator, Effects, Now, TransactionsConfig};
+    let mut coordinator = Coordinator::new(TransactionsConfig::default(), 0);
+    assert_eq!(coordinator.replay(&key("tx"), Some(&encode(&txn(State::Ongoing)))), Ok(()));
+    assert_eq!(coordinator.replay(&key("tx"), Some(&[0, 2])), Err(ReplayError::Version { version: 2 }));
+    let mut effects = Effects::default();
+    coordinator.loaded(Now::default(), &mut effects);
+    coordinator.step(Now { monotonic_ms: 100_000, wall_ms: 100_000 }, crate::transactions::Event::Tick, &mut effects);
+    assert!(effects.records.is_empty() && effects.orders.is_empty(), "{effects:?}");
+    assert_eq!(Vec::from_iter(coordinator.unreadable().by_owner().into_keys().map(Option::as_deref)), [Some("tx")]);
+}

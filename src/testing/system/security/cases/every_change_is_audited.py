@@ -88,6 +88,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("AlterShareGroupOffsets", "offsets reset", "workers", "kafka-share-groups --reset-offsets --group workers --topic orders --to-earliest --execute")
     step("ShareFetch", "topic read", "orders", "consume orders --share workers --max-messages 1", kind="access", count=None)
     step("DeleteShareGroupOffsets", "offsets deleted", "workers", "kafka-share-groups --delete-offsets --group workers --topic orders")
+    step("DiscardUnreadable", "unreadable records discarded", "billing", lambda: raw.ask(32035, 0, b"\0" + text("billing") + b"\0"))
     step("RedriveRecords", "dead letters redriven", "workers", lambda: raw.ask(32027, 0, text("workers") + text("orders") + bytes(57)))
 
     producer = Producer(client(server, "admin") | {"transactional.id": "payments"})

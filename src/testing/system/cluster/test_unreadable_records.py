@@ -1,0 +1,65 @@
+"""Records of the coordinators and of the registry that cannot be decoded, although their batches are intact."""
+
+import json
+import struct
+
+import pytest
+from confluent_kafka import Producer
+
+from harness.nodes import BINARY, attempt, until
+
+
+def text(value):
+    return struct.pack(">h", len(value)) + value.encode()
+
+
+def store(node, topic, key, value):
+    failures = []
+    producer = Producer({"bootstrap.servers": node.address, "client.id": "__admin_client"})
+    producer.produce(topic, value, key, partition=0, on_delivery=lambda error, _: failures.append(error))
+    assert producer.flush(60) == 0 and failures == [None], failures
+
+
+def result(node, *words):
+    done = attempt(BINARY, *words, "--bootstrap-server", node.address)
+    return done.returncode, done.stdout + done.stderr
+
+
+def offsets(node, group):
+    return [(row["partition"], row["offset"]) for row in json.loads(node.run("group", "describe", group, "--json"))]
+
+
+@pytest.mark.rotating
+@pytest.mark.settings("offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+def test_an_unreadable_record_fails_only_its_own_id_until_it_is_discarded(node):
+    node.run("topic", "create", "orders", "--partitions", 2)
+    for group in "billing", "audit":
+        node.run("group", "reset", group, "--topic", "orders", "--to-earliest", "--execute")
+    terminate = ("kafka-transactions", "--bootstrap-server", node.address, "forceTerminateTransaction", "--transactionalId")
+    assert attempt(BINARY, *terminate, "payments").returncode == 0
+    store(node, "__consumer_offsets", b"\0\1" + text("billing") + text("orders") + bytes(4), b"\0\4short")
+    store(node, "__consumer_offsets", b"\0\1\0", b"no group")
+    store(node, "__consumer_offsets", b"\0\x63", b"an unknown type")
+    store(node, "__transaction_state", b"\0\0" + text("payments"), b"\0\1short")
+    node.stop()
+    node.start()
+
+    advice = ["`coreline group discard billing`", "`coreline group discard`", "`coreline transaction discard payments`"]
+    until("status names all three", lambda: all(each in result(node, "status")[1] for each in advice))
+    assert result(node, "status")[0] == 1
+    assert result(node, "group", "describe", "billing")[0] == 1
+    assert result(node, "transaction", "describe", "payments")[0] == 1
+    assert offsets(node, "audit") == [(0, 0), (1, 0)]
+    assert attempt(BINARY, *terminate, "refunds").returncode == 0
+
+    assert "would discard the offset in orders-0" in node.run("group", "discard", "billing", "--dry-run")
+    assert result(node, "group", "discard", "audit")[0] == 1
+    for words in ("group", "discard", "billing"), ("group", "discard"), ("transaction", "discard", "payments"):
+        assert node.run(*words).startswith("discarded")
+    for is_restarted in False, True:
+        if is_restarted:
+            node.stop()
+            node.start()
+        assert offsets(node, "billing") == [(1, 0)]
+        assert attempt(BINARY, *terminate, "payments").returncode == 0
+        assert result(node, "status")[0] == 0
