@@ -75,6 +75,13 @@ enum Action {
         #[command(flatten)]
         dry_run: DryRun,
     },
+    /// Discard the records of a subject that cannot be decoded. Their schema ids are not assigned again.
+    Discard {
+        /// The subject that `coreline status` names. Without it, the records that belong to no subject.
+        subject: Option<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
     /// Print or set the compatibility level of a subject. Without a subject, print or set the global default.
     Level {
         /// The subject.
@@ -231,8 +238,10 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
     let options = args.common.options(TIMEOUT)?;
     // It reads all schemas first.
     let mut registry = with_clock(None, || Registry::open(&args.common.bootstrap_server, options))?;
-    if let Action::Register { dry_run, .. } | Action::Delete { dry_run, .. } | Action::Level { dry_run, .. } =
-        args.action
+    if let Action::Register { dry_run, .. }
+    | Action::Delete { dry_run, .. }
+    | Action::Discard { dry_run, .. }
+    | Action::Level { dry_run, .. } = args.action
         && dry_run.is_on
     {
         registry.shared = registry.shared.without_changes();
@@ -284,6 +293,13 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
             let query: &[(&str, &str)] = if *permanent { &[("permanent", "true")] } else { &[] };
             let deleted = registry.ask(RestMethod::Delete, &path, query, None)?;
             Ok(line(&deleted, format!("{} from {subject}: {deleted}", dry_run.words("deleted", "would delete"))))
+        }
+        Action::Discard { subject, dry_run } => {
+            let path: Vec<&str> = std::iter::once("unreadable").chain(subject.as_deref()).collect();
+            let found = registry.ask(RestMethod::Delete, &path, &[], None)?;
+            let records = found.as_array().into_iter().flatten().filter_map(Value::as_str);
+            let verb = dry_run.words("discarded", "would discard");
+            Ok(show(&found, lines(records.map(|record| format!("{verb} {record}")))))
         }
         Action::Level { subject, level, dry_run } => {
             let (subject, level) = subject_and_level(subject.as_deref(), *level);

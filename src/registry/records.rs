@@ -120,29 +120,29 @@ pub(super) fn turn_of(key: &[u8]) -> u32 {
 }
 
 impl Key {
-    /// Reads a key. The error says what is not understood.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let fields: KeyFields<'_> = serde_json::from_slice(bytes).map_err(|error| format!("invalid key: {error}"))?;
+    /// Reads a key. Returns `None` for an unknown type. The error says what is not understood.
+    pub(super) fn parse(bytes: &[u8]) -> Result<Option<Self>, String> {
+        let invalid = |why: &dyn fmt::Display| format!("invalid key {}: {why}", shown(&String::from_utf8_lossy(bytes)));
+        let fields: KeyFields<'_> = serde_json::from_slice(bytes).map_err(|error| invalid(&error))?;
         let subject: Arc<str> =
             subject::qualify(subject::DEFAULT, fields.subject.as_deref().unwrap_or_default()).into();
         let (context, name) = subject::split(&subject);
-        match (&*fields.keytype, fields.version, fields.magic) {
+        Ok(Some(match (&*fields.keytype, fields.version, fields.magic) {
             ("SCHEMA", Some(version @ 1..), 0 | 1) if !name.is_empty() => {
-                Ok(Self::Schema(SubjectVersion { subject, version }))
+                Self::Schema(SubjectVersion { subject, version })
             }
-            ("CONFIG", ..) => Ok(Self::Config(subject)),
-            ("MODE", ..) => Ok(Self::Mode(subject)),
-            ("DELETE_SUBJECT", ..) => Ok(Self::DeleteSubject(subject)),
-            ("CLEAR_SUBJECT", ..) => Ok(Self::ClearSubject(subject)),
-            ("CONTEXT", ..) => {
-                Ok(Self::Context(subject::prefix_of(fields.context.as_deref().unwrap_or_default()).into()))
-            }
-            (RELEASE, ..) => Ok(Self::Release(subject)),
-            (SHARED_FROM, ..) => Ok(Self::SharedFrom),
-            ("NOOP", ..) if name == HIGHEST_ID => Ok(Self::HighestId(context.into())),
-            ("NOOP", ..) => Ok(Self::Other),
-            _ => Err(format!("the key {} is not supported", shown(&String::from_utf8_lossy(bytes)))),
-        }
+            ("SCHEMA", ..) => return Err(invalid(&"expected a subject, a version above 0, and the magic 0 or 1")),
+            ("CONFIG", ..) => Self::Config(subject),
+            ("MODE", ..) => Self::Mode(subject),
+            ("DELETE_SUBJECT", ..) => Self::DeleteSubject(subject),
+            ("CLEAR_SUBJECT", ..) => Self::ClearSubject(subject),
+            ("CONTEXT", ..) => Self::Context(subject::prefix_of(fields.context.as_deref().unwrap_or_default()).into()),
+            (RELEASE, ..) => Self::Release(subject),
+            (SHARED_FROM, ..) => Self::SharedFrom,
+            ("NOOP", ..) if name == HIGHEST_ID => Self::HighestId(context.into()),
+            ("NOOP", ..) => Self::Other,
+            _ => return Ok(None),
+        }))
     }
 
     /// Returns the key as other registries write it.

@@ -10,7 +10,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
-use coreline_formats::log::batch::{RecordBatchHeader, check_crc, for_each_record};
+use coreline_formats::log::batch::{BatchError, RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
 use coreline_io::give_way;
@@ -65,7 +65,7 @@ impl Cursor {
             let from = self.at.places[log].next;
             match reader.poll_batches(POLL)?.pop() {
                 Some(fetched) => {
-                    self.apply(&fetched, registry);
+                    self.apply(&fetched, registry)?;
                     if self.at.places[log].next == from && fetched.high_watermark >= end {
                         // Compaction has removed the last records.
                         self.at.places[log].next = end;
@@ -79,36 +79,40 @@ impl Cursor {
         Ok(())
     }
 
-    /// Applies whole batches, and moves behind them.
-    fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) {
-        let Some(index) = self.at.places.iter().position(|place| place.name == fetched.topic) else { return };
+    /// Applies whole batches, and moves behind them. Fails at a corrupt one: the next reading may find it repaired.
+    fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) -> Result<(), String> {
+        let Some(index) = self.at.places.iter().position(|place| place.name == fetched.topic) else { return Ok(()) };
         let mut place = self.at.places[index].clone();
-        for FetchedBatch { header, range, is_hidden } in fetched.complete().map_while(Result::ok) {
+        for batch in fetched.complete() {
+            let corrupt =
+                |why: BatchError| format!("{}: the batch at offset {} is corrupt: {why}", place.name, place.next);
+            let FetchedBatch { header, range, is_hidden } = batch.map_err(corrupt)?;
+            let bytes = &fetched.batches[range];
+            check_crc(&header, bytes).map_err(corrupt)?;
             if !is_hidden {
-                self.apply_batch(&place, &header, &fetched.batches[range], registry);
+                self.apply_batch(&place, &header, bytes, registry);
             }
             place.next = place.next.max(header.next_offset().0);
         }
         self.at.places[index] = place;
+        Ok(())
     }
 
     fn apply_batch(&mut self, place: &Place, header: &RecordBatchHeader, batch: &[u8], registry: &mut Registry) {
         let (log, name, from) = (place.log, place.name.as_str(), place.next);
         let epoch = Epoch { producer: header.producer_id.0, number: header.producer_epoch.0 };
-        let read = check_crc(header, batch).and_then(|()| {
-            for_each_record(header, batch, DECOMPRESSED_BYTES_MAX, |record| {
-                if record.offset.0 < from {
-                    return;
-                }
-                match registry.apply_from((log, record.offset.0), record.key, record.value, Some(record.timestamp)) {
-                    Ok(None) => {}
-                    Ok(Some(why)) => self.ignore_part(name, record.offset.0, &why),
-                    Err(why) => self.refuse(name, record.offset.0, &why),
-                }
-                if log == self.at.written() {
-                    self.writers.note(epoch, is_change(record.key));
-                }
-            })
+        let read = for_each_record(header, batch, DECOMPRESSED_BYTES_MAX, |record| {
+            if record.offset.0 < from {
+                return;
+            }
+            match registry.apply_from((log, record.offset.0), record.key, record.value, Some(record.timestamp)) {
+                Ok(None) => {}
+                Ok(Some(why)) => self.ignore_part(name, record.offset.0, &why),
+                Err(why) => self.refuse(name, record.offset.0, &why),
+            }
+            if log == self.at.written() {
+                self.writers.note(epoch, is_change(record.key));
+            }
         });
         if let Err(why) = read {
             self.refuse(name, header.base_offset.0, &why.to_string());
@@ -118,7 +122,7 @@ impl Cursor {
     fn refuse(&mut self, name: &str, offset: i64, why: &str) {
         self.refused += 1;
         if self.refused <= REFUSED_NAMED_MAX {
-            tracing::warn!("{name}: skipping the record at offset {offset}: {why}");
+            tracing::warn!("{name}: failed to apply the record at offset {offset}: {why}");
         }
     }
 
@@ -134,7 +138,7 @@ impl Cursor {
         let unnamed = std::mem::take(&mut self.refused).saturating_sub(REFUSED_NAMED_MAX);
         if unnamed > 0 {
             let (name, next) = self.at.places.last().map_or(("", 0), |place| (&place.name, place.next));
-            tracing::warn!("{name}: {unnamed} more records before offset {next} were skipped or partly ignored");
+            tracing::warn!("{name}: {unnamed} more records before offset {next} were not applied, or only in part");
         }
     }
 }
@@ -325,7 +329,7 @@ impl Replica {
     }
 
     fn replace(&self, mut registry: Registry, cursor: &mut Cursor) {
-        self.known.set_trouble(registry.conflict());
+        self.known.set_trouble(registry.trouble());
         cursor.summarize();
         registry.update_ids(&mut cursor.ids);
         *self.state_mut() = registry;
@@ -334,19 +338,19 @@ impl Replica {
     }
 
     /// Applies new records. Nothing here may take longer with more subjects. Returns false if all must be read again.
-    fn apply(&self, fetched: &FetchedBatches, cursor: &mut Cursor) -> bool {
+    fn apply(&self, fetched: &FetchedBatches, cursor: &mut Cursor) -> Result<bool, String> {
         let mut registry = self.state_mut();
-        cursor.apply(fetched, &mut registry);
+        cursor.apply(fetched, &mut registry)?;
         if registry.needs_replay() {
-            return false;
+            return Ok(false);
         }
         if registry.update_ids(&mut cursor.ids) {
             self.known.publish(cursor.ids.clone());
         }
-        self.known.set_trouble(registry.conflict());
+        self.known.set_trouble(registry.trouble());
         drop(registry);
         self.advance(cursor);
-        true
+        Ok(true)
     }
 
     fn read_on(&self, mut reader: Reader, mut cursor: Cursor, poll: Duration) -> Result<(), String> {
@@ -354,14 +358,16 @@ impl Replica {
             find_topics(reader.leaders()).is_ok_and(|found| !found.is_comparable(at))
         };
         let mut look_at = Instant::now() + LOOK;
-        loop {
+        'reading: loop {
             let fetched = match reader.poll_batches(poll) {
                 // The reader gives up a deleted topic. That leaves no schemas, and is no failure.
                 Err(_) if has_other_topics(&mut reader, &cursor.at) => break,
                 fetched => fetched?,
             };
-            if !fetched.iter().filter(|part| !part.batches.is_empty()).all(|part| self.apply(part, &mut cursor)) {
-                break;
+            for part in fetched.iter().filter(|part| !part.batches.is_empty()) {
+                if !self.apply(part, &mut cursor)? {
+                    break 'reading;
+                }
             }
             if look_at <= Instant::now() || self.progress.is_other_topic_awaited() {
                 look_at = Instant::now() + LOOK;
@@ -409,15 +415,16 @@ mod tests {
     }
 
     #[test]
-    fn only_good_and_committed_batches_are_applied() {
-        let mut damaged = batch(1, 0, 7);
-        *damaged.last_mut().expect("a record") ^= 1;
-        let all = [batch(0, 0, 7), damaged, batch(2, TRANSACTIONAL, 8), batch(3, 0, 7), batch(4, 0, 7)[..70].to_vec()];
-        let (mut cursor, mut registry) = (cursor(), Registry::default());
-        cursor.apply(&fetched(&all, vec![(2, 8)]), &mut registry);
+    fn only_committed_batches_are_applied_and_a_corrupt_one_is_not_skipped() {
+        let mut all = [batch(0, 0, 7), batch(1, TRANSACTIONAL, 8), batch(2, 0, 7), batch(3, 0, 7)[..70].to_vec()];
+        let (mut reading, mut registry) = (cursor(), Registry::default());
+        assert_eq!(reading.apply(&fetched(&all, vec![(1, 8)]), &mut registry), Ok(()));
         let known = (1..9).filter(|id| !registry.subjects_of(SchemaId(*id)).is_empty()).collect::<Vec<_>>();
-        assert_eq!((known, cursor.at.places[0].next, cursor.refused), (vec![1, 4], 4, 1));
-        assert_eq!(cursor.writers.changes_in(Epoch { producer: 7, number: 2 }), 2);
+        assert_eq!((known, reading.at.places[0].next), (vec![1, 3], 3));
+        assert_eq!(reading.writers.changes_in(Epoch { producer: 7, number: 2 }), 2);
+        *all[2].last_mut().expect("a record") ^= 1;
+        let why = cursor().apply(&fetched(&all, Vec::new()), &mut Registry::default()).expect_err("a bit has changed");
+        assert!(why.starts_with("_schemas: the batch at offset 2 is corrupt"), "{why}");
     }
 
     proptest! {
@@ -430,7 +437,7 @@ mod tests {
             // With a checksum that fits, as a producer would send it.
             let checksum = crc32c::crc32c(&bytes[21..]).to_be_bytes();
             bytes[17..21].copy_from_slice(&checksum);
-            cursor().apply(&fetched(&[bytes], Vec::new()), &mut Registry::default());
+            let _ = cursor().apply(&fetched(&[bytes], Vec::new()), &mut Registry::default());
         }
     }
 }

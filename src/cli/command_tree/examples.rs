@@ -59,6 +59,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "schema register orders-value order.avsc",
     "schema check orders-value order.avsc",
     "schema delete orders-value --version 1",
+    "schema discard orders-value --dry-run",
     "schema level orders-value FULL",
     "cluster init prod --nodes one.example.org,two.example.org,three.example.org --backup s3://my-bucket/prod",
     "cluster init trial --nodes localhost:19092,localhost:29092,localhost:39092",

@@ -123,6 +123,11 @@ impl<'a> Change<'a> {
         self.records.extend(keys.map(|key| TopicRecord { key, value: None }));
     }
 
+    /// Deletes what has a key that cannot be read.
+    pub(super) fn remove_bytes(&mut self, key: Vec<u8>) {
+        self.records.push(TopicRecord { key, value: None });
+    }
+
     /// Deletes a version of a subject for ever.
     pub(super) fn remove_version(&mut self, of: &SubjectVersion) {
         let highest = self.registry.schemas.highest_id(&of.subject);

@@ -8,6 +8,7 @@ mod compatibility;
 mod contexts;
 mod delete;
 mod describe;
+mod discard;
 mod moving;
 mod register;
 mod schemas;
@@ -116,8 +117,28 @@ impl Registry {
 
     /// Decides a [resolved](target) request.
     fn route(&self, request: &RestRequest) -> Decided {
-        use RestMethod::{Delete, Get, Post};
         check_parameters(request)?;
+        let name = match request.parts()[..] {
+            ["unreadable", ref name @ ..] if request.method == RestMethod::Delete && name.len() <= 1 => {
+                return discard::unreadable(self, name.first().copied());
+            }
+            ["subjects" | "config" | "mode", name, ..] | ["compatibility", "subjects", name, ..] => name,
+            ["config" | "mode"] => subject::DEFAULT,
+            _ => return self.route_readable(request),
+        };
+        self.unreadable.check(name)?;
+        let decision = self.route_readable(request)?;
+        if matches!(decision, Decision::Write { .. }) {
+            // The settings that the subject inherits, or the next id, may be unknown.
+            [subject::context_of(name), subject::GLOBAL]
+                .into_iter()
+                .try_for_each(|scope| self.unreadable.check(scope))?;
+        }
+        Ok(decision)
+    }
+
+    fn route_readable(&self, request: &RestRequest) -> Decided {
+        use RestMethod::{Delete, Get, Post};
         match (request.method, &request.parts()[..]) {
             (Get | Post, []) => answer(json!({})),
             (Get, ["contexts"]) => contexts::list(self, request),

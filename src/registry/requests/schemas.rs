@@ -20,7 +20,9 @@ const LIST_BYTES_MAX: usize = 64 << 20;
 pub(super) fn by_id(registry: &Registry, request: &RestRequest, id: &str, rest: &[&str]) -> Decided {
     let id = SchemaId(id.parse().map_err(|_| RestError::new(404, format!("{id}: expected the id of a schema")))?);
     let within = request.parameter("subject").unwrap_or_default();
-    let schema = registry.schemas.get(within, id).ok_or_else(|| schema_not_found(id))?;
+    // A consumer gives up on a record whose schema is missing.
+    let missing = || registry.unreadable.check_id(within, id).err().unwrap_or_else(|| schema_not_found(id));
+    let schema = registry.schemas.get(within, id).ok_or_else(missing)?;
     let which = if request.flag("deleted") { Which::All } else { Which::Active };
     let is_asked = |version: Option<Version>| version.is_some_and(|version| which.includes(version.is_deleted));
     let versions = schema.versions.iter().filter(|of| is_asked(registry.version(of)));
@@ -80,6 +82,8 @@ pub(super) fn list(registry: &Registry, request: &RestRequest) -> Decided {
         subjects = Box::new(subjects.chain(aliases.keys().copied()).collect::<BTreeSet<_>>().into_iter());
     }
     let count = if request.flag("latestOnly") { 1 } else { usize::MAX };
+    // The latest version of a subject with an unreadable record is unknown.
+    let subjects = subjects.filter(|subject| count > 1 || registry.unreadable.check(subject).is_ok());
     let versions = subjects.flat_map(|subject| {
         let newest: Vec<_> = registry.versions(subject, which).rev().take(count).collect();
         newest

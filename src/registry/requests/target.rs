@@ -18,7 +18,7 @@ impl RestRequest {
     /// Returns the position in the path of the subject, or of the context, that the request is about.
     fn subject_position(&self) -> Option<usize> {
         match self.parts()[..] {
-            ["subjects" | "config" | "mode", _, ..] => Some(1),
+            ["subjects" | "config" | "mode" | "unreadable", _, ..] => Some(1),
             ["compatibility", "subjects", _, ..] => Some(2),
             _ => None,
         }
@@ -66,7 +66,7 @@ impl RestRequest {
 pub(super) fn resolved(registry: &Registry, qualified: &RestRequest) -> RestRequest {
     let mut request = qualified.clone();
     match (&qualified.parts()[..], qualified.subject_position()) {
-        (["config" | "mode", ..], _) => {}
+        (["config" | "mode" | "unreadable", ..], _) => {}
         (_, Some(at)) => {
             if let Some(target) = registry.settings.alias_target(&request.path[at]) {
                 request.path[at] = target;

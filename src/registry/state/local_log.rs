@@ -131,6 +131,16 @@ impl LocalLogs {
         self.layer_of(key).log
     }
 
+    /// Returns true if a layer gives a key its meaning.
+    pub(super) fn decides(&self, layer: Layer, key: &Key) -> bool {
+        self.layer_of(key) == layer
+    }
+
+    /// Returns true if a layer's version is skipped, because its id belongs to another schema.
+    pub(super) fn has_clash(&self, layer: Layer, key: &Key) -> bool {
+        matches!(key, Key::Schema(of) if self.clashes.contains_key(&(layer, of.clone())))
+    }
+
     /// Returns true if the record that is being applied is part of the history.
     fn is_history(&self, log: Log) -> bool {
         log == Log::Main && self.shared_from.is_none_or(|from| self.source_next <= from)
@@ -278,6 +288,18 @@ impl Registry {
     pub(crate) fn highest_own_id(&self, within: &str) -> SchemaId {
         let Some(local) = &self.local else { return self.schemas.highest_id(within) };
         SchemaId(local.range_ids.get(subject::context_of(within)).copied().unwrap_or(local.range * IDS))
+    }
+
+    /// Leaves the next ids of a context unused.
+    pub(super) fn skip_ids_in(&mut self, within: &str, count: i32) {
+        self.raise_own_id(within, SchemaId(self.highest_own_id(within).0.saturating_add(count)));
+    }
+
+    fn raise_own_id(&mut self, within: &str, id: SchemaId) {
+        match &mut self.local {
+            Some(local) => raise(&mut local.range_ids, subject::context_of(within), id.0),
+            None => self.schemas.raise_highest_id(within, id),
+        }
     }
 
     /// Returns the id of the next new schema; `None` if all are used.

@@ -9,6 +9,7 @@ mod references;
 mod schemas;
 mod settings;
 mod topics;
+mod unreadable;
 
 pub(super) use definition::Definition;
 pub use local_log::Log;
@@ -24,6 +25,7 @@ use settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use unreadable::Unreadable;
 
 /// The property by which Confluent's registry marks metadata with encrypted properties.
 const ENCRYPTED_PROPERTY: &str = "__enc__";
@@ -75,6 +77,7 @@ pub struct Registry {
     changed: BTreeSet<Arc<str>>,
     /// Versions whose records are not understood. A new version with such a number would make compaction delete the record.
     pub(super) skipped: BTreeSet<SubjectVersion>,
+    pub(super) unreadable: Unreadable,
     /// Other bytes that stand for a key in the topic: some registries order the fields differently. Compaction does not
     /// know that they are the same key, so that each must be deleted.
     pub(super) other_keys: BTreeMap<Key, BTreeSet<Vec<u8>>>,
@@ -94,7 +97,7 @@ impl Registry {
     /// Applies the next record of the topic.
     ///
     /// # Errors
-    /// The record is not understood, and the log should name it. It only reserves its schema id and its version number.
+    /// The record is not understood, and the log should name it. Unless its type is unknown, it fails its subject.
     pub fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), String> {
         self.apply_record(key, value, None).map(drop)
     }
@@ -133,15 +136,28 @@ impl Registry {
         if records::is_noop(bytes) {
             return Ok(None);
         }
-        let key = Key::parse(bytes)?;
         // Some registries write an empty value to delete a key.
         let value = value.filter(|value| !value.is_empty());
+        let key = match Key::parse(bytes) {
+            Ok(Some(key)) => key,
+            Ok(None) => return Err(format!("the key {} is not supported", shown(&String::from_utf8_lossy(bytes)))),
+            Err(why) => {
+                self.note_unreadable_key(log, bytes, value, &why);
+                // A tombstone has nothing to lose.
+                return value.map_or(Ok(None), |_| Err(why));
+            }
+        };
         let layer = Layer::new(log, if log == Log::Main { 0 } else { records::turn_of(bytes) });
         let applied = self.merge(layer, &key, value, timestamp_ms);
+        let applied = applied.map_err(|why| format!("{}: {why}", shown(&String::from_utf8_lossy(bytes))));
         if let Key::Schema(of) = &key {
-            self.reserve(of, value.filter(|_| applied.is_err()));
+            self.reserve(log, of, value.filter(|_| applied.is_err()));
         }
-        let warning = applied.map_err(|why| format!("{}: {why}", shown(&String::from_utf8_lossy(bytes))))?;
+        if self.local.as_ref().is_none_or(|local| local.decides(layer, &key)) {
+            // A clash between clusters has a report and a remedy of its own.
+            let is_clash = self.local.as_ref().is_some_and(|local| local.has_clash(layer, &key));
+            self.unreadable.note(&key, value, applied.as_ref().err().filter(|_| !is_clash));
+        }
         if let Some(subject) = key.subject() {
             self.note_change(subject);
         }
@@ -152,21 +168,17 @@ impl Registry {
                 None => others.remove(bytes),
             };
         }
-        Ok(warning)
+        applied
     }
 
-    /// Reserves the number and the id of a version whose value was `skipped`, or frees the number. Topics may have records with
-    /// that id, which another schema must not decode.
-    fn reserve(&mut self, of: &SubjectVersion, skipped: Option<&[u8]>) {
+    /// Reserves the number and the id of a version whose value was `skipped`, or frees the number.
+    fn reserve(&mut self, log: Log, of: &SubjectVersion, skipped: Option<&[u8]>) {
         let Some(value) = skipped else {
             self.skipped.remove(of);
             return;
         };
         self.skipped.insert(of.clone());
-        // This builds no tree, so it needs no limit.
-        if let Ok(HighestId { id }) = serde_json::from_slice(value) {
-            self.schemas.raise_highest_id(&of.subject, id);
-        }
+        self.reserve_id(log, &of.subject, value);
     }
 
     fn apply_value(

@@ -191,12 +191,50 @@ fn records_that_nobody_understands_change_nothing() {
 }
 
 #[test]
-fn the_id_and_the_version_of_a_skipped_schema_are_not_assigned_again() {
-    let mut bed = TestBed::default();
-    let key = r#"{"keytype":"SCHEMA","subject":"a","version":3,"magic":1}"#;
-    let refused = apply(&mut bed.registry, key, r#"{"id":7,"schema":"<a/>","schemaType":"XML"}"#).expect_err("XML");
-    assert!(refused.starts_with(key), "{refused}");
-    bed.expect(&[("POST /subjects/a/versions", json!({ "schema": "\"int\"" }), json!({ "id": 8, "version": 4 }))]);
+fn an_unreadable_record_fails_its_subject_until_it_is_discarded_and_keeps_its_id() {
+    let (int, none) = (json!({ "schema": "\"int\"" }), Value::Null);
+    let key = r#"{"subject":"a","version":2,"magic":1,"keytype":"SCHEMA"}"#;
+    for (value, by_id, next_id) in [(r#"{"id":7,"schema":"<a/>","schemaType":"XML"}"#, 50001, 8), ("{", 40403, 3)] {
+        let mut bed = TestBed::default();
+        bed.send("POST /subjects/a/versions", &int);
+        apply(&mut bed.registry, key, value).expect_err(value);
+        bed.topic.push(record(key, Some(value)));
+        assert!(bed.registry.trouble().is_some_and(|trouble| trouble.cause.starts_with("a record of subject a")));
+        bed.expect(&[
+            ("GET /subjects/a/versions/latest", none.clone(), json!(50001)),
+            ("POST /subjects/a/versions", int.clone(), json!(50001)),
+            ("GET /schemas/ids/7", none.clone(), json!(by_id)),
+            ("GET /schemas?latestOnly=true", none.clone(), json!([])),
+            ("GET /schemas/ids/1/subjects", none.clone(), json!(["a"])),
+            ("POST /subjects/b/versions", int.clone(), json!({ "id": 1, "version": 1 })),
+            ("DELETE /unreadable/b", none.clone(), json!(404)),
+        ]);
+        assert_eq!(bed.send("DELETE /unreadable/a", &none).status, 200);
+        assert_eq!(bed.registry.trouble(), None);
+        let mut later = TestBed::default();
+        later.apply(super::replay::compacted(&bed.topic));
+        later.expect(&[
+            ("GET /subjects/a/versions", none.clone(), json!([1])),
+            ("POST /subjects/c/versions", json!({ "schema": "\"long\"" }), json!({ "id": next_id, "version": 1 })),
+        ]);
+    }
+}
+
+#[test]
+fn unreadable_records_without_a_subject_are_reported_and_unknown_types_are_not() {
+    let int = json!({ "schema": "\"int\"" });
+    for (key, is_reported, status) in
+        [(r#"{"keytype":"ASSOC"}"#, false, 200), ("{", true, 200), (r#"{"keytype":"MODE","magic":0}"#, true, 500)]
+    {
+        let mut bed = TestBed::default();
+        bed.send("POST /subjects/a/versions", &int);
+        apply(&mut bed.registry, key, "{}").expect_err(key);
+        assert_eq!(bed.registry.trouble().is_some(), is_reported, "{key}");
+        assert_eq!(bed.send("POST /subjects/a/versions", &int).status, 200, "{key}");
+        assert_eq!(bed.send("POST /subjects/b/versions", &int).status, status, "{key}");
+        assert_eq!(bed.send("DELETE /unreadable", &Value::Null).status, if is_reported { 200 } else { 404 }, "{key}");
+        assert_eq!((bed.registry.trouble(), bed.send("POST /subjects/b/versions", &int).status), (None, 200), "{key}");
+    }
 }
 
 #[test]

@@ -63,3 +63,16 @@ def test_an_unreadable_record_fails_only_its_own_id_until_it_is_discarded(node):
         assert offsets(node, "billing") == [(1, 0)]
         assert attempt(BINARY, *terminate, "payments").returncode == 0
         assert result(node, "status")[0] == 0
+
+
+@pytest.mark.rotating
+def test_an_unreadable_schema_fails_only_its_own_subject_until_it_is_discarded(node):
+    for subject in "orders-value", "users-value":
+        node.run("schema", "register", subject, "-", input='"int"')
+    store(node, "_schemas", b'{"keytype":"SCHEMA","subject":"orders-value","version":2,"magic":1}', b"{")
+    code, said = result(node, "schema", "show", "orders-value")
+    assert code == 1 and "coreline schema discard orders-value" in said, said
+    assert node.run("schema", "show", "users-value") == '"int"\n'
+    node.run("schema", "discard", "orders-value")
+    assert node.run("schema", "show", "orders-value") == '"int"\n'
+    assert node.run("schema", "register", "other", "-", input='"long"').endswith("with id 3\n")

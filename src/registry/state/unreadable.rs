@@ -1,0 +1,127 @@
+//! The records that cannot be decoded. All replicas have them, so no repair helps. Each fails its subject until a later record
+//! replaces it, or an operator discards it. One about a context fails the changes in that context.
+
+use super::{Log, Registry};
+use crate::records::{HighestId, Key, shown};
+use crate::schema::{RestError, SchemaId};
+use crate::subject;
+use coreline_formats::log::schema_ids::RegistryTrouble;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Unreadable {
+    /// By subject or context, and key: what is wrong, and the schema id if that can be read. No entry is empty.
+    records: BTreeMap<Arc<str>, BTreeMap<Key, (String, Option<SchemaId>)>>,
+    /// The keys that cannot be read themselves, with what is wrong.
+    keys: BTreeMap<Vec<u8>, String>,
+    /// Those that this cluster's local log has deleted. Other logs may be read later, and cannot be changed.
+    discarded: BTreeSet<Vec<u8>>,
+}
+
+fn id_in(value: &[u8]) -> Option<SchemaId> {
+    // This builds no tree, so it needs no limit.
+    serde_json::from_slice(value).ok().map(|HighestId { id }| id)
+}
+
+fn refusal(scope: &str, why: &str) -> RestError {
+    let name = if subject::is_context(scope) { String::new() } else { format!(" {}", shown(scope)) };
+    let next_step = format!("replace it, or run `coreline schema discard{name}`");
+    RestError::new(50001, format!("a stored record cannot be decoded ({why}): {next_step}"))
+}
+
+impl Unreadable {
+    /// Notes the record that decides about a key, with what is wrong with it.
+    pub(super) fn note(&mut self, key: &Key, value: Option<&[u8]>, why: Option<&String>) {
+        let scope = match key {
+            Key::HighestId(context) => context,
+            key => key.subject().map_or(subject::DEFAULT, |subject| subject),
+        };
+        if let Some(why) = why {
+            let id = value.filter(|_| matches!(key, Key::Schema(_))).and_then(id_in);
+            self.records.entry(scope.into()).or_default().insert(key.clone(), (why.clone(), id));
+        } else if let Some(records) = self.records.get_mut(scope) {
+            records.remove(key);
+            if records.is_empty() {
+                self.records.remove(scope);
+            }
+        }
+    }
+
+    /// Fails if a subject or a context has such a record.
+    pub(crate) fn check(&self, scope: &str) -> Result<(), RestError> {
+        let first = self.records.get(scope).and_then(|records| records.values().next());
+        first.map_or(Ok(()), |(why, _)| Err(refusal(scope, why)))
+    }
+
+    /// Fails if such a record has this schema id.
+    pub(crate) fn check_id(&self, within: &str, id: SchemaId) -> Result<(), RestError> {
+        let in_context =
+            self.records.iter().filter(|(scope, _)| subject::context_of(scope) == subject::context_of(within));
+        let mut all = in_context.flat_map(|(scope, records)| records.values().map(move |record| (scope, record)));
+        all.find(|(_, (_, found))| *found == Some(id)).map_or(Ok(()), |(scope, (why, _))| Err(refusal(scope, why)))
+    }
+
+    /// Returns the records of a subject, or those of all contexts, each with its subject or context and what is wrong.
+    pub(crate) fn of<'a>(&'a self, name: Option<&'a str>) -> impl Iterator<Item = (&'a str, &'a Key, &'a str)> {
+        let is_wanted = move |scope: &str| name.map_or_else(|| subject::is_context(scope), |name| name == scope);
+        let scopes = self.records.iter().filter(move |(scope, _)| is_wanted(scope));
+        scopes.flat_map(|(scope, records)| records.iter().map(move |(key, (why, _))| (&**scope, key, why.as_str())))
+    }
+
+    /// Returns the keys that cannot be read, with what is wrong.
+    pub(crate) const fn keys(&self) -> &BTreeMap<Vec<u8>, String> {
+        &self.keys
+    }
+}
+
+impl Registry {
+    /// Notes a record whose key cannot be read. It fails no subject, because nobody knows which.
+    pub(super) fn note_unreadable_key(&mut self, log: Log, key: &[u8], value: Option<&[u8]>, why: &str) {
+        let Unreadable { keys, discarded, .. } = &mut self.unreadable;
+        match value {
+            Some(value) => {
+                if !discarded.contains(key) {
+                    keys.insert(key.to_vec(), why.to_owned());
+                }
+                if let Some(id) = id_in(value) {
+                    self.schemas.raise_highest_id(subject::DEFAULT, id);
+                }
+            }
+            None => {
+                keys.remove(key);
+                discarded.extend((log == Log::Local).then(|| key.to_vec()));
+            }
+        }
+    }
+
+    /// Keeps the id in an unreadable value from being given to another schema: topics may have records with it. If even the id
+    /// cannot be read, it is at most the next one.
+    pub(super) fn reserve_id(&mut self, log: Log, within: &str, value: &[u8]) {
+        match id_in(value) {
+            Some(id) => self.schemas.raise_highest_id(within, id),
+            None if self.has_local_log() == (log == Log::Local) => self.skip_ids_in(within, 1),
+            None => {}
+        }
+    }
+
+    /// Describes what an operator must mend: an id that means two schemas, or a record that cannot be decoded.
+    pub fn trouble(&self) -> Option<RegistryTrouble> {
+        self.conflict().or_else(|| {
+            let Unreadable { records, keys, .. } = &self.unreadable;
+            let first = records.iter().find_map(|(scope, records)| Some((&**scope, &records.values().next()?.0)));
+            let (scope, why) = first.or_else(|| Some((subject::DEFAULT, keys.values().next()?)))?;
+            let (whose, next_step) = if subject::is_context(scope) {
+                ("no subject".to_owned(), "run `coreline schema discard`")
+            } else {
+                (
+                    format!("subject {}", shown(scope)),
+                    "its requests fail until you run `coreline schema discard SUBJECT`",
+                )
+            };
+            let cause = format!("a record of {whose} cannot be decoded ({why})");
+            Some(RegistryTrouble { cause, next_step, needs_operator: true })
+        })
+    }
+}
