@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// The old cluster has gone on after its last backup, and may still run. These steps are beyond its reach.
-const EPOCH_STEP: i32 = 100_000;
+const EPOCH_STEP: i32 = coreline_formats::ids::LEADER_EPOCHS_OF_RESTORE;
 const _: () = assert!(EPOCH_STEP >= coreline_cluster::controller::departed_replicas::ROLLBACK_EPOCHS_MIN);
 const INDEX_STEP: u64 = 1 << 32;
 const PRODUCER_ID_STEP: i64 = 1 << 32;

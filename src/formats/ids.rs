@@ -93,3 +93,6 @@ pub fn mix(n: u64) -> u64 {
     let n = (n ^ (n >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     n ^ (n >> 31)
 }
+
+/// Each restore of a cluster takes all leader epochs beyond a further multiple of this number.
+pub const LEADER_EPOCHS_OF_RESTORE: i32 = 100_000;

@@ -20,6 +20,8 @@ pub(super) struct Place {
     pub topic: (Uuid, usize),
     /// The offset after the last record.
     pub next: i64,
+    /// The leader epoch of the last batch that was applied, and the offset after it.
+    pub last_batch: Option<(i32, i64)>,
 }
 
 /// A place in each topic of the registry.
@@ -195,7 +197,13 @@ mod tests {
 
     fn at(topic: u128, next: i64) -> Position {
         Position {
-            places: vec![Place { log: Log::Main, name: String::new(), topic: (Uuid::from_u128(topic), 1), next }],
+            places: vec![Place {
+                log: Log::Main,
+                name: String::new(),
+                topic: (Uuid::from_u128(topic), 1),
+                next,
+                last_batch: None,
+            }],
             own: None,
         }
     }

@@ -5,11 +5,12 @@
 
 use super::change::{Epoch, is_change};
 use super::progress::{Place, Position, Progress, Writers};
-use super::schemas_topic::{end_of_topics, find_topics, look_up, move_subjects};
+use super::schemas_topic::{end_of_topics, find_topics, is_truncated, look_up, move_subjects};
 use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
+use coreline_formats::ids::LEADER_EPOCHS_OF_RESTORE;
 use coreline_formats::log::batch::{BatchError, RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
@@ -30,7 +31,7 @@ const POLL_OF_SEVERAL: Duration = Duration::from_millis(200);
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// The pause before the topic is looked for again.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The time between two looks whether the topic was deleted and made again.
+/// The time between two looks whether the topic was truncated, or deleted and made again.
 const LOOK: Duration = Duration::from_secs(5);
 /// How long somebody waits for the newest schemas.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
@@ -89,6 +90,12 @@ impl Cursor {
             let FetchedBatch { header, range, is_hidden } = batch.map_err(corrupt)?;
             let bytes = &fetched.batches[range];
             check_crc(&header, bytes).map_err(corrupt)?;
+            let (epoch, before) = (header.partition_leader_epoch.0, place.last_batch.map_or(0, |(epoch, _)| epoch));
+            let restores = epoch / LEADER_EPOCHS_OF_RESTORE - before / LEADER_EPOCHS_OF_RESTORE;
+            if restores > 0 && place.log == self.at.written() {
+                registry.note_restores(restores);
+            }
+            place.last_batch = Some((epoch, header.next_offset().0));
             if !is_hidden {
                 self.apply_batch(&place, &header, bytes, registry);
             }
@@ -96,6 +103,14 @@ impl Cursor {
         }
         self.at.places[index] = place;
         Ok(())
+    }
+
+    /// Returns true if another leader has written some of these batches than the last one that was applied.
+    fn has_new_leader(&self, fetched: &FetchedBatches) -> bool {
+        let last = self.at.places.iter().find(|place| place.name == fetched.topic).and_then(|place| place.last_batch);
+        last.is_some_and(|(epoch, _)| {
+            fetched.complete().flatten().any(|it| it.header.partition_leader_epoch.0 != epoch)
+        })
     }
 
     fn apply_batch(&mut self, place: &Place, header: &RecordBatchHeader, batch: &[u8], registry: &mut Registry) {
@@ -214,7 +229,11 @@ impl Replica {
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
         let end = find_topics(&mut leaders).and_then(|found| end_of_topics(&mut leaders, found))?;
         let reached = self.progress.when(Some(end)).recv_timeout(CATCH_UP_MAX);
-        reached.map_err(|_| self.progress.why_not_yet())
+        reached.map_err(|_| self.progress.why_not_yet())?;
+        match is_truncated(&mut leaders, &self.progress.position().unwrap_or_default())? {
+            true => Err("the registry's topic has lost records, and is read again".to_owned()),
+            false => Ok(()),
+        }
     }
 
     /// Does the same for an unknown schema, unless that was done a moment ago: thousands of records may have an id that
@@ -278,7 +297,8 @@ impl Replica {
         }
     }
 
-    /// Reads the topics from their beginning until one is created or deleted. Sets `needs_operator` if one cannot be used.
+    /// Reads the topics from their beginning until one is created, truncated or deleted. Sets `needs_operator` if one cannot be
+    /// used.
     fn read(&self, outage: &mut Outage, needs_operator: &mut bool) -> Result<(), String> {
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
         let found = find_topics(&mut leaders)?;
@@ -315,6 +335,9 @@ impl Replica {
             let offsets: BTreeMap<_, _> =
                 cursor.at.places.iter().map(|place| ((place.name.clone(), 0), place.next)).collect();
             reader.resume(offsets.keys().cloned().collect(), offsets, OffsetSpec::Earliest)?;
+        }
+        if self.progress.position().is_some_and(|before| before.is_comparable(&end)) {
+            registry.keep_ids_of(&self.state());
         }
         self.replace(registry, &mut cursor);
         outage.end();
@@ -365,14 +388,17 @@ impl Replica {
                 fetched => fetched?,
             };
             for part in fetched.iter().filter(|part| !part.batches.is_empty()) {
-                if !self.apply(part, &mut cursor)? {
+                // Afterwards, nothing would show a truncation. So a check that fails counts as one.
+                let is_in_doubt =
+                    cursor.has_new_leader(part) && is_truncated(reader.leaders(), &cursor.at) != Ok(false);
+                if is_in_doubt || !self.apply(part, &mut cursor)? {
                     break 'reading;
                 }
             }
             if look_at <= Instant::now() || self.progress.is_other_topic_awaited() {
                 look_at = Instant::now() + LOOK;
                 cursor.summarize();
-                if has_other_topics(&mut reader, &cursor.at) {
+                if has_other_topics(&mut reader, &cursor.at) || is_truncated(reader.leaders(), &cursor.at) == Ok(true) {
                     break;
                 }
             }
@@ -405,7 +431,8 @@ mod tests {
     }
 
     fn cursor() -> Cursor {
-        let place = Place { log: Log::Main, name: TOPIC.to_owned(), topic: Default::default(), next: 0 };
+        let place =
+            Place { log: Log::Main, name: TOPIC.to_owned(), topic: Default::default(), next: 0, last_batch: None };
         Cursor::at(Position { places: vec![place], own: None })
     }
 
@@ -425,6 +452,29 @@ mod tests {
         *all[2].last_mut().expect("a record") ^= 1;
         let why = cursor().apply(&fetched(&all, Vec::new()), &mut Registry::default()).expect_err("a bit has changed");
         assert!(why.starts_with("_schemas: the batch at offset 2 is corrupt"), "{why}");
+    }
+
+    #[test]
+    fn ids_that_a_lost_cluster_may_have_given_are_skipped() {
+        use coreline_registry::rest::{RestMethod, RestRequest};
+        let next_id = |registry: &Registry, subject: &str| {
+            let (path, body) =
+                (["subjects", subject, "versions"].map(str::to_owned).into(), r#"{"schema":"\"long\""}"#);
+            match registry.decide(&RestRequest { method: RestMethod::Post, path, query: Vec::new(), body: body.into() })
+            {
+                coreline_registry::Decision::Write { answer, .. } => answer.body["id"].as_i64().expect("an id"),
+                other => panic!("{other:?}"),
+            }
+        };
+        // The leader epoch of the next change's first record, and the next ids in the default context and in a new one.
+        for (epoch, expected) in [(7, [2, 1]), (100_003, [10_002, 10_001]), (200_000, [20_002, 20_001])] {
+            let mut noop = BatchBuilder::default();
+            noop.push(0, Some(&coreline_registry::records::noop().key), None);
+            let all = [batch(0, 0, 7), noop.build(Offset(1), LeaderEpoch(epoch))];
+            let mut registry = Registry::default();
+            assert_eq!(cursor().apply(&fetched(&all, Vec::new()), &mut registry), Ok(()));
+            assert_eq!(["b", ":.new:b"].map(|subject| next_id(&registry, subject)), expected, "{epoch}");
+        }
     }
 
     proptest! {

@@ -10,7 +10,7 @@ use super::change::{Appended, Epoch, Topic, change};
 use super::progress::{Place, Position, Writers};
 use super::replica::Replica;
 use super::{UserRequest, blocking, refuse, stopping};
-use coreline_client::leaders::Leaders;
+use coreline_client::leaders::{Leaders, trouble};
 use coreline_client::topic_changes::{Mode, create_topics};
 use coreline_client::topic_partitions::names_with_prefix;
 use coreline_client::transactions::Transactions;
@@ -25,7 +25,8 @@ use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
 use coreline_registry::rest::RestAnswer;
 use coreline_registry::{Decision, Log, RestError, TopicRecord};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{ApiVersionsResponse, DescribeConfigsRequest};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{ApiVersionsResponse, DescribeConfigsRequest, OffsetForLeaderEpochRequest, TopicName};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -74,8 +75,10 @@ fn in_order(cluster_id: &str, topics: Vec<(String, (Uuid, usize))>) -> Position 
         log if log == own => Log::Local,
         Some(log) => Log::Foreign(logs.partition_point(|other| *other > log)),
     };
-    let mut places: Vec<Place> =
-        topics.into_iter().map(|(name, topic)| Place { log: log_of(&name), name, topic, next: 0 }).collect();
+    let mut places: Vec<Place> = topics
+        .into_iter()
+        .map(|(name, topic)| Place { log: log_of(&name), name, topic, next: 0, last_batch: None })
+        .collect();
     places.sort_by_key(|place| place.log);
     Position { places, own: own.or_else(|| (!logs.is_empty()).then(|| LocalLog::new(cluster_id, &logs))) }
 }
@@ -93,6 +96,28 @@ pub(super) fn end_of_topics(leaders: &mut Leaders, mut found: Position) -> Resul
 pub(super) fn look_up(leaders: &mut Leaders, name: &str, spec: OffsetSpec) -> Result<i64, String> {
     let found = leaders.offsets(&[(name.to_owned(), 0)], spec, true).all()?;
     found.into_values().next().ok_or_else(|| format!("the ListOffsets response does not have {name}-0"))
+}
+
+/// Returns true if a topic no longer has records that were applied, as after an unclean election. Other records may have their
+/// offsets by now, so only the leader epochs tell.
+pub(super) fn is_truncated(leaders: &mut Leaders, applied: &Position) -> Result<bool, Trouble> {
+    for place in &applied.places {
+        let Some((epoch, next)) = place.last_batch else { continue };
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(TopicName(str_bytes(&place.name)))
+            .with_partitions(vec![OffsetForLeaderPartition::default().with_leader_epoch(epoch)]);
+        let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let leader = leaders.of(&place.name, 0)?;
+        for found in leaders.call(leader, |client| client.call(&request))?.topics.iter().flat_map(|it| &it.partitions) {
+            if found.error_code != 0 {
+                return Err(trouble(&place.name, found.error_code));
+            }
+            if (0..next).contains(&found.end_offset) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the settings without which a topic would lose a part of the registry.
@@ -395,7 +420,17 @@ impl Topic for Brokers {
         let mut goal = self.topics.clone();
         goal.places[self.written].next = next;
         let reached = self.replica.progress.when(Some(goal));
-        tokio::time::timeout(longest, reached.recv_async()).await.is_ok_and(|reached| reached.is_ok())
+        if !tokio::time::timeout(longest, reached.recv_async()).await.is_ok_and(|reached| reached.is_ok()) {
+            return false;
+        }
+        // This node may have got that far with records that are lost.
+        let applied = self.replica.progress.position().unwrap_or_default();
+        let is_intact = move |Clients { leaders, .. }: &mut Clients| {
+            // An append has left the metadata of only its own topic.
+            let names: Vec<&str> = applied.places.iter().map(|place| place.name.as_str()).collect();
+            leaders.refresh(Some(&names)).is_ok() && is_truncated(leaders, &applied) == Ok(false)
+        };
+        self.with_clients(is_intact).await.unwrap_or(false)
     }
 
     fn writers(&self) -> Writers {

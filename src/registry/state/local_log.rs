@@ -45,6 +45,8 @@ const BLOCK: i32 = 1000;
 const ROUND: i32 = RANGES.end * BLOCK;
 /// The least distance of a new id or version number from the highest one of `_schemas`, whose registry continues there.
 const GAP: i32 = 50_000;
+/// The ids that are left unused after each restore.
+const SKIPPED_BY_RESTORE: i32 = 10_000;
 const _: () = assert!(RANGES.end.checked_mul(IDS).is_some() && RANGES.start * BLOCK > GAP);
 
 /// The topic that has a record. A lower one overrides a higher one.
@@ -290,6 +292,23 @@ impl Registry {
         SchemaId(local.range_ids.get(subject::context_of(within)).copied().unwrap_or(local.range * IDS))
     }
 
+    /// Leaves ids unused after the cluster was restored this many times: the lost cluster has gone on after its backup, and
+    /// producers remember the ids that it has given. Call it at this place of the log that takes changes.
+    pub fn note_restores(&mut self, restores: i32) {
+        let count = restores.saturating_mul(SKIPPED_BY_RESTORE);
+        for context in self.contexts.clone().iter().map(|context| &**context).chain([subject::DEFAULT]) {
+            self.skip_ids_in(context, count);
+        }
+        self.skipped_in_new_contexts = self.skipped_in_new_contexts.saturating_add(count);
+    }
+
+    /// Gives none of the ids that an earlier reading of the same topics has seen, because these may have lost their ends.
+    pub fn keep_ids_of(&mut self, earlier: &Self) {
+        for context in earlier.contexts.iter().map(|context| &**context).chain([subject::DEFAULT]) {
+            self.raise_own_id(context, earlier.highest_own_id(context));
+        }
+    }
+
     /// Leaves the next ids of a context unused.
     pub(super) fn skip_ids_in(&mut self, within: &str, count: i32) {
         self.raise_own_id(within, SchemaId(self.highest_own_id(within).0.saturating_add(count)));
@@ -305,7 +324,9 @@ impl Registry {
     /// Returns the id of the next new schema; `None` if all are used.
     pub(crate) fn next_id(&self, within: &str) -> Option<SchemaId> {
         let SchemaId(highest) = self.highest_own_id(within);
-        let Some(local) = &self.local else { return highest.checked_add(1).map(SchemaId) };
+        let Some(local) = &self.local else {
+            return highest.max(self.skipped_in_new_contexts).checked_add(1).map(SchemaId);
+        };
         // After an import of this cluster's schemas, the source continues in this range. Steps keep most ids consecutive.
         let source = local.source_ids.get(subject::context_of(within)).filter(|id| **id / IDS == local.range);
         let next = highest.max(source.map_or(0, |id| (id / GAP + 2) * GAP)) + 1;
