@@ -54,6 +54,9 @@ const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const READ_WITHIN: Duration = Duration::from_secs(5);
 /// How long a change waits for others of this node.
 const CHANGE_WITHIN: Duration = Duration::from_secs(20);
+/// How long a registration tries again to read the newest schemas, which outlasts most changes of their leader.
+const CURRENT_WITHIN: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10 });
+const REFRESH_AGAIN: Duration = Duration::from_millis(200);
 /// Requests that are decided at a time. Large schemas take a thread for seconds.
 pub(super) const DECISIONS_MAX: usize = 8;
 /// The largest key or value that is decoded for a page.
@@ -130,6 +133,14 @@ fn may_be_newer(decided: &Decided) -> bool {
     }
 }
 
+/// Returns true if a producer learns under which id it may write. Another node may just have deleted that schema for ever.
+fn returns_known_id(request: &RestRequest, decided: &Decided) -> bool {
+    let is_about_subject = || request.qualified().path.first().is_some_and(|first| first == "subjects");
+    matches!(decided, Ok(Decision::Answer(RestAnswer { status: 200, .. })))
+        && request.method == RestMethod::Post
+        && is_about_subject()
+}
+
 fn stopping() -> RestError {
     RestError::unavailable("the node is shutting down")
 }
@@ -186,8 +197,10 @@ impl SharedRegistry {
         self.wait_until_read().await?;
         let position = self.replica.progress.position();
         let mut decided = self.decide(&request).await?;
-        if may_be_newer(&decided) {
-            let is_current = self.replica.refresh().await;
+        let must_be_current = returns_known_id(&request.request, &decided);
+        if must_be_current || may_be_newer(&decided) {
+            let is_current =
+                if must_be_current { self.refresh_patiently().await } else { self.replica.refresh().await };
             // A comparison of large schemas takes seconds.
             if self.replica.progress.position() != position {
                 decided = self.decide(&request).await?;
@@ -197,7 +210,7 @@ impl SharedRegistry {
                 decided,
                 Ok(Decision::Answer(RestAnswer { status: 404, .. })) | Err(Denied { depends_on_schemas: true, .. })
             );
-            if is_missing && !is_current {
+            if (is_missing || must_be_current) && !is_current {
                 return Err(RestError::unavailable("this node cannot read the newest schemas: try again shortly"));
             }
         }
@@ -206,6 +219,16 @@ impl SharedRegistry {
             Decision::Write { answer, .. } if self.is_dry_run => Ok(answer),
             Decision::Write { .. } => self.change(request).await,
         }
+    }
+
+    /// Returns false if the newest schemas cannot be read within [`CURRENT_WITHIN`].
+    async fn refresh_patiently(&self) -> bool {
+        let refreshed = async {
+            while !self.replica.refresh().await {
+                tokio::time::sleep(REFRESH_AGAIN).await;
+            }
+        };
+        timeout(CURRENT_WITHIN, refreshed).await.is_ok()
     }
 
     /// Waits until the topic was read once.
@@ -482,6 +505,15 @@ mod tests {
     fn whoever_reads_the_topic_is_told_that_no_broker_answers() {
         let why = registry_by(Arc::new(Nowhere)).catch_up().expect_err("there is no broker");
         assert!(why.contains("nowhere"), "{why}");
+    }
+
+    #[test]
+    fn a_known_id_is_not_returned_before_the_newest_schemas_are_read() {
+        let (registry, runtime) = (registry(Arc::new(Nowhere)), crate::runtime().expect("a runtime"));
+        let ([admin, _], path) = (users(), ["subjects", "secrets-value", "versions"].map(str::to_owned).into());
+        let body = Bytes::from_static(br#"{"schema":"\"string\""}"#);
+        let request = RestRequest { method: RestMethod::Post, path, query: Vec::new(), body };
+        assert_eq!(runtime.block_on(registry.ask(&admin, request)).status, 503, "it may have been deleted");
     }
 
     #[test]
