@@ -32,6 +32,9 @@ pub trait ShareHost: LogHost {
     /// `NOT_LEADER_OR_FOLLOWER`.
     fn check_lease(&self, id: PartitionId) -> Result<(), CommandError>;
 
+    /// Returns true unless the controllers have long not accepted a heartbeat, so that settings may have changed unseen.
+    fn hears_controllers(&self) -> bool;
+
     /// Returns the broker that coordinates a group, or -1; `None` if no group exists yet.
     fn coordinator_of(&self, group: &str) -> Option<BrokerId>;
 

@@ -119,6 +119,8 @@ impl std::ops::AddAssign for Outcomes {
 pub struct SharePartition {
     /// The group's settings. Changes apply to later acquisitions and acknowledgements.
     pub settings: Arc<ShareSettings>,
+    /// True while the group may have a dead-letter topic that `settings` lack. Records that are given up become dead then.
+    pub may_be_outdated: bool,
     /// What has happened since the driver last took the counts.
     pub outcomes: Outcomes,
     /// The first and last offsets of the records that were dropped at the delivery limit since the driver last took them.
@@ -146,6 +148,7 @@ impl SharePartition {
         let end = snapshot.end.min(common_end);
         let mut partition = Self {
             settings,
+            may_be_outdated: false,
             outcomes: Outcomes::default(),
             dropped: Vec::new(),
             redriven: snapshot.redriven.clone(),
@@ -533,7 +536,7 @@ impl SharePartition {
         assert!(matches!(range.state, State::Held { is_sent: true, .. }), "only a delivery that was sent can fail");
         if range.deliveries >= self.settings.delivery_limit {
             self.outcomes.over_limit += count;
-            if self.settings.dead_letter_topic.is_none() {
+            if !self.keeps_dead_records() {
                 self.outcomes.dropped += count;
                 self.dropped.push((range.last + 1 - count as i64, range.last));
             }
@@ -547,7 +550,11 @@ impl SharePartition {
     }
 
     fn give_up(&self, range: Range, cause: Cause) -> Option<Range> {
-        self.settings.dead_letter_topic.as_ref().map(|_| Range { state: State::Dead(cause), ..range })
+        self.keeps_dead_records().then_some(Range { state: State::Dead(cause), ..range })
+    }
+
+    fn keeps_dead_records(&self) -> bool {
+        self.settings.dead_letter_topic.is_some() || self.may_be_outdated
     }
 
     fn overlapping(&self, first: i64, last: i64) -> impl Iterator<Item = (i64, &Range)> {

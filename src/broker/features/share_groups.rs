@@ -149,6 +149,10 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
         Ok(())
     }
 
+    fn hears_controllers(&self) -> bool {
+        self.shard.lease.holds(coreline_io::Clock::now(&self.shard.runtime))
+    }
+
     fn coordinator_of(&self, group: &str) -> Option<BrokerId> {
         let (topic, index) = self.groups.partition_of(group)?;
         Some(topic.partition(index).map_or(BrokerId(-1), |partition| partition.leader))

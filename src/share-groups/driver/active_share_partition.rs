@@ -180,6 +180,7 @@ impl<H: ShareHost> Shares<H> {
     pub(super) fn update<T>(&self, queue: &Queue, change: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
         let mut state = queue.state.borrow_mut();
         let state = state.as_mut()?;
+        state.may_be_outdated = state.settings.dead_letter_topic.is_none() && !self.host.hears_controllers();
         let result = change(state);
         let mut outcomes = self.outcomes.get();
         outcomes += std::mem::take(&mut state.outcomes);

@@ -5,7 +5,7 @@
 //! queue reports that.
 //!
 //! A letter that the topic refuses for its content must not stop the others. It is tried alone, and then without the copy of its
-//! record. If the topic refuses that, too, the record is dropped, counted and logged, and the job reports it.
+//! record. If the topic refuses that, too, its settings are at fault, and the letters wait for their repair.
 
 use super::active_share_partition::Queue;
 use super::coordinator_and_leader_calls::takes_dead_letters;
@@ -23,8 +23,8 @@ use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, D
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
-use coreline_io::{Clock, Tasks, within};
-use coreline_jobs::Kind;
+use coreline_io::{Clock, Tasks};
+use coreline_jobs::{Job, Kind};
 use coreline_store::{Isolation, ReadError, ReadRequest};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -36,8 +36,10 @@ const READ_BYTES: usize = 256 << 10;
 const LETTERS_MAX: i64 = 500;
 /// The least time between two warnings about one queue.
 const WARNED_EVERY_MS: i64 = 60_000;
-/// How long the job reports that a record was dropped, unless a letter is written before.
-const DROP_REPORTED_FOR: Duration = Duration::from_secs(300);
+/// How often a broker without contact with the controllers looks whether it has it again, and how long it then takes at most to
+/// fetch the metadata.
+const CONTACT_EVERY: Duration = Duration::from_secs(1);
+const METADATA_WITHIN: Duration = Duration::from_secs(5);
 
 /// What the next batch holds. Each time that the topic refuses its content, the next attempt asks for less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,44 +71,33 @@ impl<H: ShareHost> Shares<H> {
     async fn keep_writing(self: &Rc<Self>, queue: &Queue) {
         let subject = format!("{} of group {}", self.name_of(queue.id), queue.group);
         let job = self.host.jobs().track(Kind::DeadLetters, subject);
-        let (mut attempt, mut backoff, mut warned_ms, mut has_dropped) = (Attempt::Many, BACKOFF, None, false);
+        let (mut attempt, mut backoff, mut warned_ms) = (Attempt::Many, BACKOFF, None);
         loop {
             if !queue.is_any_dead() {
-                if std::mem::take(&mut has_dropped)
-                    && within(self.host.runtime(), DROP_REPORTED_FOR, queue.has_dead_records()).await.is_some()
-                {
-                    continue;
-                }
                 job.idle();
                 queue.has_dead_records().await;
             }
             job.working();
-            match self.write_batch(queue, attempt).await {
+            match self.write_batch(queue, attempt, &job).await {
                 Ok(()) => {
                     job.advanced();
-                    (attempt, backoff, has_dropped) = (Attempt::Many, BACKOFF, false);
+                    (attempt, backoff) = (Attempt::Many, BACKOFF);
                 }
-                Err(error) if is_about_content(error.code) => {
-                    attempt = match attempt {
-                        Attempt::Many => Attempt::One,
-                        Attempt::One => Attempt::HeadersOnly,
-                        Attempt::HeadersOnly => {
-                            let why = format!(
-                                "the dead-letter topic refuses even a letter without a copy: {}",
-                                error.message
-                            );
-                            self.drop_dead(queue, 1, &why);
-                            let next_step = "correct the settings of the topic; the log of this broker has the offsets";
-                            job.blocked(format_args!("records are dropped, because {why}"), next_step);
-                            has_dropped = true;
-                            Attempt::One
-                        }
-                    };
+                Err(error) if is_about_content(error.code) && attempt != Attempt::HeadersOnly => {
+                    attempt = if attempt == Attempt::Many { Attempt::One } else { Attempt::HeadersOnly };
                     self.host.runtime().yield_now().await;
                 }
                 Err(error) => {
                     let is_lasting = backoff.is_at_longest();
-                    if is_lasting && error.code == ErrorCode::InvalidTopicException {
+                    if is_about_content(error.code) {
+                        job.blocked(
+                            format_args!(
+                                "the dead-letter topic refuses even a letter without a copy: {}",
+                                error.message
+                            ),
+                            "correct its settings, or remove errors.deadletterqueue.topic.name from the group",
+                        );
+                    } else if is_lasting && error.code == ErrorCode::InvalidTopicException {
                         job.blocked(
                             &error.message,
                             "correct that, or remove errors.deadletterqueue.topic.name from the group",
@@ -129,30 +120,38 @@ impl<H: ShareHost> Shares<H> {
         }
     }
 
-    /// Finishes the first dead records without letters, and counts and logs them.
-    fn drop_dead(&self, queue: &Queue, records: i64, why: &str) {
-        let drop_first = |state: &mut SharePartition| {
-            let ranges: Vec<_> = first_dead(state, records).iter().map(|range| (range.first, range.last)).collect();
+    /// Finishes the dead records of a group without a dead-letter topic, and counts and logs them.
+    async fn drop_dead(&self, queue: &Queue, job: &Job) {
+        let mut was_cut_off = false;
+        while !self.host.hears_controllers() {
+            let cause = "this broker has lost contact with the controllers, so the group may have a dead-letter topic";
+            job.waits_for(cause, "check the controllers, and the network to them");
+            self.host.runtime().sleep(CONTACT_EVERY).await;
+            was_cut_off = true;
+        }
+        if was_cut_off {
+            // The next attempt has the metadata that this broker has missed.
+            return self.host.runtime().sleep(METADATA_WITHIN).await;
+        }
+        let drop_all = |state: &mut SharePartition| {
+            let ranges: Vec<_> = state.dead_ranges().map(|range| (range.first, range.last)).collect();
             for (first, last) in &ranges {
                 state.archive(*first, *last);
                 state.outcomes.dropped += (last - first + 1) as u64;
             }
             ranges
         };
-        self.log_dropped(queue, &self.update(queue, drop_first).unwrap_or_default(), why);
+        let why = "they wait for a dead letter, and the group has no dead-letter topic";
+        self.log_dropped(queue, &self.update(queue, drop_all).unwrap_or_default(), why);
         queue.request_write();
         self.wake_next(queue);
     }
 
     /// Writes letters for the first dead records, and archives these.
-    async fn write_batch(self: &Rc<Self>, queue: &Queue, attempt: Attempt) -> Result<(), CommandError> {
+    async fn write_batch(self: &Rc<Self>, queue: &Queue, attempt: Attempt, job: &Job) -> Result<(), CommandError> {
         let settings = self.settings(&queue.group);
         let Some(name) = &settings.dead_letter_topic else {
-            self.drop_dead(
-                queue,
-                i64::MAX,
-                "they wait for a dead letter, and the group no longer has a dead-letter topic",
-            );
+            self.drop_dead(queue, job).await;
             return Ok(());
         };
         let target = self.dead_letter_topic(name).await?;

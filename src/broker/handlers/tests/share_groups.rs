@@ -258,24 +258,48 @@ fn records_that_are_dropped_at_the_delivery_limit_are_counted() {
 }
 
 #[test]
-fn a_dead_letter_that_its_topic_refuses_does_not_stop_the_partition() {
-    // The setting of the topic, whether letters are copies, and the numbers of letters and of dropped records.
+fn a_dead_letter_that_its_topic_refuses_loses_its_copy_or_waits() {
+    // The setting of the topic, whether letters are copies, and the numbers of letters and of records that wait.
     let table = [
         (("cleanup.policy", "compact"), "false", 3, 0),
         (("cleanup.policy", "compact"), "true", 3, 0),
         (("max.message.bytes", "600"), "true", 3, 0),
         (("max.message.bytes", "100"), "true", 0, 3),
     ];
-    for (setting, copies, letters, dropped) in table {
+    for (setting, copies, letters, waiting) in table {
         let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
         node.world.block_on(async {
             node.create("dlq.t", 1, &[TAKES_LETTERS, setting]).await;
             start_queue(&node, 3, &[DEAD_LETTERS, ("errors.deadletterqueue.copy.record.enable", copies)]).await;
             Worker::new(&node, 0).await.handle(3, AcknowledgeType::Reject).await;
             let (counts, stuck) = observe(&node).await;
-            assert_eq!(counts, [0, letters, dropped], "{setting:?}");
-            let says_so = stuck.iter().any(|job| job.cause.starts_with("records are dropped"));
-            assert_eq!((stuck.len(), says_so), (usize::from(dropped > 0), dropped > 0), "{stuck:?}");
+            assert_eq!(counts, [waiting, letters, 0], "{setting:?}");
+            let says_so = stuck.iter().any(|job| job.cause.contains("refuses even a letter without a copy"));
+            assert_eq!((stuck.len(), says_so), (usize::from(waiting > 0), waiting > 0), "{stuck:?}");
+        });
+    }
+}
+
+#[test]
+fn a_leader_that_is_cut_off_from_the_controllers_drops_no_record() {
+    for (has_topic_by_now, expected) in [(true, [0, 3, 0]), (false, [0, 0, 3])] {
+        let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+        node.world.block_on(async {
+            node.create("dlq.t", 1, &[TAKES_LETTERS]).await;
+            let mut admin = start_queue(&node, 3, &[]).await;
+            let renew = |seconds| {
+                let until = node.runtime().now().plus(Duration::from_secs(seconds));
+                node.handlers.borrow().iter().for_each(|handlers| handlers.shard().lease.renew(until));
+            };
+            renew(0);
+            Worker::new(&node, 0).await.handle(3, AcknowledgeType::Reject).await;
+            assert_eq!(observe(&node).await.0, [3, 0, 0]);
+            renew(3600);
+            if has_topic_by_now {
+                configure(&mut admin, &[DEAD_LETTERS]).await;
+            }
+            observe(&node).await;
+            assert_eq!(observe(&node).await, (expected, Vec::new()));
         });
     }
 }
