@@ -1,5 +1,6 @@
 //! Finds the groups that would go wrong if a name got the records of another topic. A running consumer keeps its position by the
-//! name, and would skip or repeat records. Share groups are safe, because brokers keep their positions by topic id.
+//! name, and would skip or repeat records. A running share group leaves its unfinished jobs behind, and begins at the end of a
+//! topic that it does not know.
 
 use crate::table::joined;
 use coreline_client::groups::share::SHARE;
@@ -45,8 +46,8 @@ fn subscribers(access: &ClusterAccess, topics: &[&str]) -> Result<Vec<String>, T
     let mut groups = Groups::connect(&access.servers, &access.options)?;
     let listed = groups.list(&[], &[])?;
     let (deadline, mut found) = (Instant::now() + REBALANCE_WITHIN, Vec::new());
-    let running = listed.iter().filter(|one| one.state != "Empty" && one.kind != SHARE);
-    for one in running.filter(|one| one.is_of_consumers() || one.kind == "Streams") {
+    let running = listed.iter().filter(|one| one.state != "Empty");
+    for one in running.filter(|one| one.is_of_consumers() || [SHARE, "Streams"].contains(&one.kind.as_str())) {
         let describe = || groups.describe_as(&one.kind, &one.group);
         let group = retry(deadline, RETRY, describe, |group| group.as_ref().is_ok_and(hides_subscriptions))
             .map_err(|why| why.about(format_args!("group {}", one.group)))?;

@@ -39,15 +39,23 @@ impl Groups {
     /// Describes a Streams group. A member has the input partitions of its active tasks.
     pub(super) fn describe_streams(&mut self, group: &str) -> Result<Description, Trouble> {
         let found = self.describe_tasks(group)?;
+        let subtopologies = found.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+        // While one of these topics is missing, no member has a task.
+        let subscription: BTreeSet<_> = subtopologies
+            .flat_map(|each| {
+                let internal = each.repartition_source_topics.iter().chain(&each.state_changelog_topics);
+                each.source_topics.iter().chain(internal.map(|topic| &topic.name)).cloned()
+            })
+            .collect();
         let members = found.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: member.instance_id.as_deref().map(str::to_owned),
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
             epoch: Some(member.member_epoch),
+            subscription: subscription.clone(),
             assignment: input_partitions(&found, &member.assignment.active_tasks),
             target: Some(input_partitions(&found, &member.target_assignment.active_tasks)),
-            ..Member::default()
         });
         Ok(Description {
             group: group.to_owned(),
@@ -88,6 +96,7 @@ impl Groups {
                 client_id: member.client_id.to_string(),
                 host: member.client_host.to_string(),
                 epoch: Some(member.member_epoch),
+                subscription: member.subscribed_topic_names.iter().map(|name| name.0.as_str().into()).collect(),
                 assignment: topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect(),
                 ..Member::default()
             }
