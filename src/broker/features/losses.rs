@@ -3,7 +3,6 @@
 use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::Shard;
-use crate::metrics::late_before_ms;
 use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::partition_names::in_words;
@@ -47,10 +46,10 @@ async fn watch_transactions<R: Runtime>(shard: Rc<Shard<R>>) {
     let mut jobs: BTreeMap<(PartitionId, Offset), Job> = BTreeMap::new();
     loop {
         shard.runtime.sleep(INTERVAL).await;
-        let late = shard.store.late_transactions(late_before_ms(&shard)).await;
+        let open = shard.store.oldest_transactions().await;
         let (mut before, image) = (std::mem::take(&mut jobs), shard.image());
-        for key @ (id, first) in late.into_iter().filter(|(id, _)| image.visible_topic_by_id(id.topic).is_some()) {
-            // After a restart, a transaction has the age of its records. They may be old, so it gets the longest timeout again.
+        for key @ (id, first) in open.into_iter().filter(|(id, _)| image.visible_topic_by_id(id.topic).is_some()) {
+            // Producers choose the timestamps of records, so only the time for which it was seen open proves that it hangs.
             let track = || shard.jobs.track(Kind::Transaction, image.partition_name(id)).with_patience(patience);
             let job = before.remove(&key).unwrap_or_else(track);
             let cause = format_args!(

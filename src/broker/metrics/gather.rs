@@ -80,7 +80,7 @@ async fn fetches<R: Runtime>(
 }
 
 /// Returns the time before which the last batch of a late transaction was written.
-pub(crate) fn late_before_ms<R: Runtime>(shard: &Shard<R>) -> i64 {
+fn late_before_ms<R: Runtime>(shard: &Shard<R>) -> i64 {
     shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS
 }
 

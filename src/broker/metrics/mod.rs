@@ -58,7 +58,6 @@ pub(crate) use core_load::signed;
 pub(crate) use core_traffic::{LISTED_CLIENTS_MAX, core_traffic};
 pub use feature_report::FeatureReport;
 pub use gather::gather;
-pub(crate) use gather::late_before_ms;
 pub use http_queries::{EndpointPage, Question};
 pub use latencies::{Latencies, RequestInfo};
 pub(crate) use meters::OpenConnections;

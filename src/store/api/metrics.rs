@@ -201,17 +201,13 @@ impl<R: Runtime> LogStore<R> {
         self.counters.producers.get()
     }
 
-    /// Returns each partition that this broker leads and whose oldest open transaction has had no batch since `before_ms`, with
-    /// the first offset of that transaction.
-    pub async fn late_transactions(&self, before_ms: i64) -> Vec<(PartitionId, Offset)> {
-        let late = |log: &mut Log| {
-            let (first, producer) = log.producers.states().open_transactions().next()?;
-            (log.producers.states().get(producer)?.last_timestamp < before_ms).then_some(first)
-        };
+    /// Returns each loaded partition that this broker leads and that has an open transaction, with the first offset of the oldest.
+    pub async fn oldest_transactions(&self) -> Vec<(PartitionId, Offset)> {
+        let oldest = |log: &mut Log| log.producers.states().open_transactions().next().map(|(first, _)| first);
         let mut found = Vec::new();
         for partition in self.partitions.ids().filter_map(|id| self.partitions.get(id)) {
             if partition.spec.borrow().role != Role::Follower && !partition.spec.borrow().config.is_mirrored {
-                found.extend(partition.with(late).flatten().map(|first| (partition.id, first)));
+                found.extend(partition.with(oldest).flatten().map(|first| (partition.id, first)));
             }
             self.rt.yield_if_due().await;
         }

@@ -167,9 +167,9 @@ impl<R: Runtime> Stores<R> {
         self.all().map(|(store, _)| store.producer_count() as u64).sum()
     }
 
-    /// See [`LogStore::late_transactions`].
-    pub(crate) async fn late_transactions(&self, before_ms: i64) -> Vec<(PartitionId, Offset)> {
-        join_all(self.all().map(|(store, _)| store.late_transactions(before_ms))).await.concat()
+    /// See [`LogStore::oldest_transactions`].
+    pub(crate) async fn oldest_transactions(&self) -> Vec<(PartitionId, Offset)> {
+        join_all(self.all().map(|(store, _)| store.oldest_transactions())).await.concat()
     }
 
     /// Returns the model of the node's disk; of several, that of the one whose writes take longest.
