@@ -64,7 +64,7 @@ pub fn total(lags: &[Lag]) -> Lag {
         records: lags.iter().fold(0, |sum, lag| lag.records.saturating_add(sum)),
         age_ms: behind().map(|lag| lag.age_ms).max().unwrap_or(0),
         unmeasured: lags.iter().fold(0, |sum, lag| lag.unmeasured.saturating_add(sum)),
-        uncommitted: behind().fold(0, |sum, lag| lag.uncommitted.saturating_add(sum)),
+        uncommitted: lags.iter().fold(0, |sum, lag| lag.uncommitted.saturating_add(sum)),
         trend: trend as i8,
         catch_up_ms: lags.iter().map(|lag| lag.catch_up_ms).max().filter(|_| trend == Trend::Gaining).unwrap_or(-1),
         retention_used: lags.iter().map(|lag| lag.retention_used).fold(0.0, f64::max),
@@ -111,7 +111,7 @@ pub fn in_words(lag: &Lag) -> String {
     let parts = [
         (lag.records > 0).then_some(age),
         trend_in_words(lag),
-        (lag.records > 0 && lag.uncommitted > 0).then_some(uncommitted),
+        (lag.uncommitted > 0).then_some(uncommitted),
         (lag.unmeasured > 0).then(|| format!("{} not measured", counted(lag.unmeasured, "partition"))),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -67,6 +67,7 @@ struct Reading {
     group: GroupId,
     topic: Arc<TopicImage>,
     is_shared: bool,
+    is_running: bool,
     /// These two are by partition. A share group has no position in a partition that it has never been assigned.
     positions: Vec<Option<Position>>,
     observed: Vec<Observed>,
@@ -179,7 +180,7 @@ impl<H: UsageHost> Usage<H> {
             }
             // The offsets of an earlier topic with its name do not make the group a reader of this one.
             if offsets.is_empty() || committed.iter().any(|offset| *offset >= 0) {
-                let reading = readings.entry(topic.id).or_insert_with(|| Reading::new(&of.group, topic, false));
+                let reading = readings.entry(topic.id).or_insert_with(|| Reading::new(&of, topic));
                 for (index, offset) in committed.into_iter().enumerate() {
                     self.place(reading, index, Position { offset, ..Position::default() }).await;
                 }
@@ -187,7 +188,7 @@ impl<H: UsageHost> Usage<H> {
         }
         for (id, snapshot) in of.share.iter().flat_map(|share| share_partitions(share, &image)) {
             let Some(topic) = image.visible_topic_by_id(id.topic) else { continue };
-            let reading = readings.entry(topic.id).or_insert_with(|| Reading::new(&of.group, topic, true));
+            let reading = readings.entry(topic.id).or_insert_with(|| Reading::new(&of, topic));
             self.place(reading, id.index.0 as usize, Position { offset: -1, snapshot, ..Position::default() }).await;
         }
         readings.into_values().collect()
@@ -323,13 +324,22 @@ impl<H: UsageHost> Usage<H> {
         for of_group in readings.chunk_by(|a, b| a.group == b.group) {
             let (group, image) = (&of_group[0].group, self.host.image());
             for reading in of_group {
-                let records = {
+                let (records, offsets) = {
                     let mut groups = self.surveys.groups.borrow_mut();
                     let lag = groups.entry(Arc::clone(group)).or_default().topics.entry(reading.topic.id).or_default();
-                    reading.apply(lag, self.now(), &image)
+                    (reading.apply(lag, self.now(), &image), lag.deleted_unseen)
                 };
                 // The leader has logged what a share group has lost.
-                survey.losses += usize::from(records > 0 && !reading.is_shared);
+                survey.losses += usize::from(records > 0 && !reading.is_shared || offsets > 0);
+                if offsets > 0 && survey.losses <= LINES_MAX {
+                    let topic = &*reading.topic.name;
+                    tracing::warn!(
+                        ?group,
+                        topic,
+                        offsets,
+                        "a group stands before the log start, and may have missed records"
+                    );
+                }
                 if records > 0 && !reading.is_shared && survey.losses <= LINES_MAX {
                     let topic = &*reading.topic.name;
                     tracing::warn!(
@@ -389,14 +399,15 @@ impl<H: UsageHost> Usage<H> {
 }
 
 impl Reading {
-    fn new(group: &GroupId, topic: &Arc<TopicImage>, is_shared: bool) -> Self {
+    fn new(of: &GroupPositions, topic: &Arc<TopicImage>) -> Self {
         let nothing_unread = Measurement { is_known: true, oldest_ms: -1, expires_in_ms: -1, ..Measurement::default() };
         let observed =
             vec![Observed { offset: -1, measurement: nothing_unread, offset_after: None }; topic.partitions.len()];
         Self {
-            group: Arc::clone(group),
+            group: Arc::clone(&of.group),
             topic: Arc::clone(topic),
-            is_shared,
+            is_shared: of.share.is_some(),
+            is_running: of.is_running,
             positions: vec![None; observed.len()],
             observed,
         }
@@ -404,7 +415,7 @@ impl Reading {
 
     /// Returns the number of records that have expired.
     fn apply(&self, lag: &mut TopicLag, now: Now, image: &ClusterImage) -> i64 {
-        lag.is_shared = self.is_shared;
+        (lag.is_shared, lag.is_running) = (self.is_shared, self.is_running);
         lag.update(now, &self.observed, image.mirrors.read_only(self.topic.id).is_some())
     }
 }

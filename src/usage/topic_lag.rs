@@ -14,6 +14,8 @@ const SAMPLE_EVERY_MS: i64 = 15_000;
 const TREND_AFTER_MS: i64 = 10_000;
 /// Consumers commit at this interval by default, so the lag swings by what they read in it.
 const COMMIT_INTERVAL_MS: i64 = 5000;
+/// A group that is later than this in a partition with a commit works off a backlog.
+const BACKLOG_MS: i64 = 60_000;
 
 /// The clocks at a survey.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,14 +42,35 @@ pub(crate) struct PartitionState {
     /// The offsets before this one were read, or are counted as expired; -1 before the first measurement.
     pub(crate) counted_until: i64,
     last: Measurement,
+    /// Present while the group runs without a commit here.
+    start: Option<Start>,
+}
+
+/// Where the log ended when a running group was first seen without a commit. Its consumers may have begun there.
+#[derive(Clone, Copy, Debug)]
+struct Start {
+    end: i64,
+    /// When a later record was first seen, in wall-clock milliseconds.
+    grown_ms: Option<i64>,
 }
 
 impl PartitionState {
     pub(crate) fn new() -> Self {
-        Self { offset: -1, counted_until: -1, last: Measurement::default() }
+        Self { offset: -1, counted_until: -1, last: Measurement::default(), start: None }
     }
 
-    /// Returns the number of offsets that have expired since the last call.
+    /// Returns the measurement of a partition without a commit, for only the records since the group was first seen running.
+    fn since_start(&mut self, whole: Measurement, wall_ms: i64) -> Measurement {
+        let start = self.start.get_or_insert(Start { end: whole.end, grown_ms: None });
+        let records = (whole.end - start.end).clamp(0, whole.records.max(0));
+        if records == whole.records {
+            return whole;
+        }
+        let oldest_ms = if records > 0 { *start.grown_ms.get_or_insert(wall_ms) } else { -1 };
+        Measurement { records, oldest_ms, ..whole }
+    }
+
+    /// Returns the number of offsets that have expired since the last call, or ever at the first one.
     fn update(&mut self, Observed { offset, mut measurement, offset_after }: Observed, is_shared: bool) -> i64 {
         if !measurement.is_known {
             return 0;
@@ -111,6 +134,10 @@ pub(crate) struct Totals {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TopicLag {
     pub(crate) is_shared: bool,
+    pub(crate) is_running: bool,
+    /// The offsets that the last survey was the first to find deleted after the group's commits. They may have been transaction
+    /// markers, or the group may have read them before, so they are not counted as expired.
+    pub(crate) deleted_unseen: i64,
     /// By index.
     pub(crate) partitions: Vec<PartitionState>,
     samples: VecDeque<Sample>,
@@ -128,17 +155,31 @@ impl TopicLag {
             self.samples.clear();
         }
         let (mut totals, mut expired, mut done) = (Totals::default(), 0_i64, 0_i64);
+        // Without a commit, only the consumers know whether they began at the end. Those with a backlog elsewhere hardly have.
+        let is_late = |Observed { offset, measurement, .. }: &Observed| {
+            *offset >= 0 && measurement.records > 0 && (0..now.wall_ms - BACKLOG_MS).contains(&measurement.oldest_ms)
+        };
+        let (has_backlog, mut deleted_unseen) = (observed.iter().any(is_late), 0_i64);
         for (state, each) in self.partitions.iter_mut().zip(observed) {
-            let lost = state.update(*each, self.is_shared);
+            let (mut counted, is_uncommitted) = (*each, !self.is_shared && each.offset < 0);
+            if !(is_uncommitted && self.is_running) {
+                state.start = None;
+            } else if each.measurement.is_known {
+                let since_start = state.since_start(each.measurement, now.wall_ms);
+                counted.measurement = if has_backlog { each.measurement } else { since_start };
+            }
+            let is_first = !self.is_shared && state.counted_until < 0;
+            let lost = state.update(counted, self.is_shared);
             let Measurement { end, records, retention_used, expires_in_ms, .. } = state.last;
             totals.records = totals.records.saturating_add(records);
             totals.age_ms = totals.age_ms.max(state.age_ms(now.wall_ms).filter(|_| records > 0));
             totals.unmeasured += i32::from(!each.measurement.is_known);
-            totals.uncommitted += i32::from(!self.is_shared && each.offset < 0);
+            totals.uncommitted += i32::from(is_uncommitted && each.measurement.records > 0);
             done = done.wrapping_add(if self.is_shared { end - records } else { each.offset });
             // Without a commit, a consumer may have read everything nevertheless, or begun at the end.
             if !is_copy && (self.is_shared || each.offset >= 0) {
-                expired = expired.saturating_add(lost);
+                let sum = if is_first { &mut deleted_unseen } else { &mut expired };
+                *sum = sum.saturating_add(lost);
                 totals.retention_used = totals.retention_used.max(retention_used);
                 let own = Some(expires_in_ms).filter(|ms| *ms >= 0 && records > 0);
                 totals.expires_in_ms = totals.expires_in_ms.into_iter().chain(own).min();
@@ -154,6 +195,7 @@ impl TopicLag {
             }
             self.add(sample);
         }
+        self.deleted_unseen = deleted_unseen;
         if expired > 0 {
             self.expired_at_ms = now.monotonic_ms;
         }
@@ -299,15 +341,41 @@ mod tests {
     }
 
     #[test]
+    fn a_running_group_without_a_commit_is_late_only_for_newer_records_unless_it_has_a_backlog() {
+        let mut lag = TopicLag::default();
+        // Whether it runs, the time, its partitions, and the lag in records and in time.
+        let table = [
+            (true, 5000, [at(-1, 0, 10), at(8, 0, 8)], (0, Some(0))),
+            (true, 5020, [at(-1, 0, 12), at(8, 0, 8)], (2, Some(0))),
+            (true, 5040, [at(-1, 0, 13), at(8, 0, 8)], (3, Some(20_000))),
+            (true, 5060, [at(-1, 0, 13), at(7, 0, 8)], (14, Some(5_060_000))),
+            (false, 5080, [at(-1, 0, 13), at(8, 0, 8)], (13, Some(5_080_000))),
+        ];
+        for (is_running, time, observed, expected) in table {
+            lag.is_running = is_running;
+            lag.update(second(time), &observed, false);
+            assert_eq!(((lag.totals.records, lag.totals.age_ms), lag.totals.uncommitted), (expected, 1), "at {time}");
+        }
+    }
+
+    #[test]
+    fn what_was_deleted_before_the_first_survey_is_not_counted_as_lost() {
+        let mut lag = TopicLag::default();
+        for deleted_unseen in [25, 0] {
+            assert_eq!((lag.update(second(0), &[at(0, 25, 40)], false), lag.deleted_unseen), (0, deleted_unseen));
+        }
+    }
+
+    #[test]
     fn records_expire_once_and_only_with_proof() {
         let behind_marker = Observed { measurement: at(11, 0, 11).measurement, ..at(10, 0, 11) };
         let purged = |offset_after| Observed { offset_after, ..at(10, 30, 40) };
         let table = [
             (vec![at(10, 0, 40), at(10, 25, 40), at(10, 25, 40), at(10, 40, 40)], vec![0, 15, 0, 15]),
-            (vec![at(10, 25, 40)], vec![15]),
+            (vec![at(10, 25, 40), at(10, 27, 40)], vec![0, 2]),
             (vec![behind_marker, at(10, 11, 11)], vec![0, 0]),
             (vec![purged(Some(30)), at(30, 30, 40)], vec![0, 0]),
-            (vec![purged(None), purged(Some(10))], vec![0, 20]),
+            (vec![at(10, 0, 40), purged(None), purged(Some(10))], vec![0, 0, 20]),
             (vec![at(40, 0, 40), at(0, 0, 40), at(0, 25, 40)], vec![0, 0, 25]),
             (vec![at(40, 30, 40), at(0, 30, 40), at(0, 32, 40)], vec![0, 0, 2]),
             (vec![at(10, 11, 11), at(10, 12, 12)], vec![0, 1]),

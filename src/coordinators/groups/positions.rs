@@ -20,14 +20,20 @@ pub struct GroupPositions {
     pub topics: BTreeMap<Arc<str>, Vec<(i32, i64, TopicId)>>,
     /// True if a transaction is about to change offsets.
     pub has_pending: bool,
+    /// True if the group has members.
+    pub is_running: bool,
     /// Present for a share group, whose `topics` are empty.
     pub share: Option<SharePositions>,
 }
 
 impl GroupPositions {
     fn of(group: &Arc<str>, slot: &Slot) -> Self {
-        let mut found =
-            Self { group: Arc::clone(group), has_pending: !slot.offsets.pending.is_empty(), ..Self::default() };
+        let mut found = Self {
+            group: Arc::clone(group),
+            has_pending: !slot.offsets.pending.is_empty(),
+            is_running: !slot.group.is_empty(),
+            ..Self::default()
+        };
         let subscribed: Vec<&Arc<str>> = match &slot.group {
             Group::Classic(group) => group.subscribed_names().collect(),
             Group::Consumer(group) => group.subscribed_names().into_iter().collect(),
