@@ -1,10 +1,20 @@
 //! Requests to the coordinators of groups or transactions.
 
+use super::each_node::{NodeClient, on_each};
 use super::leaders::Leaders;
-use super::{RETRY, Trouble, error_reason};
+use super::{RETRY, Trouble, check_code, error_reason};
 use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port, retry};
+use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+
+/// How long a list that may be incomplete waits for each broker.
+const PARTIAL_WITHIN: Duration = Duration::from_secs(3);
+
+/// Why each broker has not answered, by node id.
+pub type Silent = BTreeMap<i32, String>;
+/// The responses of brokers, each with its node id and `host:port`.
+type Responses<Q> = Vec<(i32, String, <Q as Request>::Response)>;
 
 /// Connections to brokers, and the coordinators found so far.
 pub(crate) struct CoordinatorClients {
@@ -74,6 +84,44 @@ impl CoordinatorClients {
         let place = (host_port(&found.host, found.port), found.node_id.0);
         self.found.insert(key.to_owned(), place.clone());
         Ok(place)
+    }
+
+    /// Sends a request to all brokers, and fails at the first that does. With `silent`, it asks all at the same time, waits
+    /// only briefly, and notes those that fail there. `code` reads the error code of a response.
+    pub(crate) fn call_all<Q: Request + Sync>(
+        &mut self,
+        request: &Q,
+        code: impl Fn(&Q::Response) -> i16 + Sync,
+        silent: Option<&mut Silent>,
+    ) -> Result<Responses<Q>, Trouble>
+    where
+        Q::Response: Send,
+    {
+        let (brokers, mut responses) = (self.brokers()?, Vec::new());
+        let Some(silent) = silent else {
+            for (node, address) in brokers {
+                let response = self.call_broker(&address, |client| client.call(request), &code)?;
+                check_code(code(&response), None)?;
+                responses.push((node, address, response));
+            }
+            return Ok(responses);
+        };
+        let (connect_timeout, response_timeout) = (PARTIAL_WITHIN, PARTIAL_WITHIN);
+        let options = ConnectOptions { connect_timeout, response_timeout, ..self.connections.options.clone() };
+        let mut nodes = Vec::from_iter(brokers.into_iter().map(|(id, at)| NodeClient::new(id, at, options.clone())));
+        let deadline = Instant::now() + PARTIAL_WITHIN;
+        let results = on_each(&mut nodes, |node| {
+            let attempt = || -> Result<Q::Response, String> { Ok(node.client()?.call(request)?) };
+            let response = retry(deadline, RETRY, attempt, |it| it.as_ref().is_ok_and(|it| is_retriable(code(it))))?;
+            if code(&response) == 0 { Ok(response) } else { Err(error_reason(code(&response), None)) }
+        });
+        for (node, result) in nodes.into_iter().zip(results) {
+            match result {
+                Ok(response) => responses.push((node.id, node.address, response)),
+                Err(why) => drop(silent.insert(node.id, why)),
+            }
+        }
+        Ok(responses)
     }
 
     /// Sends a request to the broker at `address`. Repeats it while the response's error code, read by `code`, says that

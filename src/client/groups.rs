@@ -13,7 +13,7 @@ pub use coreline_connection::group_id;
 pub use many::Lags;
 pub use rows::{Line, Row, lines, rows};
 
-use super::coordinators::CoordinatorClients;
+use super::coordinators::{CoordinatorClients, Silent};
 use super::each_node::NodeClient;
 use super::lateness::{self, Lag};
 use super::{Trouble, check_code, grouped, str_bytes, topic_name};
@@ -143,13 +143,25 @@ impl Groups {
     /// Lists the groups of the cluster in the given states and of the given types, ordered by name. An empty filter
     /// selects all groups.
     pub fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, Trouble> {
+        self.list_of_brokers(states, kinds, None)
+    }
+
+    /// Lists the groups of the brokers that answer soon, and notes the others in `silent`.
+    pub fn list_answering(&mut self, silent: &mut Silent) -> Result<Vec<Listed>, Trouble> {
+        self.list_of_brokers(&[], &[], Some(silent))
+    }
+
+    fn list_of_brokers(
+        &mut self,
+        states: &[String],
+        kinds: &[String],
+        silent: Option<&mut Silent>,
+    ) -> Result<Vec<Listed>, Trouble> {
         let request = ListGroupsRequest::default()
             .with_states_filter(states.iter().map(|s| str_bytes(s)).collect())
             .with_types_filter(kinds.iter().map(|s| str_bytes(s)).collect());
         let mut found = BTreeMap::new();
-        for (node, address) in self.cluster.brokers()? {
-            let response = self.cluster.call_broker(&address, |client| client.call(&request), |a| a.error_code)?;
-            check_code(response.error_code, None)?;
+        for (node, address, response) in self.cluster.call_all(&request, |a| a.error_code, silent)? {
             for group in response.groups.iter().map(listed) {
                 self.cluster.remember(&group.group, (address.clone(), node));
                 found.insert(group.group.clone(), group);

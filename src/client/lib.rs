@@ -92,6 +92,8 @@ pub mod transactions;
 pub mod trash;
 pub mod users;
 
+pub use coordinators::Silent;
+
 pub use coreline_connection::topic_name;
 
 use coreline_connection::{Client, ClientError, ConnectOptions};

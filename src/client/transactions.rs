@@ -1,6 +1,6 @@
 //! Lists, describes and aborts transactions, for `coreline transaction`, `kafka-transactions` and the console.
 
-use super::coordinators::CoordinatorClients;
+use super::coordinators::{CoordinatorClients, Silent};
 use super::groups::TopicPartition;
 use super::{Trouble, check_code, grouped, str_bytes, topic_name};
 use coreline_connection::{Cluster, ConnectOptions, CoordinatorKind, retry};
@@ -163,6 +163,15 @@ impl Transactions {
 
     /// Lists the transactional ids of all coordinators, in alphabetical order.
     pub fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, Trouble> {
+        self.list_of_brokers(filter, None)
+    }
+
+    /// Lists the transactional ids of the brokers that answer soon, and notes the others in `silent`.
+    pub fn list_answering(&mut self, silent: &mut Silent) -> Result<Vec<Listed>, Trouble> {
+        self.list_of_brokers(&Filter::default(), Some(silent))
+    }
+
+    fn list_of_brokers(&mut self, filter: &Filter, silent: Option<&mut Silent>) -> Result<Vec<Listed>, Trouble> {
         let mut request = ListTransactionsRequest::default()
             .with_state_filters(filter.states.iter().map(|s| str_bytes(s)).collect())
             .with_producer_id_filters(filter.producer_ids.iter().map(|id| (*id).into()).collect());
@@ -173,9 +182,7 @@ impl Transactions {
             request = request.with_transactional_id_pattern(Some(str_bytes(pattern)));
         }
         let mut found = BTreeMap::new();
-        for (coordinator, address) in self.cluster.brokers()? {
-            let response = self.cluster.call_broker(&address, |client| client.call(&request), |a| a.error_code)?;
-            check_code(response.error_code, None)?;
+        for (coordinator, _, response) in self.cluster.call_all(&request, |a| a.error_code, silent)? {
             if let Some(unknown) = response.unknown_state_filters.first() {
                 return Err(format!("unknown transaction state {unknown}").into());
             }

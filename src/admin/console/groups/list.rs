@@ -8,11 +8,11 @@ use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::login::User;
 use crate::request::{Asked, Params};
-use coreline_client::Trouble;
 use coreline_client::groups::share::SHARE;
 use coreline_client::groups::{Groups, Listed};
 use coreline_client::lateness::{Lag, known_age, of_all_groups, total, trend_in_words};
 use coreline_client::topic_use::active_brokers;
+use coreline_client::{Silent, Trouble};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -38,6 +38,7 @@ struct Found {
     groups: Vec<Shown>,
     rows: Range<usize>,
     total: usize,
+    silent: Silent,
     /// Why lags may be missing.
     failures: BTreeSet<String>,
 }
@@ -54,8 +55,10 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 /// there may be thousands of groups.
 fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Trouble> {
     let mut cluster = Groups::connect(&work.access.servers, &work.access.options)?;
-    let (wanted, listed) = (query.get("q").unwrap_or_default(), cluster.list(&[], &[])?);
-    let (mut lags, failures) = of_all_groups(&mut active_brokers(&work.access)?, &[]);
+    let (wanted, mut silent) = (query.get("q").unwrap_or_default(), Silent::new());
+    let (listed, mut brokers) = (cluster.list_answering(&mut silent)?, active_brokers(&work.access)?);
+    brokers.retain(|broker| !silent.contains_key(&broker.id));
+    let (mut lags, failures) = of_all_groups(&mut brokers, &[]);
     let shown = |group: Listed| {
         let lags = lags.remove(&group.group).unwrap_or_default();
         let (lag, topics) = ((!lags.is_empty()).then(|| total(&lags)), lags.into_iter().map(|lag| lag.topic).collect());
@@ -70,11 +73,12 @@ fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Trouble> {
     let members =
         cluster.member_counts(&known_to(user, &Vec::from_iter(groups.iter().map(|shown| shown.group.clone()))))?;
     groups.iter_mut().for_each(|shown| shown.members = members.get(&shown.group.group).copied());
-    Ok(Found { groups, rows, total, failures })
+    Ok(Found { groups, rows, total, silent, failures })
 }
 
 fn list(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str) -> bool) -> Html {
     html! {
+        @for (broker, why) in &found.silent { (notice(Mood::Doubtful, format!("The groups of broker {broker} are missing: {why}"))) }
         @for why in &found.failures { (notice(Mood::Doubtful, format!("Lags may be missing: {why}"))) }
         (filter(query, "Filter by name"))
         div.scroll {
@@ -131,7 +135,7 @@ mod tests {
         let mut history = History::default();
         history.lags.push(1, [("<b>&".to_owned(), 7.0), ("../x".to_owned(), 7.0)]);
         history.lags.push(2, [("<b>&".to_owned(), 9.0), ("../x".to_owned(), 9.0)]);
-        let found = Found { groups, rows: 0..2, total: 2, failures: BTreeSet::new() };
+        let found = Found { groups, rows: 0..2, total: 2, silent: Silent::new(), failures: BTreeSet::new() };
         let page = list(&found, &history, &Params::default(), |group| group != "../x").into_string();
         assert!(page.contains("?group=%3Cb%3E%26\">&lt;b&gt;&amp;</a>") && page.contains(">1,234<"), "{page}");
         assert!(page.contains("?group=..%2Fx\"") && page.matches(">–<").count() == 3, "{page}");

@@ -3,11 +3,11 @@
 use super::{REFRESH, age, is_open, mood_of};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
-use crate::console::page_elements::{Mood, address, badge, filter, moment, pager, rows_of_page};
+use crate::console::page_elements::{Mood, address, badge, filter, moment, notice, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
-use coreline_client::transactions::{Description, Filter, Listed, Transactions};
-use coreline_client::{Trouble, now_ms};
+use coreline_client::transactions::{Description, Listed, Transactions};
+use coreline_client::{Silent, Trouble, now_ms};
 use maud::{Html, html};
 
 /// Open transactions whose age is looked up, to sort them by it. Of more, the others follow without an age.
@@ -18,15 +18,19 @@ type Shown = (Listed, Option<Description>);
 
 pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let wanted = asked.query().get("q").unwrap_or_default().to_owned();
-    let found = app.on_thread(asked.user.asker(), move |work| ask(work, &wanted)).await?;
-    let content = list(&found, asked.query(), now_ms());
+    let (found, silent) = app.on_thread(asked.user.asker(), move |work| ask(work, &wanted)).await?;
+    let content = html! {
+        @for (broker, why) in &silent { (notice(Mood::Doubtful, format!("The ids of broker {broker} are missing: {why}"))) }
+        (list(&found, asked.query(), now_ms()))
+    };
     let title = "Transactions".to_owned();
     Ok(Page { title, tab: Tab::Transactions, above: None, content, refresh: Some(REFRESH) })
 }
 
-fn ask(work: &Work, wanted: &str) -> Result<Vec<Shown>, Trouble> {
+fn ask(work: &Work, wanted: &str) -> Result<(Vec<Shown>, Silent), Trouble> {
     let mut cluster = Transactions::connect(&work.access.servers, &work.access.options)?;
-    let mut listed = cluster.list(&Filter::default())?;
+    let mut silent = Silent::new();
+    let mut listed = cluster.list_answering(&mut silent)?;
     listed.retain(|one| one.id.contains(wanted));
     let open: Vec<Listed> = listed.iter().filter(|one| is_open(&one.state)).take(DESCRIBED_MAX).cloned().collect();
     let mut described = cluster.describe_listed(&open)?;
@@ -39,7 +43,7 @@ fn ask(work: &Work, wanted: &str) -> Result<Vec<Shown>, Trouble> {
         let started = described.as_ref().and_then(|described| described.started_ms);
         (!is_open(&one.state), started.unwrap_or(i64::MAX))
     });
-    Ok(found)
+    Ok((found, silent))
 }
 
 fn list(found: &[Shown], query: &Params, now_ms: i64) -> Html {
