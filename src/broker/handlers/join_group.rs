@@ -1,6 +1,6 @@
 //! JoinGroup: adds a member to a classic group, or lets it join the next generation. Responds when all members have joined.
 
-use super::support::group_client::{check, client};
+use super::support::group_client::{check, client, unless_gone};
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
@@ -27,7 +27,8 @@ pub(super) async fn handle<R: Runtime>(
     let member = StrBytes::from_string(request.member_id.to_string());
     let result = match check(context, Operation::Read, &group) {
         Ok(()) => {
-            response_of!(groups.call(&group, &client(context), Request::JoinGroup(request)).await, groups::JoinGroup)
+            let called = unless_gone(context, groups.call(&group, &client(context), Request::JoinGroup(request))).await;
+            response_of!(called, groups::JoinGroup)
         }
         Err(code) => Err(code),
     };

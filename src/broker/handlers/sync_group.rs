@@ -1,6 +1,6 @@
 //! SyncGroup: the leader of a classic group sends the assignment, and each member gets its part.
 
-use super::support::group_client::{check, client};
+use super::support::group_client::{check, client, unless_gone};
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
@@ -20,7 +20,8 @@ pub(super) async fn handle<R: Runtime>(
     let group = request.group_id.to_string();
     let result = match check(context, Operation::Read, &group) {
         Ok(()) => {
-            response_of!(groups.call(&group, &client(context), Request::SyncGroup(request)).await, groups::SyncGroup)
+            let called = unless_gone(context, groups.call(&group, &client(context), Request::SyncGroup(request))).await;
+            response_of!(called, groups::SyncGroup)
         }
         Err(code) => Err(code),
     };

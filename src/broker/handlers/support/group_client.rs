@@ -8,6 +8,8 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
+use futures_util::future::{Either, select};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,6 +25,19 @@ pub(in crate::handlers) fn client(context: &RequestContext) -> Client {
     }
     let (host, rights) = (Arc::clone(&context.session.borrow().host), context.rights.of_client());
     Client { id, host, api_version: header.api_version, rights }
+}
+
+/// Waits for a response that comes only when the other members of a group are ready, or until the client is gone: its connection
+/// must not stay open for that long. The member stays in the group until its session ends.
+pub(in crate::handlers) async fn unless_gone<T>(
+    context: &RequestContext,
+    call: impl Future<Output = Result<T, ErrorCode>>,
+) -> Result<T, ErrorCode> {
+    let client = context.watch_client();
+    match select(pin!(call), pin!(client.gone())).await {
+        Either::Left((result, _)) => result,
+        Either::Right(_) => Err(ErrorCode::RebalanceInProgress),
+    }
 }
 
 /// Records the shard of the group's coordinator, so that the connection may move there.

@@ -575,6 +575,20 @@ fn a_member_of_a_consumer_group_gets_its_partitions_and_is_described() {
     });
 }
 
+#[test]
+fn a_client_that_leaves_during_a_rebalance_does_not_keep_its_connection() {
+    let node = Node::start(1, &[("group.initial.rebalance.delay.ms", "9000")]);
+    node.world.block_on(async {
+        let mut client = ready(&node).await;
+        client.send(3, &join("g", "")).await;
+        node.runtime().sleep(Duration::from_secs(1)).await;
+        assert_eq!(node.slots.open(), 1);
+        drop(client);
+        node.runtime().sleep(Duration::from_secs(1)).await;
+        assert_eq!(node.slots.open(), 0);
+    });
+}
+
 /// Until its clients are sent to other brokers, a broker that stops still answers them.
 #[test]
 fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {

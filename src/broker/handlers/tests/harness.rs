@@ -74,6 +74,8 @@ pub(super) struct Node {
     pub(super) security: Arc<ServerSecurity>,
     /// The registered schemas. Tests stand for the registry, which publishes them.
     pub(super) schemas: KnownSchemas,
+    /// Counts the connections of all shards.
+    pub(super) slots: ConnectionSlots,
 }
 
 /// Returns rules by which connections move after a few requests, because tests are short.
@@ -318,9 +320,11 @@ impl Node {
         let (active, guard) = (Rc::clone(&active_controller), Arc::clone(&security));
         let schemas = KnownSchemas::default();
         let all_schemas = schemas.clone();
+        let slots = ConnectionSlots::new(1000 * SHARDS);
+        let all_slots = slots.clone();
         let shards = coreline_shards::sim::start::<BrokerMesh, _, _, Infallible>(&node, SHARDS, move |ctx| {
             let (image, all, movers) = (Arc::clone(&image), Rc::clone(&all), Rc::clone(&all_movers));
-            let memories = Rc::clone(&all_memories);
+            let (memories, slots) = (Rc::clone(&all_memories), all_slots.clone());
             let (active, other_nodes) = (Rc::clone(&active), Rc::clone(&other_nodes));
             let (config, security, schemas) = (Arc::clone(&config), Arc::clone(&guard), all_schemas.clone());
             async move {
@@ -414,7 +418,7 @@ impl Node {
                 let options = ListenerOptions {
                     limits: ConnectionLimits { request_bytes_max: 10 << 20, memory, latencies, meters, security },
                     idle: None,
-                    slots: ConnectionSlots::new(1000),
+                    slots,
                     mover: Some(mover),
                 };
                 all.borrow_mut().push(Rc::clone(&handlers));
@@ -437,7 +441,7 @@ impl Node {
         });
         // The shards run until the simulated world is dropped.
         std::mem::forget(shards);
-        Self { world: Rc::clone(world), node, handlers, movers, memories, active_controller, security, schemas }
+        Self { world: Rc::clone(world), node, handlers, movers, memories, active_controller, security, schemas, slots }
     }
 
     pub(super) fn runtime(&self) -> SimRuntime {
