@@ -69,7 +69,7 @@ pub struct Member {
     pub host: String,
     /// The member epoch; not in classic groups.
     pub epoch: Option<i32>,
-    /// The topics that it subscribes to by name; only in consumer groups and stable classic groups.
+    /// The topics that it subscribes to by name, or that its topology reads. A classic group tells them only while it is stable.
     pub subscription: BTreeSet<Arc<str>>,
     pub assignment: BTreeMap<String, Vec<i32>>,
     /// The target assignment; only in consumer groups and Streams groups.

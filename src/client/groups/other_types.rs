@@ -44,7 +44,7 @@ impl Groups {
         let subscription: BTreeSet<_> = subtopologies
             .flat_map(|each| {
                 let internal = each.repartition_source_topics.iter().chain(&each.state_changelog_topics);
-                each.source_topics.iter().chain(internal.map(|topic| &topic.name)).cloned()
+                each.source_topics.iter().chain(internal.map(|topic| &topic.name)).map(|name| name.as_str().into())
             })
             .collect();
         let members = found.members.iter().map(|member| Member {
