@@ -2,6 +2,7 @@
 
 mod backend;
 mod disk_room;
+mod founding_marker;
 mod join;
 mod kafka_variables;
 mod service_manager;
@@ -104,7 +105,7 @@ fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHan
         "To format it yourself, run `coreline storage format --config FILE --cluster-id ID`, with the same ID on all nodes \
          (`coreline storage random-uuid` generates one for a new cluster)"
     };
-    join::format_if_new(config, advice, shutdown)
+    join::format_if_new(config, args.config.as_deref(), advice, shutdown)
 }
 
 fn fail(reason: ExitReason, message: &str) -> ExitCode {

@@ -8,12 +8,14 @@ use super::unsupported_kafka_keys::RETIRED;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The id with which an initial voter formats its empty data directory.
+/// The id of the cluster that an initial voter may found.
 pub const CLUSTER_ID: &str = "coreline.founding.cluster.id";
 /// The SCRAM credentials with which the cluster begins.
 pub const USERS: &str = "coreline.founding.users";
 /// The dynamic defaults with which the cluster begins.
 pub const SETTINGS: &str = "coreline.founding.settings";
+/// The file beside the configuration file that allows that, until the node removes it.
+pub const MARKER: &str = "new-cluster";
 /// Stands for the directory of a node's file in its values, so that the file and its certificates can be copied anywhere.
 pub const FOLDER: &str = "${config.dir}";
 
@@ -21,7 +23,7 @@ pub(super) const KEYS: &[Definition] = &[
     text(
         CLUSTER_ID,
         None,
-        "The cluster ID with which a node in controller.quorum.voters formats its empty data directory, unless another voter already has a cluster. coreline cluster init sets it.",
+        "The cluster ID with which a node in controller.quorum.voters formats its empty data directory, if it can remove the file new-cluster beside its configuration file and no other voter has a cluster. coreline cluster init sets it.",
     ),
     key(
         USERS,

@@ -8,7 +8,7 @@
 //! A node whose id has been in use is refused: its directory may be a mount point without its disk, and only the operator
 //! knows whether the records are lost for good. The directory is always formatted to join, never to bootstrap a cluster.
 
-use super::service_manager;
+use super::{founding_marker, service_manager};
 use crate::client_security::connect_as;
 use crate::kafka::storage::{format_new, is_empty};
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse};
@@ -19,6 +19,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::node_call::NodeCallRequest;
 use coreline_shards::ShutdownHandle;
 use kafka_protocol::messages::MetadataRequest;
+use std::path::Path;
 use std::time::Duration;
 
 /// The timeout of a connection attempt, and of a response.
@@ -47,16 +48,35 @@ enum Obstacle {
 ///
 /// # Errors
 /// The node must be formatted by the operator. `advice` says how, if the cluster's id is unknown.
-pub(super) fn format_if_new(config: &BrokerConfig, advice: &str, shutdown: &ShutdownHandle) -> Result<(), String> {
+pub(super) fn format_if_new(
+    config: &BrokerConfig,
+    file: Option<&Path>,
+    advice: &str,
+    shutdown: &ShutdownHandle,
+) -> Result<(), String> {
     let is_new = std::iter::once(&config.data_dir).chain(config.other_dirs()).all(|dir| is_empty(dir));
-    if !is_new || !may_join(config) && config.founded_cluster().is_none() {
+    let founded = config.founded_cluster();
+    let consume_marker = || founded.is_some() && founding_marker::consume(file);
+    if !is_new || !may_join(config) && founded.is_none() {
+        consume_marker();
         return Ok(());
     }
     let (directory, node) = (config.data_dir.display(), config.node_id);
     let found = wait_for_cluster(config, shutdown);
-    if let (Err(_), Some(id)) = (&found, config.founded_cluster()) {
+    let may_found = !matches!(found, Ok(None)) && consume_marker();
+    match (&found, founded) {
         // This founds nothing yet: that needs all initial voters to say that they are new.
-        return format_new(config, id, "");
+        (Err(_), Some(id)) if may_found => return format_new(config, id, ""),
+        (Err(problem), Some(id)) => {
+            return Err(format!(
+                "data directory {directory} is not formatted, and no controller of cluster {id} responds: {problem}. If \
+                 the node's disk is not mounted, mount it. If all controllers have lost their disks, recover the quorum or \
+                 restore a backup. Only for a new cluster, or a replaced disk, run `coreline storage format --config {} \
+                 --cluster-id={id}` as the user of the node",
+                file.unwrap_or(Path::new("FILE")).display()
+            ));
+        }
+        _ => {}
     }
     let found = found.map_err(|problem| {
         format!("data directory {directory} is not formatted, and the node cannot join a cluster: {problem}. {advice}")

@@ -5,6 +5,7 @@
 //!           ca.pem, ca-key.pem        as from `coreline tls init`
 //!           cluster.json              the plan, for nodes that are added later
 //!           node-1/server.properties, secrets.properties, node.pem, ca.pem
+//!           node-1/new-cluster        lets a voter found the cluster, once
 //! ```
 //!
 //! A folder appears completely or not at all, and only after `cluster.json`. An interrupted call can therefore be repeated,
@@ -20,6 +21,7 @@ use crate::table::table;
 use crate::tls::{self, CERTIFICATE_MODE, KEY_MODE, write_new};
 use coreline_client::users::{fill_randomly, random_salt};
 use coreline_cluster::controller::meta_properties::new_id;
+use coreline_config::founding::MARKER;
 use coreline_security::Secret;
 use coreline_security::certificate_authority::Authority;
 use coreline_security::protocol::{Mechanism, ScramHash};
@@ -33,6 +35,7 @@ use std::{fs, io};
 
 const PLAN: &str = "cluster.json";
 const ADMIN: &str = "admin.properties";
+const MARKER_TEXT: &str = "This file allows the node to found its cluster. The node removes it at its first startup.\n";
 const STORES: [&str; 4] = ["s3://", "gs://", "az://", "file:///"];
 
 #[derive(Debug, clap::Args)]
@@ -85,7 +88,7 @@ pub(super) fn run(args: &InitArgs, as_json: bool) -> Result<String, String> {
         tls::replace(&directory.join(PLAN), &format!("{text}\n"))?;
         for (node, files) in nodes.iter().zip(&files) {
             let key = authority.issue(NODE_NAME, vec![node.host.clone()], tls::valid(now, args.days))?;
-            write_folder(&directory, node, files, &key, authority.certificate())?;
+            write_folder(&directory, node, files, &key, authority.certificate(), is_new)?;
         }
     }
     Ok(if as_json {
@@ -190,7 +193,14 @@ fn is_local(plan: &Plan) -> bool {
     plan.nodes.iter().all(|node| is_loopback(&node.host))
 }
 
-fn write_folder(directory: &Path, node: &Node, files: &NodeFiles, key: &str, authority: &str) -> Result<(), String> {
+fn write_folder(
+    directory: &Path,
+    node: &Node,
+    files: &NodeFiles,
+    key: &str,
+    authority: &str,
+    is_new: bool,
+) -> Result<(), String> {
     let (folder, unfinished) = (directory.join(node.folder()), directory.join(format!(".{}.tmp", node.folder())));
     fs::create_dir_all(&unfinished).map_err(failed(&unfinished))?;
     for (name, text, mode) in [
@@ -200,6 +210,9 @@ fn write_folder(directory: &Path, node: &Node, files: &NodeFiles, key: &str, aut
         (TRUST_STORE, authority, CERTIFICATE_MODE),
     ] {
         tls::write_again(&unfinished.join(name), text, mode)?;
+    }
+    if is_new && node.is_voter {
+        tls::write_again(&unfinished.join(MARKER), MARKER_TEXT, CERTIFICATE_MODE)?;
     }
     let renamed = sync_dir(&unfinished).and_then(|()| fs::rename(&unfinished, &folder));
     renamed.and_then(|()| sync_dir(directory)).map_err(failed(&folder))
@@ -236,6 +249,13 @@ fn to_text(directory: &Path, plan: &Plan, written: &[Node], is_new: bool, dry_ru
         plan.cluster_id,
         table(&["Folder", "Clients", "Node ports", "Metrics", "Roles"], 0..0, &rows)
     );
+    if is_new {
+        text += &format!(
+            "If a controller cannot write to its folder, as with the packaged service, first run this as its user:\n\n  \
+             coreline storage format --config FOLDER/{SERVER} --cluster-id={}\n\n",
+            plan.cluster_id
+        );
+    }
     text += if is_new {
         "The cluster forms when all 3 controllers are running. Then check it:"
     } else {

@@ -68,10 +68,9 @@ pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid)
     }
     if is_own_cluster {
         if flags.no_initial_controllers {
-            tracing::warn!(
-                "the configuration file names no other controller, so this node will bootstrap a new cluster; to \
-                 join an existing one, set controller.quorum.bootstrap.servers and format an empty directory"
-            );
+            let alone = "--no-initial-controllers joins a cluster, but the configuration file names no other controller, so \
+                         this node would found a new one. Set controller.quorum.bootstrap.servers, or omit the flag.";
+            return Err(alone.to_owned());
         }
         return Ok(Purpose::Alone);
     }
@@ -197,6 +196,7 @@ mod tests {
             (both, alone, "", Ok("alone")),
             (both, alone, "--standalone", Ok("alone")),
             (both, alone, two, Err("--initial-controllers has several controllers, and")),
+            (both, alone, "-N", Err("--no-initial-controllers joins a cluster")),
             (both, fixed, "", Ok("joins")),
             (both, fixed, "-N", Ok("joins")),
             (both, fixed, "-s", Err(cannot)),

@@ -113,12 +113,29 @@ def test_nodes_that_have_lost_their_disks_found_no_second_cluster(founded):
 
     for i in 2, 3:
         founded.nodes[i].kill()
-    shutil.rmtree(founded.folder(2))
+    # Without another controller to ask, the node formats nothing.
+    assert founded.spawn(1).wait() == 10 and "no controller of cluster" in founded.nodes[1].output()
+    assert not (founded.folder(1) / "data/meta.properties").exists()
+
+    # New copies of the folders allow it again, but node 3 still has the cluster.
+    for i in 1, 2:
+        shutil.rmtree(founded.folder(i))
     empty = [founded.spawn(1), founded.spawn(2)]
     until("node 1 has found node 2, and waits for node 3", lambda: re.search(r"waiting for all nodes .* missing: 3 at", empty[0].output()))
     founded.spawn(3)
     until("node 1 has stopped waiting", lambda: "no active controller" in empty[0].output())
     assert not any("bootstrapping a new cluster cluster_id" in node.output() or " ready on " in node.output() for node in empty)
+
+
+def test_a_controller_formats_an_empty_directory_only_once(founded):
+    founded.init(addresses(3))
+    node = founded.spawn(1)
+    until("the directory is formatted", (founded.folder(1) / "data/meta.properties").exists)
+    node.kill()
+    shutil.rmtree(founded.folder(1) / "data")
+    assert founded.spawn(1).wait() == 10
+    command = re.search(r"`coreline (storage format .*?)`", node.output())[1]
+    assert "Formatting" in run(BINARY, *command.split())
 
 
 @pytest.mark.rotating
