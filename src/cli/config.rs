@@ -6,6 +6,7 @@ pub(super) mod node_settings;
 pub(super) mod reload;
 mod this_host;
 mod volumes;
+pub(super) mod zookeeper;
 
 use coreline_broker::fatal::ExitReason;
 use coreline_config::{Explained, Origin, Override, Unused, explain, unused_settings};

@@ -7,9 +7,9 @@ mod join;
 mod kafka_variables;
 mod service_manager;
 mod usable_memory;
-mod zookeeper;
 
 use super::config::load::{Loaded, environment, load};
+use super::config::zookeeper;
 use super::disk_locality::numa_nodes_of_disks;
 use super::{file_modes, kerberos_environment};
 use crate::table::joined;
@@ -145,8 +145,9 @@ fn prepare_and_serve(args: &StartArgs) -> ExitCode {
     if !args.kafka_variables {
         kafka_variables::warn_of(&config);
     }
-    if let Err(message) = kerberos_environment::check_node(&config).and_then(|()| zookeeper::check(&config)) {
-        return fail(ExitReason::Configuration, &message);
+    match kerberos_environment::check_node(&config).and_then(|()| zookeeper::check(&config)) {
+        Ok(warning) => warning.iter().for_each(|warning| tracing::warn!("{warning}")),
+        Err(message) => return fail(ExitReason::Configuration, &message),
     }
     if !config.quorum.is_alone() {
         tracing::info!("{}", config.part_in_cluster());

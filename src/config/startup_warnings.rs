@@ -7,6 +7,7 @@ use super::racks::MIN_RACKS_CAP;
 use super::value::items;
 use coreline_security::settings::{ClientSecurity, TokenCheck};
 use coreline_security::{Mechanism, Principal};
+use std::path::Path;
 
 /// Settings that ask for several replicas.
 const REPLICA_KEYS: [&str; 5] = [
@@ -70,7 +71,6 @@ impl BrokerConfig {
     /// Returns a sentence about each setting that may not do what it seems to, and how to mend that.
     pub fn notices(&self) -> Vec<String> {
         let all = [
-            self.data_dir_notice(),
             self.host_notice(),
             self.controller_host_notice(),
             self.controller_port_notice(),
@@ -94,9 +94,10 @@ impl BrokerConfig {
     }
 
     /// Returns a notice if the system may remove the data, as with the `server.properties` that comes with Kafka.
-    fn data_dir_notice(&self) -> Option<String> {
+    pub fn data_dir_notice(&self, is_on_volume: impl Fn(&Path) -> bool) -> Option<String> {
         let (dir, emptied) = std::iter::once(&self.data_dir)
             .chain(self.other_dirs())
+            .filter(|dir| !is_on_volume(dir))
             .find_map(|dir| Some((dir, EMPTIED_DIRECTORIES.into_iter().find(|emptied| dir.starts_with(emptied))?)))?;
         Some(format!(
             "the data in {} may be lost, because the system cleans {emptied} at boot or periodically: stop the node, \
@@ -417,7 +418,8 @@ mod tests {
 
     #[test]
     fn data_that_the_system_may_remove_are_named() {
-        let notices = |settings: &str| read(settings).notices();
+        assert_eq!(read("log.dirs=/tmp/kafka-logs").data_dir_notice(|_| true), None);
+        let notices = |settings: &str| Vec::from_iter(read(settings).data_dir_notice(|_| false));
         let expected = "the data in /tmp/kraft-combined-logs may be lost, because the system cleans /tmp at boot or \
                         periodically: stop the node, move the directory, and update log.dirs";
         assert_eq!(notices("log.dirs=/tmp/kraft-combined-logs"), [expected]);

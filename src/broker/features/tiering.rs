@@ -33,6 +33,8 @@ const CHECK_WITHIN: Duration = Duration::from_secs(10);
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// How long the voters of a new cluster may take to register as brokers. Until then, nothing tells them from dedicated controllers.
 const REGISTER_WITHIN: Duration = Duration::from_secs(30);
+/// A new cluster with dedicated controllers is expected to get as many brokers as it has voters, up to this number.
+const BROKERS_EXPECTED_MAX: usize = 3;
 const IDENTIFY_WITHIN_MS: i32 = 10_000;
 /// How long the store may take to apply an election that the shard knows of.
 const ELECTION_POLLS: u32 = 200;
@@ -250,7 +252,10 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         let is_early = shard.config.quorum.is_controller && shard.runtime.now().since(self.began) < REGISTER_WITHIN;
         let voters = image.voters.values().map(|voter| voter.node).filter(|_| is_early);
         let brokers: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(voters).collect();
-        Some((shard.node_id(), brokers.len()))
+        // Dedicated controllers do not tell how many brokers will follow. Until there is a topic, nothing is lost by waiting.
+        let is_forming = !shard.config.quorum.is_controller && image.topic_count() == 0;
+        let expected = if is_forming { image.voters.len().min(BROKERS_EXPECTED_MAX) } else { 0 };
+        Some((shard.node_id(), brokers.len().max(expected)))
     }
 
     fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>> {

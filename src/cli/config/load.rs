@@ -53,10 +53,23 @@ pub(crate) fn load(
     variables: &[(String, String)],
     overrides: &[Override],
 ) -> Result<Loaded, String> {
+    let volumes = Volumes::of_process();
+    let mut loaded = load_on(volumes.as_ref(), file, variables, overrides)?;
+    let is_on_volume = |directory: &Path| volumes.as_ref().and_then(|all| all.volume_of(directory)).is_some();
+    loaded.of_volumes.extend(loaded.config.as_ref().ok().and_then(|config| config.data_dir_notice(is_on_volume)));
+    Ok(loaded)
+}
+
+fn load_on(
+    volumes: Option<&Volumes>,
+    file: Option<&Path>,
+    variables: &[(String, String)],
+    overrides: &[Override],
+) -> Result<Loaded, String> {
     let loaded = load_as_given(file, variables, overrides)?;
     let has_list = loaded.config.as_ref().is_ok_and(|config| config.explicit("log.dirs").is_some());
     let is_decided = overrides.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir" && !has_list);
-    let (false, Ok(config), Some(volumes)) = (is_decided, &loaded.config, Volumes::of_process()) else {
+    let (false, Ok(config), Some(volumes)) = (is_decided, &loaded.config, volumes) else {
         return Ok(loaded);
     };
     Ok(match volumes.choose(config) {

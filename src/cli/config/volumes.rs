@@ -7,14 +7,16 @@ use super::load::is_formatted;
 use crate::log::data_dir::{names, properties_of_any};
 use crate::tune::kernel_text::{Mount, mount_of, mounts};
 use coreline_config::BrokerConfig;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
 /// The directories at which operators mount volumes, separated by colons. A new node prefers the first ones.
 const VOLUMES: &str = "CORELINE_VOLUMES";
 
-/// How many levels below a volume are searched, as for `/bitnami/kafka/data`.
+/// How many levels below a place a node that has its data searches, only to warn of other data.
 const DEPTH: usize = 2;
+/// How many entries of a volume are looked at, the upper levels first. A bind mount may hold a whole source tree.
+const ENTRIES_MAX: usize = 20_000;
 
 /// Where a node may find data that its settings do not name.
 pub(super) struct Volumes {
@@ -108,7 +110,7 @@ impl Volumes {
         if is_new && has_volume {
             searched.extend(configured.iter().filter_map(|directory| self.volume_of(directory)));
         } else if is_new {
-            searched.extend(mounts(self.mounts.as_deref().unwrap_or_default()).filter_map(volume));
+            searched.extend(mounts(self.mounts.as_deref().unwrap_or_default()).filter_map(lasting_mount));
         }
         // Nodes with their own ids may have their directories side by side.
         let has_own_id = ["node.id", "broker.id"].iter().any(|key| config.explicit(key).is_some());
@@ -119,7 +121,8 @@ impl Volumes {
             // Without a volume of its own, the node may be given that one.
             has_own_id && is_beside && has_other_id && (has_volume || self.volume_of(directory).is_none())
         };
-        let below = searched.iter().flat_map(|place| data_directories(place, DEPTH)).filter(|one| !is_of_another(one));
+        let depth = if is_new { usize::MAX } else { DEPTH };
+        let below = searched.iter().flat_map(|place| data_directories(place, depth)).filter(|one| !is_of_another(one));
         let all = expected.iter().filter(|directory| is_formatted(directory)).cloned().chain(below);
         let all: BTreeSet<PathBuf> = all.map(|directory| self.absolute(&directory)).collect();
         let found = Vec::from_iter(all.into_iter().filter(|directory| !configured.contains(directory)));
@@ -141,7 +144,7 @@ impl Volumes {
     /// Returns the mount point of the volume that holds a directory, if the operator has mounted one.
     ///
     /// It follows links: a volume at `/var/lib/kafka` may have got `data -> /var/lib/coreline` from an earlier image.
-    fn volume_of(&self, directory: &Path) -> Option<PathBuf> {
+    pub(super) fn volume_of(&self, directory: &Path) -> Option<PathBuf> {
         volume(mount_of(self.mounts.as_deref()?, &self.absolute(directory).to_string_lossy())?)
     }
 }
@@ -190,19 +193,31 @@ impl Search {
 
 /// Returns the data directories at a place, and up to `depth` levels below it. Their own partitions are not listed.
 fn data_directories(place: &Path, depth: usize) -> Vec<PathBuf> {
-    if is_formatted(place) {
-        return vec![place.to_owned()];
+    let (mut found, mut rest) = (Vec::new(), VecDeque::from([(place.to_owned(), 0)]));
+    let mut entries_left = ENTRIES_MAX;
+    while let Some((directory, level)) = rest.pop_front() {
+        if is_formatted(&directory) {
+            found.push(directory);
+        } else if level < depth && entries_left > 0 {
+            let mut inside = names(&directory).unwrap_or_default();
+            inside.truncate(entries_left);
+            entries_left -= inside.len();
+            rest.extend(inside.iter().map(|name| (directory.join(name), level + 1)));
+        }
     }
-    let inside = if depth > 0 { names(place).unwrap_or_default() } else { Vec::new() };
-    inside.iter().flat_map(|name| data_directories(&place.join(name), depth - 1)).collect()
+    found
+}
+
+/// Returns the mount point if a mount outlasts the container.
+fn lasting_mount(mount: Mount) -> Option<PathBuf> {
+    let point = PathBuf::from(mount.point);
+    let is_of_system = point == Path::new("/") || ["/proc", "/sys", "/dev"].iter().any(|one| point.starts_with(one));
+    (!is_of_system && mount.kind != "tmpfs" && !is_anonymous(&mount.root)).then_some(point)
 }
 
 /// Returns the mount point if a mount is a volume for lasting data. One at /tmp only makes that writable.
 fn volume(mount: Mount) -> Option<PathBuf> {
-    let point = PathBuf::from(mount.point);
-    let is_of_system = ["/", "/tmp"].iter().any(|one| point == Path::new(one))
-        || ["/proc", "/sys", "/dev"].iter().any(|one| point.starts_with(one));
-    (!is_of_system && mount.kind != "tmpfs" && !is_anonymous(&mount.root)).then_some(point)
+    lasting_mount(mount).filter(|point| point != Path::new("/tmp"))
 }
 
 /// Returns true for the source of a volume that the engine has created for the image's `VOLUME`: its name is 64 random digits.
@@ -232,9 +247,7 @@ mod tests {
         }
         let anonymous = format!("/var/lib/docker/volumes/{}/_data", "0a".repeat(32));
         let named = mounted.iter().map(|name| ("/var/lib/docker/volumes/records/_data", text(name)));
-        let mounts = [("/", "/".to_owned()), ("/", "/tmp".to_owned()), (anonymous.as_str(), text("own"))]
-            .into_iter()
-            .chain(named);
+        let mounts = [("/", "/".to_owned()), (anonymous.as_str(), text("own"))].into_iter().chain(named);
         let volumes = Volumes {
             places: ["own", "kafka/data", "kafka", "tmp/logs"].map(|name| root.join(name)).to_vec(),
             mounts: Some(mounts.map(|(from, point)| format!("2 1 8:0 {from} {point} rw - ext4 /dev/a rw\n")).collect()),
@@ -282,6 +295,7 @@ mod tests {
         assert_eq!(choose(&[("log.dirs", "@kafka/data/a/b")], &["own"], &["own/a/b"]), "own/a/b moved");
         assert_eq!(choose(IMAGE, &["own"], &["own/data"]), "refused");
         assert_eq!(choose(IMAGE, &["other"], &["other/kafka/data"]), "refused");
+        assert_eq!(choose(IMAGE, &["other"], &["other/a/b/c/d/e"]), "refused");
         assert_eq!(choose(&[IMAGE[0], ("node.id", "2")], &["own"], &["own/data"]), "refused");
         assert_eq!(choose(&[("log.dirs", "@tmp/logs"), ("node.id", "2")], &["own"], &["own/data"]), "refused");
         assert_eq!(choose(IMAGE, &["own", "other"], &["other"]), "", "it may be a copy for an import");
@@ -304,5 +318,11 @@ mod tests {
         assert_eq!(choose(&[("log.dirs", "@kafka/2"), ("node.id", "2")], &["kafka"], &["kafka/1"]), "");
         assert_eq!(choose(&[("log.dirs", "@kafka/2"), ("node.id", "1")], &["kafka"], &["kafka/1"]), "refused");
         assert_eq!(choose(&[("log.dirs", "@kafka/2"), ("node.id", "2")], &["kafka"], &["kafka"]), "refused");
+    }
+
+    #[test]
+    fn a_volume_at_tmp_is_searched_but_keeps_no_data() {
+        let at_tmp = || mounts("2 1 8:0 /records /tmp rw - ext4 /dev/a rw\n").next().expect("a mount");
+        assert_eq!((lasting_mount(at_tmp()), volume(at_tmp())), (Some("/tmp".into()), None));
     }
 }

@@ -6,20 +6,26 @@
 use crate::config::load::is_formatted;
 use coreline_config::BrokerConfig;
 
-const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
-const FACTORS: [&str; 3] = [OFFSETS_FACTOR, "default.replication.factor", "transaction.state.log.replication.factor"];
+/// A value above 1 in any of these shows that there are other brokers.
+const COUNTS: [&str; 5] = [
+    "offsets.topic.replication.factor",
+    "default.replication.factor",
+    "transaction.state.log.replication.factor",
+    "broker.id",
+    "node.id",
+];
 
 const ADVICE: &str = "For a single broker, remove zookeeper.connect (KAFKA_ZOOKEEPER_CONNECT). For several, replace it with \
                       process.roles, controller.listener.names and controller.quorum.voters, as cluster.md in the manual shows";
 
-/// Logs a warning if the node relies on ZooKeeper to find other brokers.
+/// Returns a warning if the node relies on ZooKeeper to find other brokers.
 ///
 /// # Errors
 /// The node is new, and its settings were written for several brokers. One that has records must go on serving them.
-pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
+pub(crate) fn check(config: &BrokerConfig) -> Result<Option<String>, String> {
     let names_zookeeper = config.unused.iter().any(|unused| unused.key == "zookeeper.connect");
     if !names_zookeeper || config.explicit("process.roles").is_some() || !config.quorum.is_alone() {
-        return Ok(());
+        return Ok(None);
     }
     if let Some(sign) = sign_of_other_brokers(config).filter(|_| !is_formatted(&config.data_dir)) {
         return Err(format!(
@@ -27,8 +33,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
              cluster of its own. {ADVICE}"
         ));
     }
-    tracing::warn!("Coreline does not use ZooKeeper, so this node is a cluster of its own. {ADVICE}");
-    Ok(())
+    Ok(Some(format!("Coreline does not use ZooKeeper, so this node is a cluster of its own. {ADVICE}")))
 }
 
 /// Returns a setting that a single Kafka broker would not have.
@@ -37,9 +42,7 @@ fn sign_of_other_brokers(config: &BrokerConfig) -> Option<String> {
         let number = config.explicit(key)?.trim().parse::<i32>().ok()?;
         (number > 1).then(|| format!("{key}={number}"))
     };
-    // A single broker may have any id, but its groups work in Kafka only if it lowers this factor from 3.
-    let ids: &[&str] = if config.explicit(OFFSETS_FACTOR).is_none() { &["broker.id", "node.id"] } else { &[] };
-    FACTORS.iter().chain(ids).find_map(above_1)
+    COUNTS.iter().find_map(above_1)
 }
 
 #[cfg(test)]
@@ -57,7 +60,7 @@ mod tests {
         };
         for (settings, sign) in [
             ("zookeeper.connect=z:2181 broker.id=1", None),
-            ("zookeeper.connect=z:2181 broker.id=101 offsets.topic.replication.factor=1", None),
+            ("zookeeper.connect=z:2181 broker.id=101 offsets.topic.replication.factor=1", Some("(broker.id=101)")),
             ("zookeeper.connect=z:2181 broker.id=2 process.roles=broker,controller", None),
             ("broker.id=2 offsets.topic.replication.factor=3", None),
             ("zookeeper.connect=z:2181 broker.id=2", Some("(broker.id=2)")),
@@ -68,12 +71,12 @@ mod tests {
             ("zookeeper.connect=z:2181 default.replication.factor=2", Some("(default.replication.factor=2)")),
         ] {
             match (check_with(settings), sign) {
-                (Ok(()), None) => {}
+                (Ok(_), None) => {}
                 (Err(message), Some(sign)) if message.contains(sign) => {}
                 (result, _) => panic!("{settings}: expected {sign:?}, got {result:?}"),
             }
         }
         std::fs::write(home.path().join("meta.properties"), "").expect("written");
-        assert_eq!(check_with("zookeeper.connect=z:2181 broker.id=2"), Ok(()), "it has records");
+        assert!(check_with("zookeeper.connect=z:2181 broker.id=2").is_ok(), "it has records");
     }
 }

@@ -1,0 +1,20 @@
+"""The first startups of a cluster, on real nodes."""
+
+import pytest
+
+from harness.nodes import Cluster, until
+
+SMALL = ["coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.journal.preallocate=off"]
+
+
+@pytest.mark.rotating
+def test_the_first_broker_of_dedicated_controllers_does_not_choose_the_store_alone(home, binary):
+    with Cluster(home, *SMALL, "remote.log.manager.task.interval.ms=500", controllers=(1, 2, 3), brokers=(4, 5, 6)) as cluster:
+        for n, store in (4, "unmounted"), (5, "bucket"), (6, "bucket"):
+            (home / store).mkdir(exist_ok=True)
+            cluster[n].configure(f"coreline.remote.storage.url=file://{home / store}")
+        cluster.format(*cluster.ids)
+        cluster.start(1, 2, 3, 4)
+        until("broker 4 has tried its store", lambda: "seen by only 1 of 3 brokers" in cluster[4].output(), 60)
+        cluster.start(5, 6)
+        until("broker 4 is the one that is wrong", lambda: "does not see the cluster's object store" in cluster[4].output())
