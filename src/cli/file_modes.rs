@@ -15,7 +15,7 @@ use std::path::Path;
 
 const OF_OTHERS: u32 = Mode::RWXO.bits();
 /// The entries of a data directory, besides [`BROKER_ENTRIES`] and partitions, that have records, names or settings.
-const OTHER_ENTRIES: [&str; 3] = [".topic-use", SET_ASIDE, shared_defaults::FILE];
+const OTHER_ENTRIES: [&str; 4] = [".topic-use", SET_ASIDE, shared_defaults::FILE, shared_defaults::COPY];
 /// The entries of an object store, apart from the folder that has the cluster's id as its name.
 const STORE_ENTRIES: [&str; 6] = [".lock", ".new", "backup", "cluster", "owner", "witnesses"];
 

@@ -17,7 +17,7 @@
 mod inherited_file;
 mod setting;
 
-pub use inherited_file::{FILE, decode, encode};
+pub use inherited_file::{COPY, FILE, decode, encode, read};
 
 use super::BrokerConfig;
 use super::describe::{DynamicValues, Source, describe_broker};

@@ -6,6 +6,7 @@ use coreline_cluster::controller::meta_properties::{MetaProperties, check_owner,
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::voters::parse_directory_id;
 use coreline_config::BrokerConfig;
+use coreline_formats::log::checked_lines::checksum_in_comment;
 use coreline_io::{IoErrorKind, IoResult, Runtime};
 use std::path::Path;
 use uuid::Uuid;
@@ -81,6 +82,17 @@ pub(super) fn check_cluster(
 
 pub(super) async fn write<R: Runtime>(runtime: &R, data_dir: &Path, properties: &MetaProperties) -> IoResult<()> {
     runtime.write_file_atomic(&data_dir.join(NAME), properties.encode().as_bytes()).await
+}
+
+/// Gives the file of an earlier release its checksum, unless the disk is full.
+pub(super) async fn add_checksum<R: Runtime>(runtime: &R, data_dir: &Path, found: &MetaProperties) -> IoResult<()> {
+    if checksum_in_comment(&runtime.read_file(&data_dir.join(NAME)).await?).is_some() {
+        return Ok(());
+    }
+    match write(runtime, data_dir, found).await {
+        Err(error) if error.kind == IoErrorKind::StorageFull => Ok(()),
+        written => written,
+    }
 }
 
 /// Returns the id of the data directory, or `None` if the file does not tell it.

@@ -83,6 +83,10 @@ impl<R: Runtime> Controller<R> {
             meta_properties::check_cluster(&config, found, &log::cluster_id(&known, &durable))?;
             dynamic_stores::recall(&config, &known, &durable);
             image = Some(known);
+            // A broker writes the file at each registration.
+            if !config.quorum.is_broker {
+                meta_properties::add_checksum(&runtime, &config.data_dir, found).await?;
+            }
         }
         // A node that has voted belongs to a cluster, even if it has not got any metadata yet.
         let is_new = is_empty && durable.log.hard_state.as_ref().is_none_or(|state| state.term == 0);

@@ -14,10 +14,10 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::settings::dynamic_values;
-use coreline_config::shared_defaults::{self, BrokerDefaults, FILE};
+use coreline_config::shared_defaults::{self, BrokerDefaults, COPY, FILE};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint, KeyScope};
 use coreline_formats::ids::BrokerId;
-use coreline_io::{IoErrorKind, Runtime, TaskGroup, within};
+use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,16 +34,32 @@ const RETRY: Duration = Duration::from_millis(250);
 
 /// Takes over what the broker has got when it joined.
 pub(super) async fn recall<R: Runtime>(rt: &R, config: &BrokerConfig) -> Result<(), ServerError> {
-    let path = config.data_dir.join(FILE);
-    let file = match rt.read_file(&path).await {
-        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
-        file => file.map_err(|error| data_dir_error(config, &error))?,
+    let read = async |name: &str| match rt.read_file(&config.data_dir.join(name)).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
+        file => file.map(Some).map_err(|error| data_dir_error(config, &error)),
     };
-    let inherited = shared_defaults::decode(&file).map_err(|why| {
-        ServerError::new(ExitReason::Configuration, format!("{}: {why}; correct or remove that line", path.display()))
-    })?;
-    inherit(config, inherited);
-    Ok(())
+    let (file, copy) = (read(FILE).await?, read(COPY).await?);
+    let inherited = shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref());
+    let inherited = inherit(config, inherited.map_err(refused)?);
+    let text = shared_defaults::encode(&inherited);
+    // An earlier release, an import or an operator has written the file otherwise.
+    if inherited.is_empty() || [file, copy].iter().all(|found| found.as_deref() == Some(text.as_bytes())) {
+        return Ok(());
+    }
+    match save(rt, config, &text).await {
+        Err(error) if error.kind == IoErrorKind::StorageFull => Ok(()),
+        saved => saved.map_err(|error| data_dir_error(config, &error)),
+    }
+}
+
+/// The copy comes last, because a copy without the file refuses the startup.
+async fn save<R: Runtime>(rt: &R, config: &BrokerConfig, text: &str) -> IoResult<()> {
+    rt.write_file_atomic(&config.data_dir.join(FILE), text.as_bytes()).await?;
+    rt.write_file_atomic(&config.data_dir.join(COPY), text.as_bytes()).await
+}
+
+fn refused(message: String) -> ServerError {
+    ServerError::new(ExitReason::Configuration, message)
 }
 
 /// Takes values over, and logs those that count. Returns all that the broker has taken over.
@@ -112,7 +128,7 @@ pub(super) async fn adopt<R: Runtime>(
     if is_unchanged {
         return Ok(());
     }
-    rt.write_file_atomic(&path, file.as_bytes()).await.map_err(|error| data_dir_error(config, &error))
+    save(rt, config, &file).await.map_err(|error| data_dir_error(config, &error))
 }
 
 /// Names the settings of the others that a new broker cannot take over. Refuses it if it would stop the backups, or

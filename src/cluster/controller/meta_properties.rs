@@ -2,6 +2,7 @@
 //! and the format of everything in it.
 //!
 //! ```text
+//! #crc32c=1f0c55ae                   of the values; missing if an older version or an operator wrote the file
 //! version=1                          of this file, as in Kafka
 //! node.id=1
 //! cluster.id=sYv1yAYxRbSvBsM5A5kOYQ
@@ -18,6 +19,7 @@
 use super::image::ClusterImage;
 use coreline_config::read_properties;
 use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::log::checked_lines::{TO_ACCEPT_EDIT, comment_for, comment_matches};
 use coreline_formats::log::partition_metadata;
 use std::ops::Range;
 use std::path::Path;
@@ -146,7 +148,21 @@ impl MetaProperties {
         };
         let directory_id = directory_id.map(str::to_owned);
         let is_one_of_several = value(LOG_DIRS).is_some();
-        Ok(Self { node_id, cluster_id: cluster_id.to_owned(), directory_id, broker_epoch, voter_id, is_one_of_several })
+        let found = Self {
+            node_id,
+            cluster_id: cluster_id.to_owned(),
+            directory_id,
+            broker_epoch,
+            voter_id,
+            is_one_of_several,
+        };
+        if !comment_matches(file, &found.values()) {
+            return refuse(format!(
+                "its checksum does not match. {TO_ACCEPT_EDIT}. Otherwise it is corrupt: see metadata.md#metaproperties in \
+                 the manual"
+            ));
+        }
+        Ok(found)
     }
 
     /// Returns the contents for a new log directory of a node that has its metadata in another one.
@@ -157,6 +173,11 @@ impl MetaProperties {
 
     /// Returns the text of the file.
     pub fn encode(&self) -> String {
+        let values = self.values();
+        comment_for(&values) + &values
+    }
+
+    fn values(&self) -> String {
         let mut text = format!("{VERSION}=1\n{NODE_ID}={}\n{CLUSTER_ID}={}\n", self.node_id, self.cluster_id);
         if let Some(id) = &self.directory_id {
             text += &format!("{DIRECTORY_ID}={id}\n");
@@ -260,7 +281,23 @@ mod tests {
         ] {
             assert_eq!(MetaProperties::parse(&file), Ok(first()), "{name}");
         }
-        assert_eq!(first().encode(), FIRST, "an older version reads it as it did");
+        assert_eq!(first().encode(), comment_for(FIRST) + FIRST, "an older version reads it as it did");
+        assert_eq!(MetaProperties::parse(first().encode().replace('\n', "\r\n").as_bytes()), Ok(first()));
+    }
+
+    #[test]
+    fn no_flipped_bit_and_no_truncation_gives_other_values() {
+        let written = MetaProperties { broker_epoch: Some(17), voter_id: Some(99), is_one_of_several: true, ..first() };
+        let file = written.encode().into_bytes();
+        let flipped = (0..8 * file.len()).map(|bit| {
+            let mut changed = file.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            changed
+        });
+        for changed in flipped.chain((0..file.len()).map(|len| file[..len].to_vec())) {
+            let read = MetaProperties::parse(&changed);
+            assert!(read.is_err() || read.as_ref() == Ok(&written), "{}", String::from_utf8_lossy(&changed));
+        }
     }
 
     #[test]

@@ -6,6 +6,9 @@
 //! orders 3 14
 //! crc32c=…       of all bytes before this line, as 8 hexadecimal digits
 //! ```
+//!
+//! A properties file has it in a comment, which Kafka and earlier releases ignore. That is the first line, so that a truncated file
+//! keeps it, and it covers the values instead of the bytes, so that an editor may change line ends and comments.
 
 const LABEL: &str = "crc32c=";
 
@@ -30,6 +33,31 @@ pub(super) fn checked(text: &str) -> Option<Vec<&str>> {
         (with_checksum(covered.to_owned()) == text).then_some(())?;
     }
     Some(lines)
+}
+
+/// How to accept a properties file whose comment does not match, as the end of a sentence.
+pub const TO_ACCEPT_EDIT: &str = "If you have edited it, delete the line that begins with #crc32c";
+
+/// Returns the checksum of a text, as 8 hexadecimal digits.
+pub fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32c::crc32c(text.as_bytes()))
+}
+
+/// Returns the first line of a properties file with these lines of values.
+pub fn comment_for(values: &str) -> String {
+    format!("#{LABEL}{}\n", checksum(values))
+}
+
+/// Returns the checksum in the comment of a properties file; `None` if it has no such comment.
+pub fn checksum_in_comment(file: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(file);
+    let mut lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']);
+    lines.find_map(|line| Some(line.strip_prefix('#')?.strip_prefix(LABEL)?.trim().to_owned()))
+}
+
+/// Returns false if a properties file was written with other values than those that were read from it.
+pub fn comment_matches(file: &[u8], values: &str) -> bool {
+    checksum_in_comment(file).is_none_or(|found| found == checksum(values))
 }
 
 /// Returns the offset in an entry of Kafka's offset checkpoints: `TOPIC PARTITION OFFSET`.
