@@ -156,7 +156,7 @@ async fn run_first<R: Runtime>(
                 .begins("waiting for the feature levels of the previous release; the log names the missing nodes");
         }
         controller.has_required_levels().await;
-        Ok::<(), ServerError>(())
+        Box::pin(cluster_defaults::check_backups(rt, &node, &handle.image())).await
     };
     match unless_stopped(&ctx, joining).await {
         Some(registered) => registered?,
@@ -177,7 +177,7 @@ async fn run_first<R: Runtime>(
     }
     controller.settled().await;
     let image = controller.hold_images();
-    cluster_defaults::check_authorizer(config, &image)?;
+    cluster_defaults::check_protections(config, &image)?;
     let Some(handlers) = open_on_all(&ctx, &node, router, (handle, image), &ports).await? else { return Ok(()) };
     let shard = Rc::clone(handlers.shard());
     // Weak, because the shard already holds the controller: a cycle would never be freed.
@@ -293,6 +293,7 @@ async fn run_controller<R: Runtime>(
     (controller, handle): (&Rc<Controller<R>>, ControllerHandle),
     observed: &Observed<R>,
 ) -> Result<(), ServerError> {
+    cluster_defaults::check_protections(&node.config, &handle.image())?;
     connect_http_side(node);
     handle.audit_to(node.recorder(&ctx.runtime).as_ref());
     observed.endpoint.serves_as_controller(
@@ -306,19 +307,25 @@ async fn run_controller<R: Runtime>(
     let ready = Ready { listeners: Vec::new(), shards: ctx.shards, cluster_id, metrics };
     let on_ready = node.on_ready.clone();
     ctx.runtime.spawn(TaskGroup::Requests, "ready", async move { on_ready(&ready) });
-    if let Some(log) = node.audit_log() {
-        let (rt, config) = (&ctx.runtime, &*node.config);
-        let outgoing = Outgoing::new(config.to_brokers.clone(), node.helpers.clone());
-        let name = format!("controller-{}", config.node_id);
-        let peers = Peers::secure(rt.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Background);
-        Box::pin(audit::run_on_controller(
-            (rt, config, &controller.jobs),
-            log,
-            (handle, peers),
-            ctx.shutdown.requested(),
-        ))
-        .await;
-    }
+    let checking = Box::pin(cluster_defaults::check_controller(&ctx.runtime, &node.config, &handle));
+    let checking = async { unless_stopped(ctx, checking).await.unwrap_or(Ok(())) };
+    let auditing = async {
+        if let Some(log) = node.audit_log() {
+            let (rt, config) = (&ctx.runtime, &*node.config);
+            let outgoing = Outgoing::new(config.to_brokers.clone(), node.helpers.clone());
+            let name = format!("controller-{}", config.node_id);
+            let peers = Peers::secure(rt.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Background);
+            Box::pin(audit::run_on_controller(
+                (rt, config, &controller.jobs),
+                log,
+                (handle.clone(), peers),
+                ctx.shutdown.requested(),
+            ))
+            .await;
+        }
+        Ok(())
+    };
+    futures_util::future::try_join(checking, auditing).await?;
     ctx.shutdown.requested().await;
     controller.shutdown().await;
     Ok(())

@@ -4,6 +4,7 @@
 pub mod backup_holds;
 pub mod controller;
 pub mod disks;
+pub mod protections;
 pub mod replication;
 pub mod settings;
 pub mod singleton_tasks;

@@ -26,7 +26,8 @@ The column *belongs to* says whose each setting is:
 - A dynamic setting of the cluster can be stored in the metadata. The stored value overrides all files until you run `coreline setting reset`. An upgrade stores none, so files keep their effect.
 - The others stay in each node's file, so that the API can neither switch security off nor move the object store.
 - Of secrets and of `coreline.remote.storage.url`, brokers compare only whether they are set. Settings of single listeners, and the files of dedicated controllers, are not compared.
-- A new broker inherits the dynamic settings that its file lacks, and warns of any other setting of the cluster that all other brokers have. If that is a setting for backups or security, it does not start. Neither does any broker whose file lacks `authorizer.class.name` while the cluster has ACLs. To go without a setting on purpose, write its key with the default value.
+- A new broker inherits the dynamic settings that its file lacks, and warns of any other setting of the cluster that all other brokers have. If that is a setting for backups or security, it does not start. To go without a setting on purpose, write its key with the default value.
+- At every startup, a node is refused if its file lacks `authorizer.class.name` while the cluster has ACLs, or the encryption key while credentials are encrypted. So is a broker that lacks `coreline.remote.storage.url` of a cluster that has used a store, or the `coreline.backup.interval.ms` of all other brokers.
 ";
 
 fn rule_text(rule: Rule) -> String {

@@ -6,15 +6,6 @@ use super::unknown_key_checks::is_password;
 use coreline_security::keyring::{KEY, OLD_KEYS};
 
 impl BrokerConfig {
-    /// Returns a notice if the encryption key is empty, as when a template lacks its value.
-    pub(super) fn empty_key_notice(&self) -> Option<String> {
-        self.explicit(KEY).filter(|key| key.trim().is_empty())?;
-        Some(format!(
-            "{KEY} is empty, which switches the encryption of credentials off: set the key. If that is intended, remove \
-             the setting, and keep the previous key in {OLD_KEYS}"
-        ))
-    }
-
     /// Names the secrets that are in quotes.
     pub(super) fn quoted_secrets_notice(&self) -> Option<String> {
         let is_quoted = |text: &str| text.strip_prefix(QUOTES).is_some_and(|rest| rest.ends_with(QUOTES));
@@ -34,11 +25,16 @@ mod tests {
     use crate::tiering::SECRET_KEY;
 
     #[test]
-    fn an_empty_key_and_quotes_are_named_without_the_secret() {
+    fn an_empty_key_is_refused() {
+        let errors = BrokerConfig::from_settings(crate::tests::map(&[(KEY, " ")])).expect_err("it is empty");
+        assert!(errors[0].to_string().contains("got an empty value"), "{errors:?}");
+    }
+
+    #[test]
+    fn quotes_are_named_without_the_secret() {
         let quoted = format!("\"{}\"", "hidden".repeat(6));
         for (key, value, expected) in [
-            (KEY, " ", Some("switches the encryption of credentials off")),
-            (KEY, &quoted, Some("keep a key that was used with its quotes")),
+            (KEY, quoted.as_str(), Some("keep a key that was used with its quotes")),
             (SECRET_KEY, "'hidden'", Some("the quotes around coreline.remote.storage.secret.access.key")),
             (SECRET_KEY, "\"hidden", None),
             (SECRET_KEY, "\"", None),

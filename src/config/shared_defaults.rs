@@ -14,9 +14,11 @@
 //! | `auto.create.topics.enable=false` | nothing | it takes that over |
 //! | `authorizer.class.name=…` | nothing | it [lacks](lacking) that, because only a file can set it |
 
+mod admission;
 mod inherited_file;
 mod setting;
 
+pub use admission::{Admitted, admit, may_stop_backups, readmit};
 pub use inherited_file::{COPY, FILE, decode, encode, read};
 
 use super::BrokerConfig;

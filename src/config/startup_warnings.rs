@@ -87,7 +87,6 @@ impl BrokerConfig {
             self.authorizer_notice(),
             self.http_notice(),
             self.oidc_notice(),
-            self.empty_key_notice(),
             self.quoted_secrets_notice(),
         ];
         all.into_iter().flatten().collect()

@@ -111,10 +111,18 @@ impl Keyring {
     /// Reads the settings [`KEY`] and [`OLD_KEYS`].
     ///
     /// # Errors
-    /// A key is short, or is a variable that no provider has replaced.
+    /// A key is empty or short, or is a variable that no provider has replaced.
     pub fn read(find: Find<'_>) -> Result<Self, SettingError> {
         let mut ring = Self::default();
-        if let Some(text) = find(KEY).filter(|text| !text.trim().is_empty()) {
+        if let Some(text) = find(KEY) {
+            // A template that lacks its value must not switch encryption off.
+            if text.trim().is_empty() {
+                let expected = format!(
+                    "expected a key, got an empty value. To go without encryption, remove the setting, and keep a previous key \
+                     in {OLD_KEYS}"
+                );
+                return Err(SettingError::new(KEY, expected));
+            }
             ring.ids.wanted = Some(ring.add(KEY, text.trim())?);
         }
         for text in find(OLD_KEYS).unwrap_or_default().split(',').map(str::trim).filter(|text| !text.is_empty()) {

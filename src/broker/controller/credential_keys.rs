@@ -8,6 +8,7 @@ use coreline_cluster::controller::Command;
 use coreline_cluster::controller::credential_encryption::{Census, dissenters};
 use coreline_cluster::controller::format::{FIRST_USERS, METADATA_DIRECTORY};
 use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::protections::Encryption;
 use coreline_io::{IoErrorKind, Runtime};
 use coreline_security::keyring::KeyId;
 use std::time::Duration;
@@ -29,7 +30,9 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, s
         let (index, active, is_known) = (image.index, image.encryption.active, image.encryption.knows(me, keys));
         was_on |= active.is_some();
         let is_off = keys.all.is_empty() && !was_on && is_known;
-        if is_off {
+        // The startup refuses such a node. Until then, it must not switch encryption off.
+        let is_refused = Encryption::of(&image).is_dropped_by(keys);
+        if is_off || is_refused {
             drop(image);
             node.replica().changed().await;
             continue;

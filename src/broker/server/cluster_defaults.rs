@@ -3,6 +3,8 @@
 //! The first time is any startup of a directory from which no broker has served, however it was formatted, so a replaced
 //! node counts, too. This step comes before the registration: a refused broker is refused again at its next startup, and what
 //! a broker has taken over is durable before it can get a replica.
+//!
+//! At every startup, it also refuses a node that would drop the [protections](Protections) of its cluster.
 
 use super::error::{ServerError, data_dir_error};
 use super::node::Node;
@@ -12,10 +14,10 @@ use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
-use coreline_cluster::settings::cluster_values;
+use coreline_cluster::protections::Protections;
 use coreline_cluster::settings::dynamic_values;
-use coreline_config::shared_defaults::{self, BrokerDefaults, COPY, FILE};
-use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint, KeyScope};
+use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FILE};
+use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use futures_util::future::join_all;
@@ -66,12 +68,16 @@ fn refused(message: String) -> ServerError {
 fn inherit(config: &BrokerConfig, values: BTreeMap<String, String>) -> BTreeMap<String, String> {
     let unset: Vec<String> = values.keys().filter(|key| config.explicit(key).is_none()).cloned().collect();
     let all = config.inherit(values);
-    let used: Vec<String> = unset.iter().filter_map(|key| Some(format!("{key}={}", config.explicit(key)?))).collect();
+    log_inherited(config, unset.iter());
+    all
+}
+
+fn log_inherited<'a>(config: &BrokerConfig, keys: impl Iterator<Item = &'a String>) {
+    let used: Vec<String> = keys.filter_map(|key| Some(format!("{key}={}", config.explicit(key)?))).collect();
     if !used.is_empty() {
         let path = config.data_dir.join(FILE);
         tracing::info!("using the defaults of the cluster from {}: {}", path.display(), used.join(", "));
     }
-    all
 }
 
 /// See the [module](self). Does nothing if the broker has served before.
@@ -114,59 +120,45 @@ pub(super) async fn adopt<R: Runtime>(
         }
         rt.sleep(RETRY).await;
     };
-    let own = BrokerDefaults::of(config, dynamic_values(&image, me));
-    let taken = own.and_then(|own| shared_defaults::join(own, &others)).map_err(|why| {
-        let message = format!(
-            "this new broker would delete more records, or store them less safely, than the others: {why}. Remove the \
-             setting to take over the value of the cluster, or change it on the other brokers first"
-        );
-        ServerError::new(ExitReason::Configuration, message)
-    })?;
-    let is_unchanged = taken.is_empty();
-    let file = shared_defaults::encode(&inherit(config, taken));
-    check_lacking(config, &image, &others)?;
-    if is_unchanged {
+    let Admitted { taken, warning } =
+        shared_defaults::admit(config, dynamic_values(&image, me), &others).map_err(refused)?;
+    warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if taken.is_empty() {
         return Ok(());
     }
+    log_inherited(config, taken.keys());
+    let file = shared_defaults::encode(&config.inherit(BTreeMap::new()));
     save(rt, config, &file).await.map_err(|error| data_dir_error(config, &error))
 }
 
-/// Names the settings of the others that a new broker cannot take over. Refuses it if it would stop the backups, or
-/// admit other clients than they do.
-fn check_lacking(
-    config: &BrokerConfig,
-    image: &ClusterImage,
-    others: &BTreeMap<i32, BrokerDefaults>,
-) -> Result<(), ServerError> {
-    let own = BrokerDefaults::of(config, cluster_values(image));
-    let own = own.map_err(|why| ServerError::new(ExitReason::Configuration, why))?;
-    let lacking = shared_defaults::lacking(&own, others);
-    if lacking.is_empty() {
-        return Ok(());
-    }
-    let message = format!(
-        "this new broker lacks settings that all other brokers have: {}. Add them to its file. To go without one, write \
-         its key with the default value",
-        lacking.join(", ")
-    );
-    let scope = |setting: &String| KeyScope::of(setting.split_once('=').map_or(setting.as_str(), |(key, _)| key));
-    if lacking.iter().filter_map(scope).any(KeyScope::must_agree) {
-        return Err(ServerError::new(ExitReason::Configuration, message));
-    }
-    tracing::warn!("{message}");
-    Ok(())
+/// Refuses a node that would drop a protection of its cluster. No other node is asked, because this one may be the first to start.
+pub(super) fn check_protections(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
+    let reasons = Protections::of(image).dropped_by(config);
+    if reasons.is_empty() { Ok(()) } else { Err(refused(reasons.join(". Besides, "))) }
 }
 
-/// Refuses a broker that would ignore the ACLs of its cluster. No other broker is asked, because this one may be the first to start.
-pub(super) fn check_authorizer(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
-    if config.explicit(AUTHORIZER_KEY).is_none() && image.security.acls.iter().next().is_some() {
-        let message = format!(
-            "the cluster has ACLs, but this broker lacks {AUTHORIZER_KEY}, so it would allow every client everything. Add \
-             that setting and super.users to its file. To go without an authorizer, write the key with an empty value"
-        );
-        return Err(ServerError::new(ExitReason::Configuration, message));
+/// Refuses a broker that would stop the backups that only the files of the others enable.
+pub(super) async fn check_backups<R: Runtime>(rt: &R, node: &Node, image: &ClusterImage) -> Result<(), ServerError> {
+    let (config, dynamic) = (&node.config, dynamic_values(image, BrokerId(node.config.node_id)));
+    if config.quorum.is_alone() || !shared_defaults::may_stop_backups(config, dynamic) {
+        return Ok(());
     }
-    Ok(())
+    let (others, _) = ask_brokers(rt, node, image).await;
+    shared_defaults::readmit(config, dynamic, &others).map_err(refused)
+}
+
+/// Checks a dedicated controller once it has current metadata. It must vote before, or there might never be any.
+pub(super) async fn check_controller<R: Runtime>(
+    rt: &R,
+    config: &BrokerConfig,
+    handle: &ControllerHandle,
+) -> Result<(), ServerError> {
+    loop {
+        match newest_image(rt, handle).await {
+            Ok(image) => return check_protections(config, &image),
+            Err(_) => rt.sleep(RETRY).await,
+        }
+    }
 }
 
 /// Returns true if the broker may not start before another one has responded. Without topics there is nothing to lose, as

@@ -18,3 +18,17 @@ def test_the_first_broker_of_dedicated_controllers_does_not_choose_the_store_alo
         until("broker 4 has tried its store", lambda: "seen by only 1 of 3 brokers" in cluster[4].output(), 60)
         cluster.start(5, 6)
         until("broker 4 is the one that is wrong", lambda: "does not see the cluster's object store" in cluster[4].output())
+
+
+@pytest.mark.rotating
+def test_a_dedicated_controller_without_the_authorizer_is_refused(home, binary):
+    key = "authorizer.class.name"
+    secured = [f"{key}=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"]
+    with Cluster(home, *SMALL, *secured, controllers=(1,), brokers=(2,)) as cluster:
+        cluster.format(1, 2)
+        cluster.start(1, 2)
+        cluster.run("acl", "add", "--allow-principal", "User:alice", "--operation", "Read", "--topic", "salaries")
+        cluster.stop(1)
+        cluster[1].configure({key: None})
+        cluster[1].spawn()
+        assert cluster[1].wait() == 2 and f"lacks {key}" in cluster[1].output()

@@ -1,7 +1,7 @@
 """With a key, no file of a node and no backup has a credential, and the credentials work through each step of a rotation.
 
 3 nodes get a first user, a second user and a mirror's password without a key. Rolling restarts then add a key, and replace it.
-One node forgets the key for a while. Last, a single node is restored from the backup: with the key, and without it.
+One node has only the previous key for a while. Last, a single node is restored from the backup: with the key, and with a new one.
 
 Expected: what secrets.md says. With --control, there is never a key, and the program must find the credentials in the files.
 """
@@ -115,7 +115,7 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", *BACKUPS) a
     run(BINARY, "backup", "purge", "--config", cluster[1].config, "--all")
     until("no backup has a plain credential", lambda: not exposed(store), 120)
 
-    restart(cluster, 3, None)
+    restart(cluster, 3, A)
     until("status names the credentials", lambda: 'password of user "second"' in status(cluster)[1] and status(cluster)[0] != 0, 30)
     assert cluster.health(3, "ready") == 503 and gets_in(cluster, 3, "second") == (False, False)
     for n in 3, 2, 1:
@@ -132,7 +132,7 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", *BACKUPS) a
         with Cluster(*ONE, count=1) as restored:
             with_scram(restored)
             shutil.copytree(store, restored.home / "store")
-            restored.configure({"coreline.remote.storage.url": f"file://{restored.home}/store", KEY: key})
+            restored.configure({"coreline.remote.storage.url": f"file://{restored.home}/store", KEY: key or "n" * 40})
             plan = json.loads(run(BINARY, "restore", "--config", restored[1].config, "--execute", "--force", "--json"))
             named = " ".join(plan["credentials_to_set_again"])
             assert [word in named for word in ('"first"', '"second"', "mirror m")] == [key is None] * 3, named
@@ -147,6 +147,6 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", *BACKUPS) a
                         30,
                     )
                 restored.run("mirror", "alter", "m", "--from", source.address(1, 3), "--source-config", settings)
-                until("all credentials are readable", lambda: states(restored, 1) == {"plain"}, 30)
+                until("all credentials are readable", lambda: states(restored, 1) == {"active_key"}, 30)
             all_get_in(restored)
     finish(True, "the credentials were encrypted, rotated and restored, and worked all the time")

@@ -1,4 +1,5 @@
-"""A node that has lost its encryption key cannot check SCRAM passwords. By HTTP it must say so with 503, not call a right one wrong.
+"""A node whose file has lost its encryption key must not start. With another key, it cannot check SCRAM passwords, and by HTTP it must say so
+with 503, not call a right one wrong.
 
 The node then gets the key back as an old key, which turns encryption off. It is the last node to do so, and must log that credentials
 are stored in plain form. With --control, it keeps the key.
@@ -27,10 +28,17 @@ with Cluster(*ONE, f"{KEY}={VALUE}", "sasl.enabled.mechanisms=SCRAM-SHA-256", co
     cluster.begin(90)
     cluster.run("user", "create", "ada", input="secret")
     until("the cluster has its key", lambda: "are encrypted with key" in node.output())
-    restart({KEY: None})
+    if not CONTROL:
+        cluster.stop(1)
+        node.configure({KEY: None})
+        node.spawn()
+        assert node.wait() == 2 and f"lacks {KEY}" in node.output() and "plain form" not in node.output()
+        node.configure({KEY: VALUE})
+        cluster.start(1)
+    restart({KEY: "o" * 40})
     right, unknown = ask("ada", "secret"), ask("eve", "secret")
     is_told = right.ok if CONTROL else right.status_code == 503 and "lacks the key" in right.text
-    # The cluster has changed to no key by now, so encryption begins again.
+    # The cluster has changed to the other key by now, and changes back.
     restart({KEY: VALUE})
     until("the cluster has its key again", lambda: "are encrypted with key" in node.output())
     restart({KEY: None, OLD: VALUE})

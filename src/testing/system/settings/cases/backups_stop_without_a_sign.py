@@ -2,7 +2,7 @@
 
 Three nodes take a backup every 2 s. Node 1, which takes them, restarts with a file from before backups were enabled.
 
-Expected: `coreline status` fails and names node 1 with both keys. The other nodes export the growing age of the last backup, and
+Expected: it refuses to start without either key. Once its file switches them off, `coreline status` fails and names node 1 with both. The other nodes export the growing age of the last backup, and
 with --patient also report a stuck job.
 With --control, node 1 restarts with its file unchanged.
 """
@@ -27,7 +27,11 @@ with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.jo
     cluster.create("orders", [[2, 3, 1]])
     until("all nodes know of a backup", lambda: all(0 < cluster.metric(i, AGE) < 60 for i in cluster.ids))
     cluster.stop(1)
-    cluster[1].configure({} if CONTROL else dict.fromkeys(KEYS))
+    for missing in [] if CONTROL else [KEYS[1:], KEYS]:
+        cluster[1].configure(dict.fromkeys(missing))
+        cluster[1].spawn()
+        assert cluster[1].wait() == 2 and f"lacks {missing[0]}" in cluster[1].output(), cluster[1].tail()
+    cluster[1].configure({} if CONTROL else dict(zip(KEYS, ("", 0))))
     cluster.start(1)
     if CONTROL:
         finish(wait_for(cluster.is_healthy, 60), "the cluster is healthy")

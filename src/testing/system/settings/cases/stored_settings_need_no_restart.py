@@ -42,7 +42,7 @@ with Cluster("coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.jo
     until("all brokers have it", lambda: [row["value"] for row in cluster.command(1, "setting", "list", "auto.create.topics.enable")] == ["false"] * 3)
     assert cluster.produce("mistyped", [0], 10, seconds=2) == 0 and "mistyped" not in cluster.run("topic", "list")
     cluster.stop(3)
-    cluster[3].configure({} if CONTROL else {URL: None})
+    cluster[3].configure({} if CONTROL else {URL: ""})
     cluster.start(3)
     is_right = wait_for(cluster.is_healthy if CONTROL else lambda: f"the cluster takes backups, but this broker lacks {URL}" in cluster.status(1)[1], 60)
     cluster.run("setting", "reset", INTERVAL)
