@@ -46,8 +46,7 @@ pub(super) const OAUTH_KEYS: &[Definition] = &[
     text(
         "sasl.oauthbearer.expected.issuer",
         None,
-        "The required issuer (iss claim) of a JWT. If not set, any token signed with a key in the JWKS passes this \
-         check.",
+        "The required issuer (iss claim) of a JWT. A listener with a JWKS needs it, unless sasl.oauthbearer.allow.unverified.issuer is true.",
     ),
     key(
         "sasl.oauthbearer.allow.unverified.audience",
@@ -61,7 +60,7 @@ pub(super) const OAUTH_KEYS: &[Definition] = &[
         Kind::Boolean,
         None,
         Rule::Any,
-        "Applies if sasl.oauthbearer.expected.issuer is not set. true or not set: tokens of any issuer are accepted. false: startup fails, as by default in Kafka 4.4.",
+        "Applies if sasl.oauthbearer.expected.issuer is not set. true: tokens of any issuer are accepted. Otherwise startup fails, as in Kafka 4.4.",
     ),
     text("sasl.oauthbearer.sub.claim.name", Some("sub"), "The JWT claim that contains the principal name."),
     text("sasl.oauthbearer.scope.claim.name", Some("scope"), "The JWT claim that contains the scopes."),

@@ -1,6 +1,6 @@
 //! `coreline.http.oidc.…`: the identity provider through which users log in to the console, by OpenID Connect.
 
-use super::BrokerConfig;
+use super::{AUTHORIZER_KEY, BrokerConfig};
 use coreline_security::Secret;
 use coreline_security::settings::{Find, HttpProxy, SettingError, TlsSettings};
 use std::net::IpAddr;
@@ -54,7 +54,7 @@ fn is_unprotected(url: &str) -> bool {
 
 impl OidcSettings {
     /// Reads the settings; `None` if there is no issuer. `find` also returns the defaults.
-    pub(super) fn read(find: Find<'_>) -> Result<Option<Self>, SettingError> {
+    pub(super) fn read(find: Find<'_>, names_authorizer: bool) -> Result<Option<Self>, SettingError> {
         let trimmed = |key: &str| find(key).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
         let text = |name: &str| trimmed(&format!("{PREFIX}{name}"));
         let wrong = |name: &str, expected: &str| SettingError {
@@ -84,7 +84,7 @@ impl OidcSettings {
             let expected = "expected http://HOST:PORT or http://USER:PASSWORD@HOST:PORT".to_owned();
             HttpProxy::parse(&url).ok_or_else(|| SettingError { key: PROXY_URL.to_owned(), expected })
         });
-        Ok(Some(Self {
+        let settings = Self {
             issuer,
             client_id,
             client_secret: text("client.secret").map(Secret::new),
@@ -95,7 +95,15 @@ impl OidcSettings {
             session: Duration::from_millis(session_ms.ok_or_else(|| wrong("session.ms", "a number"))?),
             tls,
             proxy: proxy.transpose()?,
-        }))
+        };
+        if !names_authorizer {
+            let expected = format!(
+                "expected an authorizer, because every account of {ISSUER} would be an administrator. If that is meant, \
+                 write the key with an empty value"
+            );
+            return Err(SettingError { key: AUTHORIZER_KEY.to_owned(), expected });
+        }
+        Ok(Some(settings))
     }
 }
 
@@ -111,14 +119,11 @@ impl BrokerConfig {
             let (key, _) = self.texts().iter().find(|(key, text)| key.starts_with(PREFIX) && !text.is_empty())?;
             return Some(format!("{key} has no effect unless coreline.http.listener and {ISSUER} are set"));
         };
-        let is_open = self.authorizer().is_none().then(|| {
-            "every user of the identity provider may do everything in the console: set authorizer.class.name".to_owned()
-        });
         let in_plain_text = [("issuer", &oidc.issuer), ("redirect.url", &oidc.redirect_url)].map(|(name, url)| {
             is_unprotected(url)
                 .then(|| format!("an attacker on the network could take over logins: use https in {PREFIX}{name}"))
         });
-        let all = Vec::from_iter(is_open.into_iter().chain(in_plain_text.into_iter().flatten()));
+        let all = Vec::from_iter(in_plain_text.into_iter().flatten());
         (!all.is_empty()).then(|| all.join("; "))
     }
 }
@@ -128,7 +133,8 @@ mod tests {
     use super::*;
     use crate::tests::map;
 
-    const VALID: [(&str, &str); 4] = [
+    const VALID: [(&str, &str); 5] = [
+        (AUTHORIZER_KEY, ""),
         ("coreline.http.listener", "127.0.0.1:0"),
         (ISSUER, "https://login.example.org/"),
         ("coreline.http.oidc.client.id", "console"),
@@ -173,8 +179,14 @@ mod tests {
     fn weak_and_useless_settings_get_a_notice() {
         let notice = |key, value| with(key, value).expect("valid").oidc_notice().unwrap_or_default();
         assert_eq!(notice("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"), "");
-        assert!(notice(ISSUER, "http://localhost:1").ends_with("set authorizer.class.name"));
+        assert_eq!(notice(ISSUER, "http://localhost:1"), "");
         assert!(notice(ISSUER, "http://login.example.org").ends_with("use https in coreline.http.oidc.issuer"));
         assert!(notice(ISSUER, "").contains("has no effect"));
+    }
+
+    #[test]
+    fn all_accounts_are_administrators_only_if_the_file_says_so() {
+        let errors = BrokerConfig::from_settings(map(&VALID[1..])).expect_err("it names no authorizer");
+        assert!(errors[0].to_string().starts_with(AUTHORIZER_KEY), "{errors:?}");
     }
 }

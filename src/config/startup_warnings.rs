@@ -449,7 +449,7 @@ mod tests {
     #[test]
     fn access_tokens_that_prove_nothing_are_named() {
         let notices = |more: &str| {
-            read(&format!("listeners=SASL_PLAINTEXT://h:9092 sasl.enabled.mechanisms=OAUTHBEARER {more}")).notices()
+            read(&format!("listeners=SASL_PLAINTEXT://h:9092 sasl.enabled.mechanisms=OAUTHBEARER {more} sasl.oauthbearer.expected.issuer=h")).notices()
         };
         let url = "sasl.oauthbearer.jwks.endpoint.url";
         for (settings, expected) in [

@@ -406,8 +406,8 @@ impl Reader<'_> {
         let has_authorizer = authorizer(self.explicit)?.is_some();
         let own = ListenerSecurity { tls, ..ListenerSecurity::default() };
         let default = |key: &str| BROKER_KEYS.iter().find(|d| d.name == key)?.default.map(str::to_owned);
-        let oidc =
-            self.read_security(&|key| self.explicit.get(key).cloned().or_else(|| default(key)), OidcSettings::read)?;
+        let read_oidc = |find: Find<'_>| OidcSettings::read(find, self.explicit.contains_key(crate::AUTHORIZER_KEY));
+        let oidc = self.read_security(&|key| self.explicit.get(key).cloned().or_else(|| default(key)), read_oidc)?;
         let needs_login = has_authorizer
             || oidc.is_some()
             || listeners.open.iter().map(|listener| &listener.security).chain([&own]).any(knows_clients);

@@ -143,7 +143,6 @@ impl TokenCheck {
         let times = if matches!(address, Address::File(_)) { RefreshTimes::OF_FILES } else { of_server };
         let text = |key: &str| settings.text(&format!("sasl.oauthbearer.{key}"));
         let skew = settings.number("sasl.oauthbearer.clock.skew.seconds", 30)?;
-        settings.allows_any("issuer")?;
         let rules = SignedRules {
             audiences: items(&text("expected.audience").unwrap_or_default()).map(str::to_owned).collect(),
             any_audience: settings.allows_any("audience")?,
@@ -153,6 +152,12 @@ impl TokenCheck {
             clock_skew_ms: i64::try_from(skew.saturating_mul(1000)).unwrap_or(i64::MAX),
         };
         let source = KeySource { address, times, tls: settings.tls()?, proxy: settings.proxy()? };
+        // A provider may sign the tokens of all its tenants with the same keys.
+        if rules.issuer.is_none() && !settings.allows_any("issuer")? {
+            let expected = "expected the issuer of the access tokens. To accept every issuer that uses these keys, set \
+                            sasl.oauthbearer.allow.unverified.issuer=true";
+            return Err(SettingError::new("sasl.oauthbearer.expected.issuer", expected));
+        }
         Ok(Self::Signed { source: Box::new(source), rules })
     }
 }
@@ -254,8 +259,7 @@ impl<'a> Settings<'a> {
         number.map_err(|_| SettingError::new(key, "expected a number"))
     }
 
-    /// Returns true if no value of a claim is expected, and a setting allows any. Kafka 4.4 refuses to start unless one of
-    /// the two is set. That would stop existing nodes, so only an explicit `false` does it here.
+    /// Returns true if no value of a claim is expected, and a setting allows any. An explicit `false` needs a value.
     fn allows_any(&self, claim: &str) -> Result<bool, SettingError> {
         let [expected, allow] = ["expected", "allow.unverified"].map(|kind| format!("sasl.oauthbearer.{kind}.{claim}"));
         match self.text(&allow).filter(|_| self.text(&expected).is_none()) {
@@ -359,12 +363,14 @@ mod tests {
 
     const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 
-    /// Returns what finds settings. The last one is the options of the login module.
+    const ISSUER: (&str, &str) = ("sasl.oauthbearer.expected.issuer", "https://h");
+
+    /// Returns what finds settings, which have an issuer unless they say otherwise. The last one is the options of the login module.
     fn settings(pairs: &[(&str, &str)], options: &str) -> impl Fn(&str) -> Option<String> {
         let jaas = format!("{MODULE} {options};");
         move |key| match key {
             JAAS => Some(jaas.clone()),
-            _ => pairs.iter().find(|(known, _)| *known == key).map(|(_, value)| (*value).to_owned()),
+            _ => pairs.iter().chain([&ISSUER]).find(|(known, _)| *known == key).map(|(_, value)| (*value).to_owned()),
         }
     }
 
@@ -433,7 +439,7 @@ mod tests {
         let all = [times.every, times.retry_after, times.retry_after_max].map(|time| time.as_millis());
         assert_eq!((all, rules.clock_skew_ms), ([3_600_000, 100, 10_000], 30_000));
         let claims = (rules.user_claim.as_str(), rules.scope_claim.as_str());
-        assert_eq!((claims, rules.audiences.len(), rules.issuer), (("sub", "scope"), 0, None));
+        assert_eq!((claims, rules.audiences.len(), rules.issuer.as_deref()), (("sub", "scope"), 0, Some(ISSUER.1)));
     }
 
     #[test]
@@ -461,12 +467,14 @@ mod tests {
         let (audience, issuer) =
             ("sasl.oauthbearer.allow.unverified.audience", "sasl.oauthbearer.allow.unverified.issuer");
         assert_eq!(any_audience(&[]), Ok(false));
-        assert_eq!(any_audience(&[(audience, "true"), (issuer, "true")]), Ok(true));
+        let no_issuer = (ISSUER.0, "");
+        assert!(any_audience(&[no_issuer]).is_err_and(|why| why.starts_with(ISSUER.0)));
+        assert_eq!(any_audience(&[(audience, "true"), (issuer, "true"), no_issuer]), Ok(true));
         for allow in ["true", "false"] {
             assert_eq!(any_audience(&[(audience, allow), ("sasl.oauthbearer.expected.audience", "a")]), Ok(false));
         }
         for key in [audience, issuer] {
-            assert!(any_audience(&[(key, "false")]).expect_err(key).contains(key));
+            assert!(any_audience(&[(key, "false"), no_issuer]).expect_err(key).contains(key));
         }
     }
 

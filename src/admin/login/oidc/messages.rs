@@ -316,6 +316,7 @@ mod tests {
 
     fn settings() -> OidcSettings {
         let config = BrokerConfig::of(&[
+            ("authorizer.class.name", ""),
             ("coreline.http.listener", "127.0.0.1:0"),
             ("coreline.http.oidc.issuer", ISSUER),
             ("coreline.http.oidc.client.id", "me"),

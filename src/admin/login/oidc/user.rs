@@ -206,6 +206,7 @@ mod tests {
     /// Runs a check on a login that differs from a plain one in the members of `login`. A number is a status of UserInfo.
     fn with<T>(login: &Value, check: impl FnOnce(&Evidence<'_>) -> T) -> T {
         let config = BrokerConfig::of(&[
+            ("authorizer.class.name", ""),
             ("coreline.http.listener", "127.0.0.1:0"),
             ("coreline.http.oidc.issuer", "https://idp"),
             ("coreline.http.oidc.client.id", "me"),

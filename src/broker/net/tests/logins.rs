@@ -337,6 +337,7 @@ fn a_session_ends_with_the_access_token() {
     std::fs::write(keys.path(), Provider::key_set(&[&issuer])).expect("written");
     let find = |key: &str| match key {
         "sasl.enabled.mechanisms" => Some("OAUTHBEARER".to_owned()),
+        "sasl.oauthbearer.allow.unverified.issuer" => Some("true".to_owned()),
         "sasl.oauthbearer.jwks.endpoint.url" => Some(format!("file:{}", keys.path().display())),
         _ => None,
     };

@@ -52,6 +52,7 @@ fn settings(keys: &str) -> Vec<String> {
         "sasl.enabled.mechanisms=OAUTHBEARER",
         &format!("sasl.oauthbearer.jwks.endpoint.url={keys}"),
         "sasl.oauthbearer.expected.audience=kafka",
+        "sasl.oauthbearer.allow.unverified.issuer=true",
         AUTHORIZER,
         "super.users=User:admin",
         "connection.failed.authentication.delay.ms=0",

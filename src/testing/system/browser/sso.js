@@ -248,6 +248,7 @@ exports.onCluster = (browser, places, problems) => {
       'listener.name.sasl_plaintext.sasl.enabled.mechanisms': 'PLAIN,OAUTHBEARER',
       'sasl.oauthbearer.jwks.endpoint.url': `file:${home}/keys.json`,
       'sasl.oauthbearer.expected.audience': 'kafka',
+      'sasl.oauthbearer.allow.unverified.issuer': true,
     }))
     await startNginx(home, front, nodes[2], ends)
     const login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";'
