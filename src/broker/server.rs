@@ -55,6 +55,7 @@ use super::open_controller::serve_nodes;
 use super::open_listeners::{open_listeners, probe_ports};
 use super::peers::Peers;
 use super::security::outgoing::Outgoing;
+use super::security::tls::check_node_certificates;
 use super::self_test;
 use super::shard::Shard;
 use coreline_cluster::controller::{ClusterImage, NamedAddress, required_levels};
@@ -113,6 +114,12 @@ async fn open_metadata<R: Runtime>(
     let controller = Controller::open(rt.clone(), config.clone(), node.fatal.clone(), helpers)
         .await
         .map_err(|e| controller_error(config, &e))?;
+    // After the metadata, which may name other stores.
+    if config.to_controllers.tls.is_some() || config.to_brokers.tls.is_some() {
+        let (settings, now_ms) = (Arc::clone(config), rt.wall_ms());
+        let checked = node.helpers.run(move || check_node_certificates(&settings, now_ms)).await;
+        checked.unwrap_or(Ok(())).map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+    }
     let metrics_page =
         serve_nodes(rt, ctx.shard, config, &controller, Arc::clone(&node.controller_security), node.recorder(rt))
             .await?;

@@ -184,19 +184,25 @@ impl StoredKey {
     }
 }
 
-/// Returns a private key for ECDSA with the public key of its certificate: `keytool` leaves that out, and the library
+/// Returns a private key for ECDSA with the public key of its certificate: `keytool` and others leave that out, and the library
 /// needs it. `None` if the key is for another algorithm.
 pub(super) fn with_public_key(
     key: &PrivateKeyDer<'_>,
     certificate: &CertificateDer<'_>,
 ) -> Option<PrivateKeyDer<'static>> {
-    let key = PrivateKeyInfoRef::try_from(key.secret_der()).ok().filter(|key| key.algorithm.oid == EC_KEY)?;
+    let sec1 = match key {
+        PrivateKeyDer::Sec1(key) => key.secret_sec1_der(),
+        _ => {
+            let info = PrivateKeyInfoRef::try_from(key.secret_der()).ok().filter(|key| key.algorithm.oid == EC_KEY)?;
+            info.private_key.as_bytes()
+        }
+    };
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let public = BitStringRef::from_bytes(&certificate.public_key().subject_public_key.data).ok()?.to_der().ok()?;
     // The last element of the sequence (RFC 5915).
     let tag = Tag::ContextSpecific { constructed: true, number: TagNumber(1) };
     let public = AnyRef::new(tag, &public).ok()?.to_der().ok()?;
-    let elements = [AnyRef::from_der(key.private_key.as_bytes()).ok()?.value(), &public].concat();
+    let elements = [AnyRef::from_der(sec1).ok()?.value(), &public].concat();
     let sequence = AnyRef::new(Tag::Sequence, &elements).ok()?.to_der().ok()?;
     Some(PrivateSec1KeyDer::from(sequence).into())
 }

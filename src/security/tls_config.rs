@@ -1,7 +1,7 @@
 //! Makes the configurations of rustls from settings and the bytes of key stores. Whoever calls this reads the files: a
 //! node again and again, to notice new certificates, and a command line tool once.
 
-pub use crate::tls_warnings::{has_expired, key_store_warnings, unknown_cipher_suites};
+pub use crate::tls_warnings::{has_expired, is_only_for_servers, key_store_warnings, unknown_cipher_suites};
 
 use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust};
 use super::key_store::{certificates_of, place, read_trusted};
@@ -335,6 +335,18 @@ mod tests {
         let (_, version_1) = include_str!("key_store/testdata/node.pem").split_once("END PRIVATE KEY").expect("both");
         let error = listener(format!("{key}{version_1}").as_bytes(), &[]).expect_err("another key");
         assert!(error.contains("expected the certificate of the key"), "{error}");
+    }
+
+    #[test]
+    fn a_key_without_its_public_point_loads_and_a_certificate_may_be_only_for_servers() {
+        let file = include_bytes!("key_store/testdata/sec1-server-only.pem");
+        let pairs = [("ssl.keystore.location", "/keys")];
+        assert!(listener(file, &pairs).is_ok());
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(130 * 365 * 86_400));
+        for (file, expected) in [(&file[..], true), (include_bytes!("key_store/testdata/node.pem"), false)] {
+            let files = StoreFiles { key_store: Some(file.into()), trust_store: None };
+            assert_eq!(is_only_for_servers(&settings(&pairs), &files, now), expected);
+        }
     }
 
     /// `node.jks` has a DSA key beside the usable one.

@@ -15,13 +15,7 @@ use rustls::{Error, RootCertStore};
 pub fn key_store_warnings(settings: &TlsSettings, files: &StoreFiles, now: UnixTime) -> Vec<String> {
     use rustls::CertificateError::{InvalidPurpose, UnknownIssuer};
     let Some(store) = &settings.key_store else { return Vec::new() };
-    // The issuer is needed to judge a signature, but a listener need not have a trust store.
-    let provider = default_provider();
-    let trust = trust(settings, files).unwrap_or_else(|_| Trust {
-        roots: RootCertStore::empty(),
-        configured: Vec::new(),
-        algorithms: provider.signature_verification_algorithms,
-    });
+    let (provider, trust) = (default_provider(), trust_if_any(settings, files));
     let warning = |identity: Identity| {
         let own = match certified(identity, &provider) {
             Ok(own) => own,
@@ -37,6 +31,26 @@ pub fn key_store_warnings(settings: &TlsSettings, files: &StoreFiles, now: UnixT
     };
     let found = read_keys(store, files.key_store.as_deref()).unwrap_or_default();
     found.into_iter().filter_map(warning).map(|why| format!("{}{why}", place(store, "ssl.keystore"))).collect()
+}
+
+/// The issuer is needed to judge a signature, but a listener need not have a trust store.
+fn trust_if_any(settings: &TlsSettings, files: &StoreFiles) -> Trust {
+    trust(settings, files).unwrap_or_else(|_| Trust {
+        roots: RootCertStore::empty(),
+        configured: Vec::new(),
+        algorithms: default_provider().signature_verification_algorithms,
+    })
+}
+
+/// Returns true if a key store has certificates, and the extended key usage of each rules out its use by a client.
+pub fn is_only_for_servers(settings: &TlsSettings, files: &StoreFiles, now: UnixTime) -> bool {
+    let found = settings.key_store.as_ref().and_then(|store| read_keys(store, files.key_store.as_deref()).ok());
+    let trust = trust_if_any(settings, files);
+    let is_rejected = |Identity { chain, .. }: &Identity| {
+        let verdict = trust.verify(&chain[0], &chain[1..], webpki::KeyUsage::client_auth(), None, now);
+        matches!(verdict, Err(Error::InvalidCertificate(rustls::CertificateError::InvalidPurpose)))
+    };
+    found.is_some_and(|all| all.iter().all(is_rejected))
 }
 
 /// Returns the items of `ssl.cipher.suites` that are not used, because they are unknown or not safe.

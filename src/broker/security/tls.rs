@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `certificate_files` | reads certificates and keys, and notices new ones |
 //! | `store_change` | checks stores before they become dynamic settings, and afterwards |
+//! | `node_certificates` | refuses a certificate that other nodes would reject |
 //! | `expiry_watch` | knows when the certificates expire |
 //! | `handshake` | completes handshakes on helper threads |
 //! | `session` | what TLS knows of a connection, without I/O: encrypted bytes go in and plain text comes out |
@@ -20,6 +21,7 @@ mod expiry_watch;
 mod fuzz;
 mod handshake;
 mod negotiation;
+mod node_certificates;
 mod records;
 mod send_buffers;
 mod session;
@@ -32,6 +34,7 @@ pub(super) use certificate_files::read_files;
 pub(crate) use expiry_watch::{ExpiryWatch, expiry_warnings};
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
 pub(super) use handshake::HandshakePlaces;
+pub use node_certificates::check_node_certificates;
 pub use session::TlsSession;
 pub(crate) use store_change::{StoreState, check_stores};
 pub use stream::TlsStream;

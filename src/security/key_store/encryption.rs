@@ -134,6 +134,8 @@ fn pbkdf2(
         Some("1.2.840.113549.2.9") => pbkdf2_hmac::<Sha256>,
         Some("1.2.840.113549.2.10") => pbkdf2_hmac::<Sha384>,
         Some("1.2.840.113549.2.11") => pbkdf2_hmac::<Sha512>,
+        Some("1.2.840.113549.2.12") => pbkdf2_hmac::<Sha512_224>,
+        Some("1.2.840.113549.2.13") => pbkdf2_hmac::<Sha512_256>,
         Some(_) => return Err(uncommon_pbes2()),
     };
     let derive = |key: &mut [u8]| function(password.as_bytes(), &salt, iterations, key);
@@ -143,6 +145,7 @@ fn pbkdf2(
         "2.16.840.1.101.3.4.1.22" => with::<Aes192>,
         "2.16.840.1.101.3.4.1.42" => with::<Aes256>,
         "1.2.840.113549.3.7" => with::<TdesEde3>,
+        "1.3.14.3.2.7" => with::<Des>,
         _ => return Err(uncommon_pbes2()),
     };
     let [_, iv] = cipher.fields()?;

@@ -47,6 +47,7 @@ fn every_format_gives_the_same_key_and_only_with_its_passwords() {
         ("MD5 and DES", &with_chain(include_str!("testdata/key-md5-des.pem")), "", "hunter2"),
         ("long salt", &with_chain(include_str!("testdata/key-long-salt.pem")), "", "hunter2"),
         ("PBES2 with 3DES", &with_chain(include_str!("testdata/key-pbes2-3des.pem")), "", "hunter2"),
+        ("DES and SHA-512/256", &with_chain(include_str!("testdata/key-pbes2-des.pem")), "", "hunter2"),
         ("scrypt", &with_chain(include_str!("testdata/key-scrypt.pem")), "", "hunter2"),
         ("RC2", &with_chain(include_str!("testdata/key-sha1-rc2-128.pem")), "", "hunter2"),
         ("SHA-512", SHA512, "hunter2", ""),

@@ -14,6 +14,9 @@ openssl req -new -newkey rsa:2048 -nodes -keyout "$work/key" -out "$work/request
 openssl x509 -req -in "$work/request" -CA ca.pem -CAkey "$work/ca.key" -set_serial 2 -days 36500 -out "$work/certificate"
 cat "$work/key" "$work/certificate" > node.pem
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -keyout - -subj /CN=localhost -days 36500 > p521.pem
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout "$work/ec.key" -out "$work/ec" -subj /CN=localhost -days 36500 \
+  -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth
+openssl ec -in "$work/ec.key" -no_public | cat - "$work/ec" > sec1-server-only.pem
 
 for scheme in SHA1-3DES MD5-DES SHA1-RC2-128 SHA1-RC4-128; do
   openssl pkcs8 -topk8 -in "$work/key" -v1 "PBE-$scheme" -iter 3 -passout pass:hunter2 "${legacy[@]}" -out "key-${scheme,,}.pem"
@@ -21,6 +24,7 @@ done
 pkcs8() { openssl pkcs8 -topk8 -in "$work/key" -passout pass:hunter2 "$@"; }
 pkcs8 -v2 aes-128-cbc -v2prf hmacWithSHA512 -saltlen 64 -out key-long-salt.pem
 pkcs8 -v2 des3 -v2prf hmacWithSHA1 -out key-pbes2-3des.pem
+pkcs8 -v2 des-cbc -v2prf hmacWithSHA512-256 "${legacy[@]}" -out key-pbes2-des.pem
 pkcs8 -scrypt -scrypt_N 16 -out key-scrypt.pem
 
 # Few iterations keep the tests fast.

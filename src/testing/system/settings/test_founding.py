@@ -1,5 +1,7 @@
 """The first startups of a cluster, on real nodes."""
 
+from pathlib import Path
+
 import pytest
 
 from harness.nodes import Cluster, until
@@ -32,3 +34,13 @@ def test_a_dedicated_controller_without_the_authorizer_is_refused(home, binary):
         cluster[1].configure({key: None})
         cluster[1].spawn()
         assert cluster[1].wait() == 2 and f"lacks {key}" in cluster[1].output()
+
+
+def test_a_certificate_that_other_nodes_would_reject_is_refused(home, binary):
+    keys = Path(__file__).parents[3] / "security/key_store/testdata"
+    stores = {"ssl.keystore.type": "PEM", "ssl.keystore.location": keys / "sec1-server-only.pem", "ssl.truststore.type": "PEM"}
+    mutual = [f"ssl.truststore.location={keys}/ca.pem", "ssl.client.auth=required", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"]
+    with Cluster(home, *SMALL, stores, *mutual) as cluster:
+        cluster.format(1)
+        cluster.spawn(1)
+        assert cluster[1].wait() == 2 and "lacks clientAuth" in cluster[1].output()
