@@ -61,6 +61,15 @@ pub fn on_hang_up(mut reload: impl FnMut() + Send + 'static) -> io::Result<()> {
     Ok(())
 }
 
+/// Lets the kernel remove the children of this process when they end, so it can wait for none. As process 1 of a container, it
+/// inherits all orphans, such as those of health checks, which would otherwise stay as zombies.
+pub fn reap_children() {
+    // SAFETY: no handler is installed, so no code runs in the context of a signal.
+    #[allow(unsafe_code)]
+    let before = unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
+    assert_ne!(before, libc::SIG_ERR, "signal: {}", io::Error::last_os_error());
+}
+
 /// Blocks signals to the process in the calling thread and in threads that it creates, because they would interrupt the
 /// executor's system calls. Signals that the thread itself causes (SIGSEGV, SIGBUS, …) are not blocked.
 #[cfg(feature = "uring")]

@@ -128,6 +128,7 @@ fn fail_for_directory(problem: &str) -> ExitCode {
 
 /// Runs the node until a signal stops it.
 pub(crate) fn run(args: &StartArgs) -> ExitCode {
+    signals::reap_children();
     // Before the first message: after a restart, standard error may still be the pipe that the last process has filled.
     let code = match standard_error::write_in_background() {
         Ok(()) => prepare_and_serve(args),

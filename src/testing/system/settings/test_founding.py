@@ -1,5 +1,7 @@
 """The first startups of a cluster, on real nodes."""
 
+import re
+import signal
 from pathlib import Path
 
 import pytest
@@ -44,3 +46,8 @@ def test_a_certificate_that_other_nodes_would_reject_is_refused(home, binary):
         cluster.format(1)
         cluster.spawn(1)
         assert cluster[1].wait() == 2 and "lacks clientAuth" in cluster[1].output()
+
+
+def test_a_node_leaves_no_zombies(node):
+    ignored = re.search(r"SigIgn:\s+(\w+)", Path(f"/proc/{node.pid}/status").read_text())[1]
+    assert int(ignored, 16) >> (signal.SIGCHLD - 1) & 1
