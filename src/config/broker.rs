@@ -518,6 +518,7 @@ mod tests {
         assert_eq!(config.explicit("num.partitions"), Some("5"));
         assert_eq!(with(&[("coreline.cores", "2")]).expect("valid").cores, CoreChoice::Count(2));
         assert_eq!(with(&[("coreline.cores", "0,")]).expect("valid").cores, CoreChoice::List(vec![0]));
+        assert_eq!(with(&[("coreline.cores", "2-4")]).expect("valid").cores, CoreChoice::List(vec![2, 3, 4]));
         for (text, choice) in [("auto", IoChoice::Auto), ("io_uring", IoChoice::IoUring), ("epoll", IoChoice::Epoll)] {
             assert_eq!(with(&[("coreline.io.backend", text)]).expect("valid").io_backend, choice);
         }
@@ -628,6 +629,7 @@ mod tests {
             ("listeners", "PLAINTEXT://a:99999"),
             ("coreline.cores", "0"),
             ("coreline.cores", "1,1"),
+            ("coreline.cores", "3-1"),
             ("coreline.metrics.listener", "9644"),
             ("coreline.metrics.listener", "a:99999"),
         ] {

@@ -796,7 +796,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some("all"),
         Rule::NotEmpty,
         false,
-        "The CPU cores to run on, with one shard per core: all, a count, or a list such as 0,2,4. A single number is a count, so add a trailing comma to select one core (0,). A count takes physical cores before hyper-threads. A controller without the broker role uses one core.",
+        "The CPU cores to run on, with one shard per core: all, a count, or a list such as 0,2,4-7. A single number is a count, so add a trailing comma to select one core (0,). A count takes physical cores before hyper-threads. A controller without the broker role uses one core.",
     ),
     key(
         "coreline.test.shards",

@@ -261,7 +261,7 @@ impl BrokerConfig {
 
     fn cores_notice(&self) -> Option<String> {
         let text = self.explicit("coreline.cores").filter(|_| !self.quorum.is_broker)?;
-        let is_one = if text.contains(',') { items(text).count() == 1 } else { text == "1" };
+        let is_one = !text.contains('-') && if text.contains(',') { items(text).count() == 1 } else { text == "1" };
         (!is_one).then(|| {
             format!("a controller without the broker role runs on one core, the first of coreline.cores={text}")
         })

@@ -431,17 +431,23 @@ impl Reader<'_> {
         let invalid = || ConfigError::Invalid {
             key: "coreline.cores".to_owned(),
             value: text.clone(),
-            expected: "expected all, a count of at least 1, or a list such as 0,2,4".to_owned(),
+            expected: "expected all, a count of at least 1, or a list such as 0,2,4-7".to_owned(),
         };
         if text == "all" {
             return Ok(CoreChoice::All);
         }
-        if !text.contains(',') {
+        if !text.contains([',', '-']) {
             let count = text.parse().ok().filter(|n| *n > 0);
             return count.map(CoreChoice::Count).ok_or_else(invalid);
         }
-        let cores: Vec<usize> = items(&text).map(|c| c.parse().map_err(|_| invalid())).collect::<Result<_, _>>()?;
-        let twice = cores.iter().enumerate().any(|(i, c)| cores[..i].contains(c));
+        let range = |item: &str| {
+            let (first, last) = item.split_once('-').unwrap_or((item, item));
+            let (first, last) = (first.trim().parse::<u16>().ok()?, last.trim().parse::<u16>().ok()?);
+            (first <= last).then(|| usize::from(first)..=usize::from(last))
+        };
+        let ranges: Vec<_> = items(&text).map(range).collect::<Option<_>>().ok_or_else(invalid)?;
+        let cores: Vec<usize> = ranges.into_iter().flatten().collect();
+        let twice = std::collections::BTreeSet::from_iter(&cores).len() < cores.len();
         if cores.is_empty() || twice { Err(invalid()) } else { Ok(CoreChoice::List(cores)) }
     }
 }
