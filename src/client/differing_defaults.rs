@@ -20,26 +20,25 @@ pub(crate) const DIFFERS: &str = "its settings for security or backups differ fr
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DifferingDefaults {
     pub differences: Vec<Difference>,
-    /// Differences between the files that a stored value overrides.
+    /// The values in files that a stored value overrides.
     pub overridden: Vec<Difference>,
     /// The brokers that have not told their settings, each with the reason.
     pub unknown: BTreeMap<i32, String>,
 }
 
 impl DifferingDefaults {
-    /// Asks the brokers that serve clients, if there are several.
+    /// Asks the brokers that serve clients.
     pub fn gather(brokers: &[Broker], options: &ConnectOptions) -> Self {
         let serving = brokers.iter().filter(|broker| broker.responds && !broker.is_fenced);
         let mut nodes: Vec<_> =
             serving.map(|broker| NodeClient::new(broker.id, broker.address.clone(), options.clone())).collect();
-        if nodes.len() < 2 {
-            return Self::default();
-        }
         let responses = on_each(&mut nodes, |node| {
             let request = BrokerDefaults::request(node.id);
             BrokerDefaults::from_response(&node.client()?.call(&request)?)
         });
-        Self::compare(nodes.iter().map(|node| node.id).zip(responses))
+        // One broker differs from no other, so its refusal hides no difference.
+        let told = nodes.iter().map(|node| node.id).zip(responses).filter(|(_, told)| nodes.len() > 1 || told.is_ok());
+        Self::compare(told)
     }
 
     fn compare(responses: impl Iterator<Item = (i32, Result<BrokerDefaults, String>)>) -> Self {
@@ -71,11 +70,12 @@ impl DifferingDefaults {
         let line = |Difference { key, values }: &Difference, place: &str| {
             let values: Vec<String> =
                 values.iter().map(|(value, ids)| format!("{} on {}", shown(value), named(ids))).collect();
-            format!("{key} differs{place}: {}", values.join("; "))
+            format!("{key} {place}: {}", values.join("; "))
         };
-        let mut lines: Vec<String> = self.differences.iter().map(|one| line(one, "")).collect();
+        let mut lines: Vec<String> = self.differences.iter().map(|one| line(one, "differs")).collect();
         lines.extend((!lines.is_empty()).then(|| format!("  {ADVICE}")));
-        lines.extend(self.overridden.iter().map(|one| line(one, " in the files")));
+        let place = |one: &Difference| if one.values.len() > 1 { "differs in the files" } else { "in the files" };
+        lines.extend(self.overridden.iter().map(|one| line(one, place(one))));
         lines.extend((!self.overridden.is_empty()).then(|| format!("  {OVERRIDDEN}")));
         let unknown: Vec<i32> = self.unknown.keys().copied().collect();
         lines.extend(self.unknown.values().next().map(|why| format!("not compared on {}: {why}", named(&unknown))));
@@ -137,6 +137,9 @@ mod tests {
         let found = DifferingDefaults::compare((1..).zip(["1", "3"].map(of_file)));
         let first = "min.insync.replicas differs in the files: 3 on broker 2; 1 on broker 1";
         assert_eq!(found.lines(), [first, &format!("  {OVERRIDDEN}")]);
+        let found = DifferingDefaults::compare((1..).zip(["3", "3"].map(of_file)));
+        assert_eq!(found.lines(), ["min.insync.replicas in the files: 3 on brokers 1, 2", &format!("  {OVERRIDDEN}")]);
+        assert_eq!(DifferingDefaults::compare((1..).zip(["2", "2"].map(of_file))).lines(), [""; 0]);
     }
 
     #[test]

@@ -193,21 +193,21 @@ fn values_of(
 
 /// Returns the settings whose effective values differ between these brokers.
 pub fn differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
-    differences_in(brokers, EFFECTIVE)
-}
-
-/// Returns the settings in which the files differ without effect, because a stored value overrides them.
-pub fn overridden_differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
-    let (effective, mut of_files) = (differences(brokers), differences_in(brokers, OF_FILE));
-    of_files.retain(|one| effective.iter().all(|other| other.key != one.key));
-    of_files
-}
-
-fn differences_in(brokers: &BTreeMap<i32, BrokerDefaults>, sources: &[Source]) -> Vec<Difference> {
-    let all = SETTINGS
-        .iter()
-        .map(|setting| Difference { key: setting.key.name, values: values_of(setting, brokers, sources) });
+    let values = |setting: &'static Setting| values_of(setting, brokers, EFFECTIVE);
+    let all = SETTINGS.iter().map(|setting| Difference { key: setting.key.name, values: values(setting) });
     all.filter(|difference| difference.values.len() > 1).collect()
+}
+
+/// Returns the settings whose values in the files have no effect, because a stored value overrides them: the files differ, or all
+/// have another value than the stored one.
+pub fn overridden_differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Difference> {
+    let overridden = |setting: &'static Setting| {
+        let [effective, values] = [EFFECTIVE, OF_FILE].map(|sources| values_of(setting, brokers, sources));
+        let is_in_a_file = brokers.values().any(|defaults| defaults.find(setting, OF_FILE).is_some());
+        (is_in_a_file && effective.len() == 1 && values != effective)
+            .then_some(Difference { key: setting.key.name, values })
+    };
+    SETTINGS.iter().filter_map(overridden).collect()
 }
 
 /// Returns the values that a new broker takes over from the `others`: see the [module](self).
