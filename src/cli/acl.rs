@@ -140,7 +140,7 @@ pub(crate) fn acl_of(resource: &Resource, entry: &Entry) -> Option<Acl> {
     })
 }
 
-fn acls_of(bindings: &Bindings) -> impl Iterator<Item = Acl> {
+pub(crate) fn acls_of(bindings: &Bindings) -> impl Iterator<Item = Acl> {
     bindings.iter().flat_map(|(resource, entries)| entries.iter().filter_map(move |entry| acl_of(resource, entry)))
 }
 

@@ -1,20 +1,30 @@
 //! `coreline config`: checks and explains the settings of a node without starting it.
 
+mod changes;
+mod cluster_facts;
 pub(super) mod load;
 pub(super) mod node_settings;
+mod preview;
 #[cfg(feature = "uring")]
 pub(super) mod reload;
 mod this_host;
 mod volumes;
 pub(super) mod zookeeper;
 
+use crate::client_security;
+use cluster_facts::ClusterFacts;
 use coreline_broker::fatal::ExitReason;
+use coreline_client::ClusterAccess;
 use coreline_config::{Explained, Origin, Override, Unused, explain, unused_settings};
 use load::{Loaded, is_formatted};
 use node_settings::NodeSettings;
+use preview::Preview;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Check and explain the settings of a node.
 #[derive(Debug, clap::Args)]
@@ -25,10 +35,21 @@ pub(crate) struct ConfigArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Validate the configuration: print errors, settings that have no effect, and the node's role in its cluster. The
-    /// exit code is 0 if it is valid, otherwise 2. Certificates, directories, ports and cores are checked only at
-    /// startup.
-    Check(SettingsArgs),
+    /// Validate the configuration: print why the node would not start, settings that have no effect, and its role in its
+    /// cluster. Before an upgrade, run it with the new binary, which also prints what will change.
+    ///
+    /// It compares the settings with the metadata in the node's data directory, if it can read that. The exit code is 0 if they
+    /// are valid, 2 if they are not, and 1 if the cluster of --bootstrap-server does not tell what is needed. Only startup checks
+    /// that certificates, directories, ports and cores are usable.
+    Check {
+        #[command(flatten)]
+        settings: SettingsArgs,
+        /// Also ask the running cluster, through this broker.
+        #[arg(long, value_name = "HOST:PORT")]
+        bootstrap_server: Option<String>,
+        #[command(flatten)]
+        client: client_security::ConfigArgs,
+    },
     /// Print the effective value of each key, and where it comes from.
     Show {
         /// The same as --config.
@@ -54,7 +75,7 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
     let print = |text: String| super::finish(Ok((text, true)));
     let (settings, loaded) = match &args.action {
         Action::Show { file: Some(file), settings } => (settings, settings.node.load_file(file)),
-        Action::Check(settings) | Action::Show { settings, .. } => (settings, settings.node.load()),
+        Action::Check { settings, .. } | Action::Show { settings, .. } => (settings, settings.node.load()),
     };
     let loaded = match loaded {
         Ok(loaded) => loaded,
@@ -64,10 +85,18 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
         }
     };
     match (&args.action, &loaded.config) {
-        (Action::Check(_), config) => {
-            let found = Findings::of(&loaded);
+        (Action::Check { bootstrap_server, client, .. }, config) => {
+            let ask = |(servers, node_id): (&String, i32)| {
+                let access = ClusterAccess { servers: servers.clone(), options: client.options(TIMEOUT)? };
+                ClusterFacts::ask(&access, node_id).map_err(|why| format!("failed to ask the cluster: {why}"))
+            };
+            let node_id = config.as_ref().ok().map(|config| config.node_id);
+            let found = match bootstrap_server.as_ref().zip(node_id).map(ask).transpose() {
+                Ok(asked) => Findings::of(&loaded, asked),
+                Err(why) => return super::finish(Err(why)),
+            };
             let printed = print(if settings.json { found.json() } else { found.text() });
-            if config.is_ok() { printed } else { invalid }
+            if found.errors.is_empty() { printed } else { invalid }
         }
         (Action::Show { .. }, Ok(config)) => {
             let all = explain(config, &loaded.settings);
@@ -85,12 +114,14 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
 struct Findings<'a> {
     /// What keeps a node from starting.
     errors: Vec<String>,
-    /// The node's part in its cluster; `None` if there are errors.
+    /// The node's part in its cluster; `None` if the settings cannot be read.
     cluster: Option<String>,
     /// The listeners that are not opened.
     not_opened: Vec<Unused>,
     /// What to know before the start.
     notes: Vec<String>,
+    /// What the node will do otherwise than the release that its cluster runs.
+    changes: Vec<String>,
     /// The settings that have no effect.
     unused: Vec<Unused>,
     /// The environment variables that are no settings.
@@ -98,9 +129,9 @@ struct Findings<'a> {
 }
 
 impl<'a> Findings<'a> {
-    fn of(loaded: &'a Loaded) -> Self {
+    fn of(loaded: &'a Loaded, asked: Option<ClusterFacts>) -> Self {
         let Loaded { settings, config, other_variables, open_secrets, mistyped, of_volumes, misplaced } = loaded;
-        let mistyped = mistyped.iter().map(ToString::to_string).chain(of_volumes.iter().chain(misplaced).cloned());
+        let mistyped = mistyped.iter().map(ToString::to_string).chain(of_volumes.iter().cloned());
         let config = match config {
             Ok(config) => config,
             Err(errors) => {
@@ -111,6 +142,7 @@ impl<'a> Findings<'a> {
                     cluster: None,
                     not_opened: Vec::new(),
                     notes: mistyped.chain(open_secrets.iter().cloned()).collect(),
+                    changes: Vec::new(),
                     unused: unused_settings(&pairs),
                     other_variables,
                 };
@@ -120,11 +152,18 @@ impl<'a> Findings<'a> {
         let is_founder = config.founded_cluster().is_some();
         let format =
             (config.quorum.needs_others() && !is_founder && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
+        let Preview { refusals, notes, changes } = Preview::of(config, asked);
         Self {
-            errors: Vec::new(),
+            errors: misplaced.iter().cloned().chain(refusals).collect(),
+            changes,
             cluster: Some(config.part_in_cluster()),
             not_opened: config.closed_listeners.clone(),
-            notes: mistyped.chain(format).chain(config.notices()).chain(open_secrets.iter().cloned()).collect(),
+            notes: mistyped
+                .chain(format)
+                .chain(notes)
+                .chain(config.notices())
+                .chain(open_secrets.iter().cloned())
+                .collect(),
             unused: config.unused.clone(),
             other_variables,
         }
@@ -144,6 +183,9 @@ impl<'a> Findings<'a> {
         }
         for note in &self.notes {
             let _ = writeln!(text, "note: {note}");
+        }
+        for change in &self.changes {
+            let _ = writeln!(text, "change: {change}");
         }
         for (why, keys) in by_reason(&self.unused) {
             let _ = writeln!(text, "no effect: {}: {why}", keys.join(", "));
@@ -169,6 +211,7 @@ impl<'a> Findings<'a> {
             "cluster": self.cluster,
             "not_opened": self.not_opened.iter().map(listener).collect::<Vec<_>>(),
             "notes": self.notes,
+            "changes": self.changes,
             "no_effect": self.unused.iter().map(reason).collect::<Vec<_>>(),
             "other_variables": self.other_variables,
         });
@@ -249,7 +292,7 @@ mod tests {
     }
 
     fn checked(loaded: &Loaded) -> String {
-        Findings::of(loaded).text()
+        Findings::of(loaded, None).text()
     }
 
     #[test]
@@ -306,7 +349,7 @@ mod tests {
     #[test]
     fn programs_can_read_a_check() {
         let found = |overrides: &[(&str, &str)]| -> serde_json::Value {
-            serde_json::from_str(&Findings::of(&loaded(overrides)).json()).expect("JSON")
+            serde_json::from_str(&Findings::of(&loaded(overrides), None).json()).expect("JSON")
         };
         let valid = found(&[("num.io.threads", "8")]);
         assert_eq!((&valid["valid"], &valid["errors"]), (&true.into(), &serde_json::json!([])));
@@ -344,5 +387,13 @@ mod tests {
         assert!(said.starts_with("error: invalid value") && said.contains("did you mean num.partitions=3?"), "{said}");
         let said = checked(&loaded(&[("broker.rack", "\"a\"")]));
         assert!(said.ends_with("did you mean broker.rack=a?\nThe settings are valid.\n"), "{said}");
+    }
+
+    #[test]
+    fn a_check_refuses_what_startup_refuses() {
+        let said = checked(&loaded(&[("zookeeper.connect", "z:2181"), ("broker.id", "2"), ("log.dirs", "/missing")]));
+        assert!(said.starts_with("error: these settings are for several brokers"), "{said}");
+        let said = checked(&loaded(&[("coreline.backup.interval.ms", "1000")]));
+        assert!(said.starts_with("error: coreline.backup.interval.ms requires"), "{said}");
     }
 }

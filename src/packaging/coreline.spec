@@ -3,6 +3,7 @@
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
+%global dropins /run/systemd/system/coreline.service.d
 
 Name: coreline
 Version: %{version}
@@ -11,6 +12,7 @@ Summary: Broker for Kafka's protocol, durable on every acknowledgement
 License: Apache-2.0
 Requires: ca-certificates
 Requires(pre): shadow-utils
+Requires(post): util-linux
 
 %description
 Coreline stores streams of records, and speaks the protocol of Apache Kafka:
@@ -37,9 +39,25 @@ getent group coreline > /dev/null || groupadd --system coreline
 getent passwd coreline > /dev/null ||
   useradd --system --gid coreline --home-dir /var/lib/coreline --shell /sbin/nologin --comment "Coreline broker" coreline
 
-# As usual on these systems, the installation does not start the service.
+# As usual on these systems, the installation does not start the service. In an upgrade, a script of the old package restarts it.
+# The old version must go on serving while the new one would refuse to start, so systemd refuses that restart until rpm ends.
 %post
-[ ! -d /run/systemd/system ] || systemctl daemon-reload || true
+if [ -d /run/systemd/system ]; then
+  if [ "$1" -gt 1 ] && ! (cd /var/lib/coreline &&
+    setpriv --reuid coreline --regid coreline --init-groups coreline config check --config /etc/coreline/server.properties); then
+    mkdir -p %{dropins}
+    printf '[Unit]\nRefuseManualStop=yes\n' > %{dropins}/upgrade-refused.conf
+    echo "coreline is not restarted, because 'coreline config check' has failed. Correct /etc/coreline/server.properties, and" \
+      "then run 'systemctl restart coreline'." >&2
+  fi
+  systemctl daemon-reload || true
+fi
+
+%posttrans
+if [ -f %{dropins}/upgrade-refused.conf ]; then
+  rm %{dropins}/upgrade-refused.conf
+  systemctl daemon-reload || true
+fi
 
 # $1 counts the versions that remain. Stopping coreline-tune undoes its changes, which needs the program.
 %preun

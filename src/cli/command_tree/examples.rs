@@ -7,6 +7,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "dev",
     "dev --nodes 3 --json --control --override num.partitions=6",
     "config check --config server.properties",
+    "config check --config server.properties --bootstrap-server one.example.org:9092",
     "config show --config server.properties --override num.partitions=6",
     "storage info --config server.properties",
     "storage format --config server.properties --cluster-id q1Sh-9_ISia_zwGINzRvyQ",

@@ -26,7 +26,12 @@ const GROWING_ID_VERSION: u8 = 14;
 
 /// Returns the replication factor of a new topic. Brokers that are down count, or the topic would lack their replicas for good.
 pub(super) fn replication_factor(image: &ClusterImage) -> i16 {
-    candidates(image).len().clamp(1, FACTOR) as i16
+    factor_for(candidates(image).len()) as i16
+}
+
+/// Returns that factor in a cluster with this number of brokers.
+pub fn factor_for(brokers: usize) -> usize {
+    brokers.clamp(1, FACTOR)
 }
 
 /// Returns the id of a new topic.
@@ -48,7 +53,7 @@ pub(super) const fn grows(topic: TopicId) -> bool {
 }
 
 /// Returns that default. With 2 replicas, a minimum of 2 would stop writes during every restart.
-pub(super) const fn min_in_sync(factor: usize) -> usize {
+pub const fn min_in_sync(factor: usize) -> usize {
     if factor >= FACTOR { 2 } else { 1 }
 }
 

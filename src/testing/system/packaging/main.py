@@ -120,7 +120,13 @@ def test_deb(directory: Path, home: Path) -> None:
     settings = machine.root / "etc/coreline/server.properties"
     with settings.open("a") as file:
         file.write("num.partitions=4\n")
-    apt("install", newer(coreline, machine))
+    valid = settings.read_text()
+    settings.write_text(valid + "coreline.credential.encryption.key=\n")
+    upgrade = newer(coreline, machine)
+    apt("install", upgrade)
+    check("an upgrade leaves a node running that would not start again", service.asked() == [])
+    settings.write_text(valid)
+    apt("install", "--reinstall", upgrade)
     asked = service.obey()
     check("an upgrade restarts the service", asked == ["restart"], asked)
     check("an upgrade keeps changed settings", settings.read_text().endswith("\nnum.partitions=4\n"))

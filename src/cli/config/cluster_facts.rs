@@ -1,0 +1,232 @@
+//! What `coreline config check` knows of a node's cluster, which may run an earlier release. It has two sources:
+//!
+//! | source | needs | tells |
+//! | --- | --- | --- |
+//! | the metadata in the node's data directory, also while the node runs | to read that directory | all but the files of other brokers |
+//! | the brokers | a login that may describe the cluster | all but the id of the encryption key |
+
+use crate::acl::acls_of;
+use crate::kafka::features::features;
+use crate::log::data_dir::{META_PROPERTIES, METADATA, names, read_if_there, topics};
+use coreline_client::each_node::{NodeClient, brokers, on_each};
+use coreline_client::settings::{BROKER, TOPIC};
+use coreline_client::{ClusterAccess, Trouble, acls, check_code, error_reason, mirrors, str_bytes};
+use coreline_cluster::controller::features::REPLICATION_VERSION;
+use coreline_cluster::controller::meta_properties::MetaProperties;
+use coreline_cluster::controller::raft_log::has_log;
+use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE, REQUIRED};
+use coreline_cluster::protections::{Encryption, Protections};
+use coreline_config::shared_defaults::BrokerDefaults;
+use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, tiering};
+use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::log::checked_lines::checksum_in_comment;
+use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_security::{Acl, keyring};
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use std::collections::{BTreeMap, BTreeSet};
+
+const TOPICS_PER_REQUEST: usize = 500;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct ClusterFacts {
+    pub(super) id: String,
+    /// True if the node, or another one, has last run an earlier release.
+    pub(super) is_older: bool,
+    pub(super) protections: Protections,
+    pub(super) acls: Vec<Acl>,
+    /// The registered brokers.
+    pub(super) brokers: BTreeSet<i32>,
+    /// The settings that are stored for all brokers.
+    pub(super) stored: BTreeMap<String, String>,
+    /// Each topic, and whether it is protected from deletion.
+    pub(super) topics: BTreeMap<String, bool>,
+    /// The names of its mirrors.
+    pub(super) mirrors: Vec<String>,
+    /// The [required levels](required_levels) that it lacks.
+    pub(super) missing_levels: Vec<(String, i16)>,
+    /// For each other node whose release is too old for those, what to do.
+    pub(super) too_old: Vec<String>,
+    /// The settings of the other brokers that run; empty unless they were asked.
+    pub(super) others: BTreeMap<i32, BrokerDefaults>,
+}
+
+impl ClusterFacts {
+    /// Reads the node's own metadata. Returns `None` if it has none, or this user cannot read them.
+    ///
+    /// # Errors
+    /// Startup would refuse its `meta.properties`.
+    pub(super) fn read(config: &BrokerConfig) -> Result<Option<Self>, String> {
+        let path = config.data_dir.join(META_PROPERTIES);
+        let has_metadata = names(&config.data_dir.join(METADATA)).is_ok_and(|files| has_log(&files));
+        let (true, Ok(Some(file))) = (has_metadata, read_if_there(&path)) else { return Ok(None) };
+        let found = MetaProperties::parse(&file).map_err(|why| format!("{}: {why}", path.display()))?;
+        let image = topics(&config.data_dir);
+        // The file may be that of another machine, which has its data at the same path.
+        if found.node_id != config.node_id || image.cluster_id.is_empty() {
+            return Ok(None);
+        }
+        let is_too_old = |blocker: &&Blocker| match blocker {
+            Blocker::OldBroker(id) => id.0 != config.node_id,
+            Blocker::OldVoter(voter) => voter.node.0 != config.node_id,
+            Blocker::SilentVoter(_) => false,
+        };
+        Ok(Some(Self {
+            id: found.cluster_id,
+            // Earlier releases write the file without it.
+            is_older: checksum_in_comment(&file).is_none(),
+            protections: Protections::of(&image),
+            acls: image.security.acls.iter().cloned().collect(),
+            brokers: image.brokers.keys().map(|id| id.0).collect(),
+            stored: image.broker_configs.get(&None).cloned().unwrap_or_default(),
+            topics: image
+                .topics()
+                .map(|topic| (topic.name.to_string(), deletion::is_protected(&topic.configs)))
+                .collect(),
+            mirrors: image.mirrors.links.keys().cloned().collect(),
+            missing_levels: required_levels::updates(&image)
+                .iter()
+                .map(|one| (one.name.to_string(), one.level))
+                .collect(),
+            too_old: required_levels::blockers(&image).iter().filter(is_too_old).map(ToString::to_string).collect(),
+            others: BTreeMap::new(),
+        }))
+    }
+
+    /// Asks the running cluster of the node with this id.
+    ///
+    /// # Errors
+    /// It does not respond, or withholds something from this user.
+    pub(super) fn ask(access: &ClusterAccess, node_id: i32) -> Result<Self, String> {
+        let mut client = Client::connect(&access.servers, &access.options)?;
+        let mut nodes = brokers(access, &[])?;
+        let registered: BTreeSet<i32> = nodes.iter().map(|node| node.id).collect();
+        nodes.retain(|node| !node.is_fenced);
+        let told = on_each(&mut nodes, |node| Told::ask(node).map_err(|why| format!("broker {}: {why}", node.id)));
+        let told = told.into_iter().collect::<Result<Vec<Told>, String>>()?;
+        let acls: Vec<Acl> = match acls::describe(&mut client, &BTreeSet::new(), error_reason) {
+            Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => Vec::new(),
+            described => acls_of(&described.map_err(|why| format!("the ACLs: {why}"))?).collect(),
+        };
+        let stored = describe(&mut client, BROKER, &[""], None)?.into_iter().flat_map(|result| result.configs);
+        let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
+        let cluster = client.metadata(None)?;
+        let (all, mut topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
+        for some in all.chunks(TOPICS_PER_REQUEST) {
+            for result in describe(&mut client, TOPIC, some, Some(&[deletion::PROTECTION]))? {
+                let own = result
+                    .configs
+                    .iter()
+                    .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
+                topics.insert(result.resource_name.to_string(), deletion::is_protected(&own.collect()));
+            }
+        }
+        let finalized = features(&mut client)?.finalized_features;
+        let is_missing = |(name, level): &(&str, i16)| {
+            let applies = *name != REPLICATION_VERSION || registered.len() > 1;
+            applies && !finalized.iter().any(|one| one.name.as_str() == *name && one.max_version_level >= *level)
+        };
+        let missing_levels =
+            REQUIRED.into_iter().filter(is_missing).map(|(name, level)| (name.to_owned(), level)).collect();
+        let old = nodes.iter().zip(&told).filter(|(node, told)| node.id != node_id && told.release < release(RELEASE));
+        let too_old = old.map(|(node, _)| Blocker::OldBroker(BrokerId(node.id)).to_string()).collect();
+        let mirrors = mirrors::describe(&mut client, "").map_err(|why| format!("the mirrors: {why}"))?;
+        let is_encrypted = !told.is_empty() && told.iter().all(|broker| broker.has_key);
+        Ok(Self {
+            id: cluster.id.unwrap_or_default(),
+            is_older: told.iter().any(|broker| broker.release < release(env!("CARGO_PKG_VERSION"))),
+            protections: Protections {
+                has_acls: !acls.is_empty(),
+                has_store: told.iter().any(|broker| broker.has_store),
+                encryption: if is_encrypted { Encryption::On(None) } else { Encryption::Off },
+            },
+            acls,
+            brokers: registered,
+            stored,
+            mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
+            missing_levels,
+            too_old,
+            topics,
+            others: nodes
+                .iter()
+                .zip(told)
+                .filter(|(node, _)| node.id != node_id)
+                .map(|(node, told)| (node.id, told.defaults))
+                .collect(),
+        })
+    }
+
+    /// Adds what the node's own metadata tell exactly, if they are those of the same cluster.
+    pub(super) fn with(self, own: Option<Self>) -> Self {
+        let Some(own) = own.filter(|own| own.id == self.id) else { return self };
+        let (asked, read) = (self.protections, own.protections);
+        // The metadata of a node that is down may be old.
+        let protections = Protections {
+            has_acls: asked.has_acls || read.has_acls,
+            has_store: asked.has_store || read.has_store,
+            encryption: read.encryption,
+        };
+        let too_old = if own.too_old.is_empty() { self.too_old } else { own.too_old };
+        Self { protections, too_old, ..self }
+    }
+
+    pub(super) fn dynamic(&self) -> DynamicValues<'_> {
+        DynamicValues { broker: None, default: Some(&self.stored) }
+    }
+}
+
+/// What one broker has told.
+struct Told {
+    release: Vec<u32>,
+    has_store: bool,
+    has_key: bool,
+    defaults: BrokerDefaults,
+}
+
+impl Told {
+    fn ask(node: &mut NodeClient) -> Result<Self, String> {
+        let (id, version) = (node.id, node.call(&DescribeNodeRequest)?.version);
+        let client = node.client()?;
+        let defaults = BrokerDefaults::from_response(&client.call(&BrokerDefaults::request(id))?)?;
+        let described = describe(client, BROKER, &[&id.to_string()], Some(&[tiering::URL, keyring::KEY]))?;
+        // A secret has no value.
+        let has = |key: &str| {
+            let mut all = described.iter().flat_map(|result| &result.configs);
+            all.any(|one| {
+                one.name.as_str() == key
+                    && one.config_source == Source::StaticBroker.wire()
+                    && one.value.as_ref().is_none_or(|value| !value.trim().is_empty())
+            })
+        };
+        Ok(Self { release: release(&version), has_store: has(tiering::URL), has_key: has(keyring::KEY), defaults })
+    }
+}
+
+/// Returns the major and the minor number of a version.
+fn release(version: &str) -> Vec<u32> {
+    version.split('.').map_while(|part| part.parse().ok()).take(2).collect()
+}
+
+fn describe(
+    client: &mut Client,
+    kind: i8,
+    names: &[&str],
+    keys: Option<&[&str]>,
+) -> Result<Vec<DescribeConfigsResult>, String> {
+    let resource = |name: &&str| {
+        let resource = DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
+        resource.with_configuration_keys(keys.map(|keys| keys.iter().copied().map(str_bytes).collect()))
+    };
+    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
+    let mut results = client.call(&request)?.results;
+    // A topic may have been deleted since it was listed.
+    results.retain(|result| result.error_code != ErrorCode::UnknownTopicOrPartition.code());
+    for result in &results {
+        check_code(result.error_code, result.error_message.as_ref()).map_err(|why| format!("the settings: {why}"))?;
+    }
+    Ok(results)
+}

@@ -1,0 +1,69 @@
+//! Says what the startup of a node with valid settings would do. Each check is a call of the function that startup calls.
+
+use super::changes::changes;
+use super::cluster_facts::ClusterFacts;
+use super::zookeeper;
+use crate::kerberos_environment;
+use crate::log::data_dir::read_if_there;
+use coreline_broker::security::tls::check_node_certificates;
+use coreline_client::now_ms;
+use coreline_cluster::controller::required_levels::RELEASE;
+use coreline_config::BrokerConfig;
+use coreline_config::shared_defaults::{self, COPY, FILE};
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Preview {
+    /// Why the node would not start.
+    pub(super) refusals: Vec<String>,
+    /// What it would log.
+    pub(super) notes: Vec<String>,
+    /// What it would do otherwise than the release that the cluster runs.
+    pub(super) changes: Vec<String>,
+}
+
+impl Preview {
+    /// `asked` is what the running cluster has told. `config` inherits defaults, as at startup.
+    pub(super) fn of(config: &BrokerConfig, asked: Option<ClusterFacts>) -> Self {
+        let mut preview = Self::default();
+        let zookeeper = preview.passed(zookeeper::check(config));
+        preview.notes.extend(zookeeper.flatten());
+        preview.passed(kerberos_environment::check_node(config));
+        preview.passed(check_node_certificates(config, now_ms()));
+        let [file, copy] = [FILE, COPY].map(|name| read_if_there(&config.data_dir.join(name)).ok().flatten());
+        let inherited = preview.passed(shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref()));
+        config.inherit(inherited.unwrap_or_default());
+        let own = preview.passed(ClusterFacts::read(config)).flatten();
+        let facts = match asked {
+            Some(asked) => Some(asked.with(own)),
+            None => own,
+        };
+        if let Some(facts) = facts {
+            preview.compare(config, &facts);
+        }
+        if config.quorum.is_broker {
+            preview.passed(config.check_backups());
+        }
+        preview
+    }
+
+    fn compare(&mut self, config: &BrokerConfig, facts: &ClusterFacts) {
+        if facts.brokers.contains(&config.node_id) {
+            self.passed(shared_defaults::readmit(config, facts.dynamic(), &facts.others));
+        } else if config.quorum.is_broker && !config.quorum.is_alone() {
+            let admitted = self.passed(shared_defaults::admit(config, facts.dynamic(), &facts.others));
+            self.notes.extend(admitted.and_then(|admitted| admitted.warning));
+        }
+        self.refusals.extend(facts.protections.dropped_by(config));
+        let waits =
+            |old: &String| format!("this node would serve nothing until all others run {RELEASE} or later. {old}");
+        self.refusals.extend(facts.too_old.iter().map(waits));
+        if facts.is_older {
+            self.changes = changes(config, facts);
+        }
+    }
+
+    fn passed<T>(&mut self, checked: Result<T, String>) -> Option<T> {
+        checked.map_err(|why| self.refusals.push(why)).ok()
+    }
+}

@@ -1,0 +1,53 @@
+"""`coreline config check` says what a startup would refuse, and what an upgrade changes."""
+
+import json
+
+import pytest
+
+from harness.nodes import BINARY, attempt, until
+
+AUTHORIZER, KEY, URL = "authorizer.class.name", "coreline.credential.encryption.key", "coreline.remote.storage.url"
+SECURED = [f"{AUTHORIZER}=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"]
+
+
+def check(node, *flags):
+    done = attempt(BINARY, "config", "check", "--config", node.config, "--json", *flags)
+    found = json.loads(done.stdout)
+    assert done.returncode == (2 if found["errors"] else 0), done.stderr
+    return found
+
+
+@pytest.mark.settings(*SECURED, f"{KEY}={'k' * 40}")
+def test_the_check_names_what_startup_refuses(node, home):
+    node.stop()
+    (home / "bucket").mkdir()
+    node.configure({URL: f"file://{home}/bucket"})
+    node.start()
+    node.run("acl", "add", "--allow-principal", "User:alice", "--operation", "Read", "--topic", "salaries")
+    node.run("setting", "set", "coreline.backup.interval.ms=1h")
+    until("the cluster has its key", lambda: "are encrypted with key" in node.output())
+    elsewhere = ["--bootstrap-server", node.address, "--override", f"log.dirs={home}/elsewhere"]
+    assert check(node)["errors"] == check(node, *elsewhere)["errors"] == check(node)["changes"] == []
+    node.configure(dict.fromkeys([AUTHORIZER, KEY, URL]))
+    errors = check(node)["errors"]
+    assert len(errors) == 3 and check(node, *elsewhere)["errors"] == errors
+    node.stop()
+    node.spawn()
+    assert node.wait() == 2 and all(error in node.output() for error in errors)
+    assert attempt(BINARY, "config", "check", "--config", node.config, *elsewhere).returncode == 1, "nobody responds"
+
+
+def test_the_check_names_changes_to_a_node_of_an_earlier_release(node):
+    node.run("topic", "create", "orders", "--config", "coreline.deletion.protection=true")
+    properties = node.data / "meta.properties"
+    properties.write_text(properties.read_text().partition("\n")[2])
+    assert any(change.endswith(": orders") for change in check(node)["changes"])
+
+
+@pytest.mark.rotating
+@pytest.mark.settings("log.retention.hours=-1")
+def test_the_check_compares_a_new_broker_with_the_running_ones(cluster, home):
+    new = ["--override=node.id=4", "--override=process.roles=broker", "--override=listeners=PLAINTEXT://127.0.0.1:1", f"--override=log.dirs={home}/new"]
+    assert check(cluster[1], *new, "--bootstrap-server", cluster.servers)["errors"] == []
+    [error] = check(cluster[1], *new, "--override=log.retention.hours=1", "--bootstrap-server", cluster.servers)["errors"]
+    assert "would delete more records" in error
