@@ -24,3 +24,11 @@ def test_an_upgrade_adopts_no_setting_of_differing_files(programs):
     with open(__file__) as turn:
         fcntl.flock(turn, fcntl.LOCK_EX)
         programs.run(HERE / "cluster.py", "98a750f9", "differing")
+
+
+@pytest.mark.rotating
+@pytest.mark.parametrize(("release", "node_3"), [("b1b18319", "late"), ("98a750f9", "gone")])
+def test_nodes_wait_for_the_required_levels_and_name_what_is_missing(programs, release, node_3):
+    with open(__file__) as turn:
+        fcntl.flock(turn, fcntl.LOCK_EX)
+        programs.run(HERE / "cluster.py", release, node_3)

@@ -529,6 +529,10 @@ mod tests {
             ("-t a -r 3.9", Ok([21, 0, 0])),
             ("-t a -f metadata.version=23 -f transaction.version=1", Ok([23, 1, 1])),
             ("-t a -r 4.5-IV0", Err("metadata.version 34 is not supported: expected 7-33")),
+            (
+                "-t a -f coreline.format.version=1",
+                Err("coreline.format.version 1 is not supported: this version requires at least 2"),
+            ),
             ("-t a -f kraft.version=1", Ok([33, 1, 2])),
             ("-t a -f share.version=3", Err("share.version 3 is not supported: expected 0-2")),
             (

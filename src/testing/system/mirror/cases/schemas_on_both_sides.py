@@ -16,7 +16,7 @@ from harness.cases.two_clusters import pair
 
 CONTEXT = SerializationContext("orders", MessageField.VALUE)
 (old, standby), new = pair(), Cluster(*ONE[2:])
-new.cluster_id, standby.format_flags = "bmV3LWNsdXN0ZXItMDAwMg", ["--feature", "coreline.format.version=0"]
+new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMg"
 written = {}
 
 
@@ -41,11 +41,6 @@ def check(cluster, when):
                 finish(False, f"{when}: node {node} decodes {field} as {read(data, CONTEXT)}")
 
 
-def refusal(cluster):
-    response = requests.post(f"{url(cluster)}/subjects/other/versions", json={"schema": '"int"'}, timeout=60)
-    return f"{response.status_code} {response.text}"
-
-
 with old, new, standby:
     for cluster in old, new, standby:
         for node in cluster.ids:
@@ -54,10 +49,6 @@ with old, new, standby:
     write(old, "before")
     new.run("mirror", "create", "old", "--from", old.servers)
     check(new, "at first")
-    standby.run("mirror", "create", "old", "--from", old.servers)
-    check(standby, "below the level")
-    assert (why := refusal(standby)).startswith("422") and "coreline feature upgrade" in why, why
-    standby.run("mirror", "delete", "old", "--delete-topics"), standby.run("feature", "upgrade", "coreline.format.version=1")
     if CONTROL:
         write(old, "there")
         check(new, "while mirroring")

@@ -1,4 +1,4 @@
-"""A new cluster gets its feature levels when its last controller has registered. Until then, the audit log must not ask for an upgrade.
+"""A new cluster gets its feature levels when its last controller has registered. Nobody is asked for an upgrade meanwhile.
 
 Dedicated controllers begin to audit before that. The log must then get the events of all nodes. With --control, they are brokers, too.
 """
@@ -15,5 +15,5 @@ with nodes.Cluster(new_home(), *ONE, "coreline.audit.enable=true", brokers=BROKE
     cluster.start(*cluster.ids)
     until("the log exists", lambda: attempt(BINARY, "audit", "--bootstrap-server", cluster.servers).returncode == 0)
     until("all nodes have written", lambda: {event["unmapped"]["node_id"] for event in read(cluster.servers)} == set(cluster.ids))
-    lines = [line for node in cluster.nodes.values() for line in node.output().splitlines() if "requires coreline.format.version" in line]
+    lines = [line for node in cluster.nodes.values() for line in node.output().splitlines() if "last ran a release" in line]
     finish(not lines, f"{len(lines)} lines ask for an upgrade {lines[:1]}")

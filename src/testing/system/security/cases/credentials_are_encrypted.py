@@ -93,10 +93,6 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", *BACKUPS) a
     settings.write_text(
         f'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={SCRAM} username="mirror" password="{MIRROR_PASSWORD}";'
     )
-    until(
-        "the feature level is raised",
-        lambda: attempt(BINARY, "feature", "upgrade", "coreline.format.version=2", "--bootstrap-server", cluster.servers).returncode == 0,
-    )
     cluster.run("mirror", "create", "m", "--from", source.address(1, 3), "--source-config", settings, "--no-acls")
     cluster.run("user", "create", "second", input="second")
     copy_more(1)

@@ -1,11 +1,5 @@
-"""A cluster below coreline.format.version 1 deletes the objects of its deleted topics, and keeps its store when the level is raised.
+"""A cluster owns its store, and deletes the objects of its deleted topics. A node that then starts without its mount exits, and writes nothing there."""
 
-Expected: the deleted topic leaves the store, `owner` appears only with level 1, and all records can be read. A node that
-then starts without its mount exits, and writes nothing there.
-"""
-
-import subprocess
-import time
 from confluent_kafka.admin import AdminClient
 from harness.nodes import BINARY, attempt, wait_for
 from harness.cases.three_nodes import Cluster, finish
@@ -17,12 +11,12 @@ with Cluster(
     "coreline.journal.preallocate=off",
     "remote.log.manager.task.interval.ms=500",
     "coreline.backup.interval.ms=1000",
+    "coreline.backup.keep.ms=0",
     count=1,
 ) as cluster:
     store, server = cluster.home / "store", cluster.address(1)
     store.mkdir()
     cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
-    cluster.format_flags = ["--feature", "coreline.format.version=0"]
     topics = lambda: len({path.parents[1] for path in store.rglob("*.data")})
     cluster.begin()
     for topic in "kept", "doomed":
@@ -31,10 +25,7 @@ with Cluster(
     assert wait_for(lambda: topics() == 2, 30)
     admin = AdminClient(cluster.client())
     admin.delete_topics(["doomed"])["doomed"].result()
-    is_deleted, had_owner = wait_for(lambda: topics() == 1, 30), (store / "owner").exists()
-    subprocess.run(["kafka-features", "--bootstrap-server", server, "upgrade", "--feature", "coreline.format.version=1"], executable=BINARY, check=True)
-    has_owner = wait_for((store / "owner").exists, 30)
-    time.sleep(3)
+    is_deleted, has_owner = wait_for(lambda: topics() == 1, 30), (store / "owner").exists()
     count, status = cluster.readable("kept"), attempt(BINARY, "status", "--bootstrap-server", server).returncode
     cluster.kill(1)
     store.rename(cluster.home / "mounted")
@@ -42,6 +33,6 @@ with Cluster(
     cluster.spawn(1)
     refuses = cluster[1].wait() == 2 and not list(store.iterdir())
 finish(
-    is_deleted and not had_owner and has_owner and (count, status) == (50, 0) and refuses,
-    f"deleted: {is_deleted}, owner before and after: {had_owner}, {has_owner}; {count} of 50 records; status {status}; refuses without the mount: {refuses}",
+    is_deleted and has_owner and (count, status) == (50, 0) and refuses,
+    f"deleted: {is_deleted}, owner: {has_owner}; {count} of 50 records; status {status}; refuses without the mount: {refuses}",
 )
