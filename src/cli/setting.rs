@@ -14,7 +14,7 @@ use coreline_client::in_words::not_found;
 use coreline_client::settings::change_settings;
 use coreline_client::{ClusterAccess, error_reason};
 use coreline_config::retention::{Changes, decides};
-use coreline_config::{ONLY_FOR_ALL_BROKERS, Source, Unused, topic_key, unused_settings};
+use coreline_config::{Source, Unused, topic_key, unused_settings};
 use coreline_connection::Client;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -89,7 +89,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     let set: Vec<(String, String)> =
         changes.iter().filter_map(|(key, value)| Some(((*key).to_owned(), value.clone()?))).collect();
     let unused = unused_settings(&set);
-    check_effect(&mut nodes, &set, &unused)?;
+    check_effect(&unused)?;
     // Only a broker itself changes its own settings. The empty name stands for all brokers.
     let (client, name) = match args.broker {
         Some(id) => (nodes[0].client()?, id.to_string()),
@@ -119,8 +119,8 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     })))
 }
 
-/// Objects to settings that would be stored, and not be applied by all brokers.
-fn check_effect(nodes: &mut [NodeClient], set: &[(String, String)], unused: &[Unused]) -> Result<(), String> {
+/// Objects to settings that would be stored, and have no effect.
+fn check_effect(unused: &[Unused]) -> Result<(), String> {
     let (of_topics, others): (Vec<_>, Vec<_>) = unused.iter().partition(|unused| topic_key(&unused.key).is_ok());
     // Kafka obeys these, and automation sets them for both.
     others.iter().for_each(|Unused { key, why }| note(format_args!("warning: {key} has no effect in Coreline: {why}")));
@@ -129,17 +129,7 @@ fn check_effect(nodes: &mut [NodeClient], set: &[(String, String)], unused: &[Un
             "{key} has no effect for brokers: {why}. For one topic, run `coreline topic alter TOPIC --config {key}=VALUE`"
         )
     };
-    let mut mistakes: Vec<String> = of_topics.into_iter().map(of_topic).collect();
-    let keys: Vec<&str> =
-        set.iter().map(|(key, _)| key.as_str()).filter(|key| ONLY_FOR_ALL_BROKERS.contains(key)).collect();
-    for node in nodes.iter_mut().filter(|node| !node.is_fenced && !keys.is_empty()) {
-        let id = node.id;
-        let found = node.client().and_then(|client| settings(client, Kind::Broker, &id.to_string()));
-        for one in found.iter().flatten().filter(|one| one.read_only && keys.contains(&one.name.as_str())) {
-            let key = one.name.as_str();
-            mistakes.push(format!("broker {id} reads {key} only from its file: set it there, or upgrade the broker"));
-        }
-    }
+    let mistakes: Vec<String> = of_topics.into_iter().map(of_topic).collect();
     if mistakes.is_empty() { Ok(()) } else { Err(mistakes.join("; ")) }
 }
 

@@ -125,9 +125,10 @@ pub fn on_each<T: Send>(
 }
 
 pub(crate) fn describe_health(address: &str, options: &ConnectOptions) -> Vec<ProblemRow> {
-    // Each on a connection of its own, because Kafka and older versions close it.
-    let ask = |version| Client::connect(address, options).ok()?.call_version(&DescribeHealthRequest, version).ok();
-    ask(1).or_else(|| ask(0)).unwrap_or_default().problems
+    // On a connection of its own, because Kafka closes it.
+    let response =
+        Client::connect(address, options).ok().and_then(|mut it| it.call_version(&DescribeHealthRequest, 1).ok());
+    response.unwrap_or_default().problems
 }
 
 #[cfg(test)]

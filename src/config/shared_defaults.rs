@@ -56,16 +56,7 @@ pub struct BrokerDefaults {
 impl BrokerDefaults {
     /// Returns the request that asks a broker for them.
     pub fn request(broker: i32) -> DescribeConfigsRequest {
-        Self::request_for(broker, SETTINGS.iter())
-    }
-
-    /// Returns the request for those that release 0.4.0 tells another broker, which may lack the permission DescribeConfigs.
-    pub fn request_to_older_broker(broker: i32) -> DescribeConfigsRequest {
-        Self::request_for(broker, SETTINGS.iter().filter(|setting| setting.protects_records()))
-    }
-
-    fn request_for(broker: i32, settings: impl Iterator<Item = &'static Setting>) -> DescribeConfigsRequest {
-        let keys = settings.flat_map(|setting| &setting.keys).map(|(key, _)| StrBytes::from_static_str(key));
+        let keys = SETTINGS.iter().flat_map(|setting| &setting.keys).map(|(key, _)| StrBytes::from_static_str(key));
         let resource = DescribeConfigsResource::default()
             .with_resource_type(BROKER)
             .with_resource_name(StrBytes::from_string(broker.to_string()))
@@ -85,13 +76,7 @@ impl BrokerDefaults {
             let message = result.error_message.as_deref().unwrap_or_default();
             return Err(format!("DescribeConfigs failed with error code {}: {message}", result.error_code));
         }
-        // An older broker lists a stored value of a key that it reads only from its file.
-        let is_stored =
-            |source: i8| [Source::DynamicBroker.wire(), Source::DynamicDefaultBroker.wire()].contains(&source);
-        let synonyms = result
-            .configs
-            .iter()
-            .flat_map(|config| config.synonyms.iter().filter(move |row| !(config.read_only && is_stored(row.source))));
+        let synonyms = result.configs.iter().flat_map(|config| &config.synonyms);
         let found = Self::from_rows(synonyms.map(|row| (row.source, row.name.as_str(), row.value.as_deref())))?;
         let told: BTreeSet<&str> = result.configs.iter().map(|config| config.name.as_str()).collect();
         let unknown = SETTINGS.iter().map(|setting| setting.key.name).filter(|name| !told.contains(name)).collect();
@@ -353,23 +338,21 @@ mod tests {
     }
 
     #[test]
-    fn an_older_broker_is_compared_by_what_it_obeys() {
+    fn a_broker_is_compared_only_by_what_it_has_told() {
         use kafka_protocol::messages::describe_configs_response as response;
         let key = "auto.create.topics.enable";
         let stored = response::DescribeConfigsSynonym::default()
             .with_name(key.into())
             .with_value(Some("false".into()))
             .with_source(Source::DynamicDefaultBroker.wire());
-        for (read_only, expected) in [(true, &[key][..]), (false, &[])] {
-            let config = response::DescribeConfigsResourceResult::default().with_name(key.into());
-            let config = config.with_read_only(read_only).with_synonyms(vec![stored.clone()]);
-            let result = response::DescribeConfigsResult::default().with_configs(vec![config]);
-            let told = BrokerDefaults::from_response(&DescribeConfigsResponse::default().with_results(vec![result]));
-            // The other broker has told nothing of the retention.
-            let mut all = brokers(&[&[(HOURS, "1")]], &[("auto.create.topics.enable", "false")]);
-            all.insert(2, told.expect("valid"));
-            assert_eq!(Vec::from_iter(differences(&all).iter().map(|it| it.key)), expected);
-        }
+        let config =
+            response::DescribeConfigsResourceResult::default().with_name(key.into()).with_synonyms(vec![stored]);
+        let result = response::DescribeConfigsResult::default().with_configs(vec![config]);
+        let told = BrokerDefaults::from_response(&DescribeConfigsResponse::default().with_results(vec![result]));
+        // The other broker has told nothing of the retention.
+        let mut all = brokers(&[&[(HOURS, "1")]], &[(key, "false")]);
+        all.insert(2, told.expect("valid"));
+        assert_eq!(differences(&all), []);
     }
 
     #[test]
@@ -439,9 +422,8 @@ mod tests {
     fn the_file_has_only_valid_values_of_these_settings() {
         let inherited = map(&[(MS, "-1"), (POLICY, "compact,delete")]);
         assert_eq!(decode(encode(&inherited).as_bytes()), Ok(inherited));
-        // Release 0.4.0 refuses a file with keys that it does not share.
-        let newer = encode(&map(&[(MS, "-1"), ("auto.create.topics.enable", "false")]));
-        assert_eq!(Vec::from_iter(newer.lines().filter(|line| !line.starts_with('#'))), ["log.retention.ms=-1"]);
+        let of_0_5 = b"log.retention.ms=-1\n#+ auto.create.topics.enable=false\n";
+        assert_eq!(decode(of_0_5), Ok(map(&[(MS, "-1"), ("auto.create.topics.enable", "false")])));
         assert!(decode(b"super.users=User:a").is_err());
         assert!(decode(b"node.id=7").is_err() && decode(b"min.insync.replicas=many").is_err());
     }

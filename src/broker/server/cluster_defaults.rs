@@ -200,11 +200,6 @@ async fn ask_brokers<R: Runtime>(
         let (address, id) = (Endpoint { host: host.to_owned(), port }, id.0);
         async move {
             let response = peers.call(&address, VERSION, &BrokerDefaults::request(id), RESPONSE_WITHIN).await;
-            if let Ok(defaults) = BrokerDefaults::from_response(&response.map_err(|error| error.to_string())?) {
-                return Ok(defaults);
-            }
-            let request = BrokerDefaults::request_to_older_broker(id);
-            let response = peers.call(&address, VERSION, &request, RESPONSE_WITHIN).await;
             BrokerDefaults::from_response(&response.map_err(|error| error.to_string())?)
         }
     });

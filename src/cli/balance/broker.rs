@@ -182,7 +182,6 @@ fn leaders(state: &DescribeBalanceResponse, node: i32) -> i64 {
 }
 
 fn decommission_action(balancer: &mut Balancer, node: i32, allow_unknown: bool) -> Action {
-    // Only then the newer action, which older brokers refuse.
     let is_unknown = allow_unknown
         && balancer
             .alter(Action::Decommission, node, true)

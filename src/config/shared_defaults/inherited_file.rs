@@ -1,12 +1,6 @@
 //! The file with the values that a broker has taken over from its cluster, or from the cluster that it was imported or restored from.
 //!
-//! Release 0.4.0 refuses a file with any key but those that protect records. The others have a mark, which it takes for a comment.
-//!
-//! ```text
-//! #crc32c=5a3c19e0
-//! log.retention.ms=-1
-//! #+ auto.create.topics.enable=false
-//! ```
+//! Release 0.5.0 wrote some lines with the mark `#+`. They count like the others.
 
 use super::setting::Setting;
 use crate::read_properties;
@@ -21,7 +15,6 @@ pub const COPY: &str = ".cluster-defaults-copy";
 
 const MARK: &str = "#+ ";
 const HEAD: &str = "# Taken over from the cluster. The broker's own settings take precedence.\n\
-    # A line that begins with #+ counts, too, except in versions before 0.5.0.\n\
     # If you edit this file, delete its first line, which has a checksum.\n";
 
 /// Returns the text of the [`FILE`].
@@ -32,9 +25,8 @@ pub fn encode(inherited: &BTreeMap<String, String>) -> String {
 
 fn values(inherited: &BTreeMap<String, String>) -> String {
     inherited.iter().fold(String::new(), |text, (key, value)| {
-        let mark = if Setting::of(key).is_some_and(Setting::protects_records) { "" } else { MARK };
         let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
-        text + mark + key + "=" + &value + "\n"
+        text + key + "=" + &value + "\n"
     })
 }
 

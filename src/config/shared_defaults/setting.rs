@@ -22,8 +22,8 @@ enum Safer {
     Subset,
 }
 
-/// The settings that decide which records are deleted, and how durable records are. Release 0.4.0 shares exactly these, so a
-/// further one would break its reading of the file of inherited values, and its response to a broker that joins.
+/// The settings that decide which records are deleted, and how durable records are.
+
 const SAFER: [(&str, Safer); 17] = [
     ("log.retention.ms", Safer::Higher),
     ("log.retention.bytes", Safer::Higher),

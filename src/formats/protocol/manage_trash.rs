@@ -16,7 +16,8 @@ pub const LIST: i8 = 0;
 pub const UNDELETE: i8 = 1;
 /// The action that deletes topics permanently.
 pub const PURGE: i8 = 2;
-/// As [`UNDELETE`], but topics that have taken the names go into the trash in the same step. Release 0.4.0 refuses it.
+/// As [`UNDELETE`], but topics that have taken the names go into the trash in the same step.
+
 pub const REPLACE: i8 = 3;
 
 /// Lists the trash, or changes all named topics or none.

@@ -96,7 +96,6 @@ impl<H: MirrorHost> Mirrors<H> {
             action,
             Action::Create | Action::CheckCreate | Action::Plan | Action::Reverse | Action::CheckReverse
         ) {
-            // Also here, because a controller of an older version could not say what is wrong.
             find_link(&host.image(), name)?;
         }
         match action {

@@ -121,7 +121,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
     }
 
-    /// A broker that does not respond is named among the problems of the mirror, and one of release 0.4.0 adds nothing.
+    /// A broker that does not respond is named among the problems of the mirror.
     pub(super) async fn states_of_cluster(&self, name: &str, source_cluster_id: &str) -> Vec<Row> {
         let request =
             DescribeMirrorRequest { name: name.to_owned(), is_local: true, origins_in: source_cluster_id.to_owned() };

@@ -1,5 +1,5 @@
 //! Shares the throttle of a mirror by need. Each broker asks all others for the demands of their shards, and gives its own
-//! shards their shares. If one does not tell, as an older version cannot, the shares follow the numbers of partitions.
+//! shards their shares. If one does not tell, the shares follow the numbers of partitions.
 
 use super::Mirrors;
 use super::messages::{MirrorCall, MirrorReply};
